@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 fn embed() -> io::Result<()> {
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
     let page = match variable("DUNLIN_CONSOLE_DIR") {
-        Some(folder) => finished(&folder)?,
+        Some(dir) => finished(&dir)?,
         None => built(&out).or_else(|error| missing(&error))?,
     };
     let mut table = String::new();
@@ -51,21 +51,21 @@ fn embed() -> io::Result<()> {
 }
 
 /// Reads a prebuilt console.
-fn finished(folder: &Path) -> io::Result<Files> {
-    if !folder.is_absolute() || !folder.join("index.html").is_file() {
+fn finished(dir: &Path) -> io::Result<Files> {
+    if !dir.is_absolute() || !dir.join("index.html").is_file() {
         return Err(io::Error::other(format!(
-            "DUNLIN_CONSOLE_DIR is {folder:?}: it must be an absolute path to a directory with index.html"
+            "DUNLIN_CONSOLE_DIR is {dir:?}: it must be an absolute path to a directory with index.html"
         )));
     }
-    watch(folder);
-    read(folder, "", &[])
+    watch(dir);
+    read(dir, "", &[])
 }
 
 /// Builds in a copy, since the sources may be read-only. All profiles share that copy.
 fn built(out: &Path) -> io::Result<Files> {
     let sources = read(Path::new("console"), "", &NO_SOURCES)?;
     sources.iter().for_each(|(path, _)| watch(&Path::new("console").join(path)));
-    let cache = target_folder(out).unwrap_or(out).join("console");
+    let cache = target_dir(out).unwrap_or(out).join("console");
     fs::create_dir_all(&cache)?;
     let lock = File::create(cache.join("lock"))?;
     lock.lock()?;
@@ -97,8 +97,8 @@ fn missing(error: &io::Error) -> io::Result<Files> {
 }
 
 /// `OUT_DIR` lies in `TARGET_FOLDER/[TRIPLE/]PROFILE/build`.
-fn target_folder(out: &Path) -> Option<&Path> {
-    let above = out.ancestors().find(|folder| folder.ends_with("build"))?.parent()?.parent()?;
+fn target_dir(out: &Path) -> Option<&Path> {
+    let above = out.ancestors().find(|dir| dir.ends_with("build"))?.parent()?.parent()?;
     let is_triple = std::env::var_os("TARGET").is_some_and(|triple| above.ends_with(triple));
     if is_triple { above.parent() } else { Some(above) }
 }
@@ -114,26 +114,26 @@ fn once(note: &Path, input: &impl Hash, step: impl FnOnce() -> io::Result<()>) -
     fs::write(note, digest)
 }
 
-fn npm(command: &mut Command, folder: &Path) -> io::Result<()> {
-    let output = command.current_dir(folder).env("NO_COLOR", "1").stdin(Stdio::null()).output();
+fn npm(command: &mut Command, dir: &Path) -> io::Result<()> {
+    let output = command.current_dir(dir).env("NO_COLOR", "1").stdin(Stdio::null()).output();
     let output = output.map_err(|error| io::Error::other(format!("cannot run npm: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
-    let log = folder.with_file_name("npm.log");
+    let log = dir.with_file_name("npm.log");
     fs::write(&log, [output.stdout, output.stderr].concat())?;
     Err(io::Error::other(format!("npm failed; see {}", log.display())))
 }
 
 /// Replaces the directory's contents with `files`, keeping installed packages.
-fn replace(folder: &Path, files: &Files) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    for (path, _) in read(folder, "", &["node_modules"])? {
-        fs::remove_file(folder.join(path))?;
+fn replace(dir: &Path, files: &Files) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    for (path, _) in read(dir, "", &["node_modules"])? {
+        fs::remove_file(dir.join(path))?;
     }
     for (path, bytes) in files {
-        let path = folder.join(path);
-        fs::create_dir_all(path.parent().unwrap_or(folder))?;
+        let path = dir.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(dir))?;
         fs::write(path, bytes)?;
     }
     Ok(())

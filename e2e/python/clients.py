@@ -158,7 +158,7 @@ def one_connection_per_client_id():
     expect(new.publish(telemetry("x"), "x").value in (0, 16), "the newer one works")
 
 
-def rights():
+def permissions():
     pump = Device("pump")
     expect(pump.publish("fleet/other/telemetry/x", "x").value == 0x87, "a denied publish gets 0x87")
     expect(pump.subscribe("fleet/#").value == 0x87, "a denied subscription gets 0x87")
@@ -195,7 +195,7 @@ def stream_replay():
 
 
 CHECKS = {f.__name__: f for f in (
-    every_qos_in_both_versions, retained, wills, session_is_kept, one_connection_per_client_id, rights, the_oldest_version,
+    every_qos_in_both_versions, retained, wills, session_is_kept, one_connection_per_client_id, permissions, the_oldest_version,
     stream_replay)}
 
 if __name__ == "__main__":

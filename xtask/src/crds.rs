@@ -7,15 +7,15 @@ use operator_api::kinds::Kind;
 use serde_json::Value;
 
 /// The chart has a copy, because Helm packages only the chart's own directory.
-const FOLDERS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
+const DIRS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
 
 /// Writes `<plural>.yaml` for each kind, the chart's `_kinds.tpl` and `monitoring/`, `argocd-health.yaml` and the
 /// table of the capacity guide, or checks that each is up to date.
 pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     let mut files = Vec::new();
     let crds = operator_api::crds();
-    for (folder, crd) in crds.iter().flat_map(|crd| FOLDERS.map(|folder| (folder, crd))) {
-        let path = root.join(folder).join(format!("{}.yaml", crd.spec.names.plural));
+    for (dir, crd) in crds.iter().flat_map(|crd| DIRS.map(|dir| (dir, crd))) {
+        let path = root.join(dir).join(format!("{}.yaml", crd.spec.names.plural));
         files.push((path, yaml(&serde_json::to_value(crd)?)));
     }
     for (name, text) in operator_core::monitoring::chart_files() {

@@ -78,8 +78,8 @@ const DIRECTIONS: [(&str, &[&str]); 15] = [
 
 /// Whether a crate in `from` may depend on one in `to`. Both paths are relative to the root.
 fn may_use(from: &Path, to: &Path) -> bool {
-    let row = DIRECTIONS.iter().find(|(folder, _)| from.starts_with(folder));
-    row.is_none_or(|(_, below)| below.iter().any(|folder| to.starts_with(folder)))
+    let row = DIRECTIONS.iter().find(|(dir, _)| from.starts_with(dir));
+    row.is_none_or(|(_, below)| below.iter().any(|dir| to.starts_with(dir)))
 }
 
 /// The package that asks for all features of the workspace's tests, and has no code.
@@ -101,17 +101,17 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
     for package in packages(root)? {
         let name = package["name"].as_str().context("cargo metadata: name")?;
         let manifest = package["manifest_path"].as_str().context("cargo metadata: manifest")?;
-        let folder = Path::new(manifest).parent().context("no manifest directory")?;
-        let sources = Sources::read(folder)?;
+        let dir = Path::new(manifest).parent().context("no manifest directory")?;
+        let sources = Sources::read(dir)?;
         breaches.extend(crate::profile::inactive_assertions(&workspace, name, &sources.all));
-        breaches.extend(crate::profile::test_targets(&package, folder)?);
+        breaches.extend(crate::profile::test_targets(&package, dir)?);
         let dependencies = package["dependencies"].as_array().context("cargo metadata")?;
         for dependency in dependencies {
             let wanted = dependency["name"].as_str().context("cargo metadata: dependency")?;
             taken.insert(wanted.to_owned());
             let is_dev = dependency["kind"] == "dev";
             if let Some(to) = dependency["path"].as_str().filter(|_| !is_dev)
-                && !may_use(folder.strip_prefix(root)?, Path::new(to).strip_prefix(root)?)
+                && !may_use(dir.strip_prefix(root)?, Path::new(to).strip_prefix(root)?)
             {
                 breaches
                     .push(format!("{name} depends on {wanted}, which is not in a layer below it"));
@@ -152,10 +152,10 @@ pub(crate) fn cargo(root: &Path, arguments: &[&str]) -> Result<String> {
 }
 
 impl Sources {
-    fn read(folder: &Path) -> Result<Self> {
-        let script = fs::read_to_string(folder.join("build.rs")).unwrap_or_default();
+    fn read(dir: &Path) -> Result<Self> {
+        let script = fs::read_to_string(dir.join("build.rs")).unwrap_or_default();
         let (mut product, mut all) = (script.clone(), script);
-        for kind in ["src", "tests", "benches"].map(|kind| folder.join(kind)) {
+        for kind in ["src", "tests", "benches"].map(|kind| dir.join(kind)) {
             if !kind.is_dir() {
                 continue;
             }

@@ -82,8 +82,8 @@ const UNFINISHED: [&str; 4] = ["todo!(", "unimplemented!(", "FIXME", "#[ignore"]
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
-    let folders = ["broker", "operator", "e2e", "examples", "xtask"].map(|name| root.join(name));
-    for file in files_of_type("rs", &folders)? {
+    let dirs = ["broker", "operator", "e2e", "examples", "xtask"].map(|name| root.join(name));
+    for file in files_of_type("rs", &dirs)? {
         let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         sizes(&name, &text, &mut breaches);
@@ -133,8 +133,8 @@ fn layers(name: &str, text: &str, breaches: &mut Vec<String>) {
         if line.trim_start().starts_with("//") {
             continue;
         }
-        let folders = LAYERS.iter().filter(|(folder, _)| name.starts_with(folder));
-        let words = folders.flat_map(|(_, words)| *words).chain(own);
+        let dirs = LAYERS.iter().filter(|(dir, _)| name.starts_with(dir));
+        let words = dirs.flat_map(|(_, words)| *words).chain(own);
         let mut found: Vec<_> = words.filter(|word| !is_test && has_word(line, word)).collect();
         found.dedup();
         for word in found {
@@ -192,17 +192,17 @@ fn depends_on(root: &Path, package: &str, forbidden: &str) -> Result<bool> {
     Ok(tree.lines().any(|line| line.split(' ').next() == Some(forbidden)))
 }
 
-/// All files with this extension under `folders`, sorted. Skips build and hidden directories.
-pub(crate) fn files_of_type(wanted: &str, folders: &[PathBuf]) -> Result<Vec<PathBuf>> {
+/// All files with this extension under `dirs`, sorted. Skips build and hidden directories.
+pub(crate) fn files_of_type(wanted: &str, dirs: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut folders = folders.to_vec();
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
+    let mut dirs = dirs.to_vec();
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).with_context(|| dir.display().to_string())? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if path.is_dir() && name != "target" && name != "node_modules" && !name.starts_with('.')
             {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|extension| extension == wanted) {
                 found.push(path);
             }

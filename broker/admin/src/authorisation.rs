@@ -101,8 +101,9 @@ async fn effective(Call(context, _, body): Call<EffectiveRequest>) -> Answer<Eff
     let EffectiveRequest { username, client_id } = body;
     let Login { username, refusal, identity } =
         login(&context, &context.records.current(), username, &client_id, None).await?;
-    let rights = with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
-    Ok(Json(EffectiveRights { refusal, identity, ..rights }))
+    let permissions =
+        with_view(&context, move |view| Ok(view.effective(username.as_deref()))).await?;
+    Ok(Json(EffectiveRights { refusal, identity, ..permissions }))
 }
 
 /// The outcome of a simulated login, ignoring credentials.

@@ -81,7 +81,7 @@ pub(super) async fn dial(
             return Err(refused(address, &names, None, kind, reason));
         }
         let hello = read_hello(address, &names, &frame)?;
-        let peer = judge(shared, address, &names, hello)?;
+        let peer = evaluate(shared, address, &names, hello)?;
         Ok(Established { peer, stream, received })
     })
     .await
@@ -104,10 +104,10 @@ pub(super) async fn accept(
         let mut received = BytesMut::new();
 
         let read = read_frame(&mut stream, &mut received, address, &names).await;
-        let judged = read
+        let evaluated = read
             .and_then(|frame| read_hello(address, &names, &frame))
-            .and_then(|hello| judge(shared, address, &names, hello));
-        match judged {
+            .and_then(|hello| evaluate(shared, address, &names, hello));
+        match evaluated {
             Ok(peer) => {
                 send_hello(config, &mut stream).await?;
                 Ok(Established { peer, stream, received })
@@ -190,7 +190,7 @@ fn read_hello(
 }
 
 /// Accepts the peer, or returns the reason for rejecting it.
-fn judge(
+fn evaluate(
     shared: &Shared,
     address: SocketAddr,
     names: &CertificateNames,

@@ -65,14 +65,14 @@ fn main() {
         connect(&mut engine, number);
     }
     assert_eq!(engine.counters().subscriptions, 2 * count as u64);
-    let [mut rights, mut portion, mut all] = [Duration::ZERO; 3];
+    let [mut permissions, mut portion, mut all] = [Duration::ZERO; 3];
     let mut policy = policy;
     for edit in 0..EDITS {
         let change = policy.change(vec![role(edit)], vec![]).unwrap();
         policy = Arc::new(policy.apply(&change).unwrap());
         let began = Instant::now();
         engine.begin_policy(NOW, policy.clone());
-        rights = rights.max(began.elapsed());
+        permissions = permissions.max(began.elapsed());
         loop {
             let next = Instant::now();
             let is_going_on = engine.continue_policy(NOW);
@@ -84,7 +84,7 @@ fn main() {
         all = all.max(began.elapsed());
     }
     println!(
-        "{count} sessions, one ACL edit: enforced after {rights:.1?}, longest batch {portion:.1?}, \
+        "{count} sessions, one ACL edit: enforced after {permissions:.1?}, longest batch {portion:.1?}, \
          total {all:.1?}"
     );
 }

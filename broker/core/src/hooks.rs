@@ -66,7 +66,7 @@ pub struct HookCall<'a> {
     /// The current time.
     pub now: Millis,
     /// Whether the validation budget is spent, so that no extension may run on the worker now.
-    pub is_pressed: bool,
+    pub is_over_budget: bool,
 }
 
 /// The connection details passed to hooks.

@@ -49,13 +49,13 @@ mod tests {
 
     #[test]
     fn only_a_pass_between_two_failures_proves_a_fault() {
-        let mut suspicion = PoisonDetector::default();
+        let mut detector = PoisonDetector::default();
         for _ in 0..300 {
-            suspicion.fail(9);
-            assert!(!suspicion.is_proved(2) && suspicion.needs_witness(9));
+            detector.fail(9);
+            assert!(!detector.is_proved(2) && detector.needs_witness(9));
         }
-        assert!(!suspicion.is_proved(2) && !suspicion.needs_witness(10));
-        suspicion.fail(10);
-        assert!(suspicion.is_proved(2));
+        assert!(!detector.is_proved(2) && !detector.needs_witness(10));
+        detector.fail(10);
+        assert!(detector.is_proved(2));
     }
 }

@@ -36,7 +36,7 @@ pub trait Gate: fmt::Debug + Send {
     fn checks(&self, topic: &str) -> Option<Checks>;
 
     /// Validates a message against its topic's checks. Only a client's PUBLISH has a `memory`.
-    fn judge(
+    fn evaluate(
         &mut self,
         checks: &Checks,
         arrival: &GateInput<'_>,
@@ -49,7 +49,7 @@ pub trait Gate: fmt::Debug + Send {
     /// Validates a message without a connection. Returns `None` if it passes unchanged.
     fn decide(&mut self, arrival: &GateInput<'_>) -> Option<Box<Decision>> {
         let checks = self.checks(arrival.publish.topic)?;
-        self.judge(&checks, arrival, None).decision
+        self.evaluate(&checks, arrival, None).decision
     }
 }
 
@@ -190,8 +190,8 @@ impl Decision {
     /// Combines the schema decision with the hook result.
     #[must_use]
     #[inline]
-    pub fn ruled(decision: Option<Box<Self>>, ruling: HookResult) -> Option<Box<Self>> {
-        let (verdict, remark) = match ruling {
+    pub fn ruled(decision: Option<Box<Self>>, hook_result: HookResult) -> Option<Box<Self>> {
+        let (verdict, remark) = match hook_result {
             HookResult::Pass | HookResult::Filter(..) => return decision,
             HookResult::Message(made) => {
                 let (code, is_transient) = (ReasonCode::Success, false);

@@ -34,7 +34,7 @@ impl Kinds {
     ) -> Self {
         tasks.spawn(schemas.clone().follow(site.meta.clone(), schema_site).boxed());
         tasks.spawn(schemas.clone().log_failures().boxed());
-        tasks.spawn(site.feeds.clone().judge_due().boxed());
+        tasks.spawn(site.feeds.clone().evaluate_due().boxed());
         tasks.spawn(extensions.clone().follow(site.clone()).boxed());
         let (integrations, supervisor) =
             integrations::Integrations::new(integrations::IntegrationEnv {

@@ -59,7 +59,8 @@ impl Lease {
         match reply.finding {
             LoginResult::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
             LoginResult::User(user)
-                if user.stored_name != self.user.stored_name || user.rights != self.user.rights =>
+                if user.stored_name != self.user.stored_name
+                    || user.permissions != self.user.permissions =>
             {
                 Err(LoginEnd::Changed)
             }

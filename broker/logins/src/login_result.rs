@@ -22,7 +22,7 @@ pub struct User {
     /// The login's expiry, in Unix seconds.
     pub expires_at: Option<u64>,
     /// The permissions granted by the provider.
-    pub rights: Permissions,
+    pub permissions: Permissions,
 }
 
 /// Where a user's provider-granted permissions are stored.
@@ -108,17 +108,17 @@ impl User {
             acl,
             mount_point: None,
         };
-        let mut rights = if is_asked { Permissions::Remote } else { Permissions::Stored };
+        let mut permissions = if is_asked { Permissions::Remote } else { Permissions::Stored };
         let mut stored_name = user.stored_name(&name);
         if stored_name.len() > STORED_BYTES_MAX {
-            rights = Permissions::Listed(Grants::of(&user));
+            permissions = Permissions::Listed(Grants::of(&user));
             (user.grants, user.is_asked) = (Vec::new(), true);
             stored_name = user.stored_name(&name);
         }
         if stored_name.len() > STORED_BYTES_MAX {
             return Err(UnusableIdentity::TooLarge);
         }
-        Ok(Self { stored_name, hash, expires_at, rights })
+        Ok(Self { stored_name, hash, expires_at, permissions })
     }
 
     /// Whether the login has expired at this time.

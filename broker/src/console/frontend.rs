@@ -65,7 +65,7 @@ async fn answer(console: Option<&Console>, mut request: Request, api: Next) -> R
         console.is_some() || items(request.headers(), ACCEPT).any(|kind| kind == "text/html");
     match target(request.uri().path(), FILES.iter().map(|file| file.path)) {
         Target::File(number) if reads => return FILES[number].answer(request.headers()),
-        Target::Folder(name) if reads && is_redirected => {
+        Target::Directory(name) if reads && is_redirected => {
             return Redirect::temporary(&format!("./{name}/")).into_response();
         }
         Target::Api { prefix_bytes: start @ 1.. } => {
@@ -85,7 +85,7 @@ enum Target<'a> {
     /// The file with this number.
     File(usize),
     /// A sub-path that lacks its final `/`; its last level.
-    Folder(&'a str),
+    Directory(&'a str),
     /// A route, or nothing.
     Api { prefix_bytes: usize },
 }
@@ -95,7 +95,7 @@ fn target<'a, 'f>(path: &'a str, mut files: impl Iterator<Item = &'f str>) -> Ta
     if path.starts_with(API) || [path::HEALTHZ, path::READYZ, path::METRICS].contains(&path) {
         return Target::Api { prefix_bytes: 0 };
     }
-    let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+    let (dir, name) = path.rsplit_once('/').unwrap_or_default();
     let is_meant = |file: &str| match name {
         "" => file == "index.html",
         _ => path.strip_suffix(file).is_some_and(|prefix| prefix.ends_with('/')),
@@ -103,10 +103,10 @@ fn target<'a, 'f>(path: &'a str, mut files: impl Iterator<Item = &'f str>) -> Ta
     match (files.position(is_meant), path.rfind(API)) {
         (Some(number), _) => Target::File(number),
         (None, Some(prefix_bytes)) => Target::Api { prefix_bytes },
-        (None, None) if folder.ends_with("/assets") || name == "favicon.ico" => {
+        (None, None) if dir.ends_with("/assets") || name == "favicon.ico" => {
             Target::Api { prefix_bytes: 0 }
         }
-        (None, None) => Target::Folder(name),
+        (None, None) => Target::Directory(name),
     }
 }
 
@@ -131,8 +131,8 @@ mod tests {
             ("/v1/status/", api(0)),
             ("/mqtt/v1/status", api(5)),
             ("/api/v1/mqtt/v1/status", api(12)),
-            ("/a/mqtt.prod", Target::Folder("mqtt.prod")),
-            ("/myassets/a.js", Target::Folder("a.js")),
+            ("/a/mqtt.prod", Target::Directory("mqtt.prod")),
+            ("/myassets/a.js", Target::Directory("a.js")),
         ] {
             assert_eq!(of(path), expected, "{path}");
         }

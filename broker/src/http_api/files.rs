@@ -14,12 +14,12 @@ use crate::console::content_type;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Serves the file at `path`; `None` if it is missing or a symlink escapes the directory.
-pub(super) async fn answer(folder: &Path, path: &str) -> Option<Response> {
+pub(super) async fn answer(dir: &Path, path: &str) -> Option<Response> {
     let name = format!(".{path}{}", if path.ends_with('/') { "index.html" } else { "" });
-    let folder = fs::canonicalize(folder).await.ok()?;
-    let place = fs::canonicalize(folder.join(&name)).await.ok()?;
+    let dir = fs::canonicalize(dir).await.ok()?;
+    let place = fs::canonicalize(dir.join(&name)).await.ok()?;
     let facts = fs::metadata(&place).await.ok()?;
-    if !place.starts_with(&folder) || !facts.is_file() {
+    if !place.starts_with(&dir) || !facts.is_file() {
         return None;
     }
     let file = File::open(place).await.ok()?.take(facts.len());

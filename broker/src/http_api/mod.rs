@@ -160,8 +160,8 @@ impl HttpApi {
                 let all: Vec<_> = listeners.iter().map(describe).collect();
                 (for_all_pages, Json(json!({"listeners": all}))).into_response()
             }
-            (path, Some(folder)) if !path.starts_with("/api/") => {
-                files::answer(folder, path).await.unwrap_or_else(not_found)
+            (path, Some(dir)) if !path.starts_with("/api/") => {
+                files::answer(dir, path).await.unwrap_or_else(not_found)
             }
             _ => not_found(),
         }

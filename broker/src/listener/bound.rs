@@ -227,8 +227,8 @@ mod tests {
 
     #[test]
     fn a_socket_left_behind_is_replaced_and_one_in_use_is_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("mqtt.sock");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("mqtt.sock");
         drop(bind_unix(&path).unwrap());
         assert!(path.exists(), "left behind");
         let socket = bind_unix(&path).unwrap();
@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(mode, UNIX_SOCKET_MODE);
         socket.listen(1).unwrap();
         assert_eq!(bind_unix(&path).unwrap_err().kind(), io::ErrorKind::AddrInUse);
-        let file = folder.path().join("file");
+        let file = dir.path().join("file");
         std::fs::write(&file, "precious").unwrap();
         assert!(bind_unix(&file).is_err());
         assert_eq!(std::fs::read(&file).unwrap(), b"precious");

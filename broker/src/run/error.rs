@@ -119,7 +119,7 @@ pub enum StartError {
     },
     /// Root privileges cannot be dropped.
     #[error("cannot drop root privileges")]
-    Rights {
+    Privileges {
         /// The cause.
         #[from]
         source: PrivilegeError,

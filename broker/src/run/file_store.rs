@@ -73,11 +73,11 @@ impl FileStore {
         state.documents.clear();
         state.viewed = None;
         let files = other.unwrap_or_else(|| state.files.clone());
-        let is_in_force = self.read_again(&files).await;
-        if is_in_force {
+        let is_in_effect = self.read_again(&files).await;
+        if is_in_effect {
             state.files = files;
         }
-        is_in_force
+        is_in_effect
     }
 
     async fn read_again(&self, files: &PolicyFiles) -> bool {

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use broker_mosquitto::DATA_FOLDER;
+use broker_mosquitto::DATA_DIR;
 
 use broker_cluster::node_identity::FILE_NAME;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
@@ -48,7 +48,7 @@ pub(super) fn open(
 /// Failure is not fatal: a broker with a full disk must still start.
 fn mark(directory: &DataDirectory) {
     let path = directory.path().join(MARK);
-    if directory.path().ends_with(DATA_FOLDER)
+    if directory.path().ends_with(DATA_DIR)
         && !path.exists()
         && let Err(error) = write_file_atomically(&path, &[])
     {

@@ -40,9 +40,9 @@ fn system_limit() -> Option<u64> {
     let own =
         own.as_deref().and_then(|text| text.lines().find_map(|line| line.strip_prefix("0::")));
     let root = Path::new("/sys/fs/cgroup");
-    let folders = own.into_iter().flat_map(|group| Path::new(group).ancestors());
-    let files = folders
-        .map(|folder| root.join(folder.strip_prefix("/").unwrap_or(folder)).join("memory.max"))
+    let dirs = own.into_iter().flat_map(|group| Path::new(group).ancestors());
+    let files = dirs
+        .map(|dir| root.join(dir.strip_prefix("/").unwrap_or(dir)).join("memory.max"))
         .chain([root.join("memory.max"), root.join("memory/memory.limit_in_bytes")]);
     let groups = files.filter_map(|path| read(&path)?.trim().parse::<u64>().ok());
     groups.chain(machine).min()

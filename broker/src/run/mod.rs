@@ -103,16 +103,16 @@ pub fn run_with_clients(
     let daemon = Daemon::of(args.mosquitto.daemon);
     let mut loaded = load_for(args).map_err(|source| StartError::Config { source })?;
     let transient = loaded.transient.take();
-    let rights = Privileges::of(loaded.config.user.as_deref()).map_err(StartError::from)?;
-    if let Some(folder) = &transient {
-        rights.give(folder.path()).map_err(StartError::from)?;
+    let permissions = Privileges::of(loaded.config.user.as_deref()).map_err(StartError::from)?;
+    if let Some(dir) = &transient {
+        permissions.give(dir.path()).map_err(StartError::from)?;
     }
-    rights.as_user(|| telemetry::start(&loaded.config.log)).map_err(StartError::from)?;
+    permissions.as_user(|| telemetry::start(&loaded.config.log)).map_err(StartError::from)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
     let is_printed = loaded.config.log.stderr;
-    let result = run_loaded(loaded, args, version, &rights, daemon, clients);
+    let result = run_loaded(loaded, args, version, &permissions, daemon, clients);
     if let (Err(error @ RunError::Start(_)), false) = (&result, is_printed) {
         // The log destination may differ from standard error.
         tracing::error!(error = %ErrorChain(error), "the broker cannot start");
@@ -147,7 +147,7 @@ fn run_loaded(
     loaded: LoadedConfig,
     args: &RunArgs,
     version: &'static str,
-    rights: &Privileges,
+    permissions: &Privileges,
     daemon: Daemon,
     clients: Option<Clients>,
 ) -> Result<(), RunError> {
@@ -165,13 +165,13 @@ fn run_loaded(
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|source| StartError::Signals { source })?;
         let prepared = tokio::select! {
-            prepared = Box::pin(prepare(loaded, name, version, rights, clients)) => prepared?,
+            prepared = Box::pin(prepare(loaded, name, version, permissions, clients)) => prepared?,
             () = signals.stop() => {
                 tracing::info!("stopped during start-up");
                 return Ok(());
             }
         };
-        serve(prepared, signals, &reload, rights, daemon, systemd).await
+        serve(prepared, signals, &reload, permissions, daemon, systemd).await
     });
     runtime.shutdown_background();
     result
@@ -201,16 +201,16 @@ async fn serve(
     mut prepared: Prepared,
     mut signals: Signals,
     reload: &Reload<'_>,
-    rights: &Privileges,
+    permissions: &Privileges,
     daemon: Daemon,
     systemd: Systemd,
 ) -> Result<(), RunError> {
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
     let (mut broker, mut listening) = start(prepared).await?;
     // Held until shutdown.
-    let mut pid_file = pid_file.or_else(|| match rights.user() {
+    let mut pid_file = pid_file.or_else(|| match permissions.user() {
         Some(_) => None,
-        None => PidFile::open(pid_path?, rights),
+        None => PidFile::open(pid_path?, permissions),
     });
     if let Some(file) = &mut pid_file {
         file.write();

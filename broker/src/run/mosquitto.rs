@@ -72,10 +72,10 @@ pub struct Imported {
 /// [`LoadError::Mosquitto`] with every invalid setting and significant unsupported setting.
 pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
     let args = MosquittoArgs { conf: Some(conf.to_owned()), ..MosquittoArgs::default() };
-    let folder = Path::new("dunlin");
-    let mut translation = translate_mosquitto(&args, folder)?;
+    let dir = Path::new("dunlin");
+    let mut translation = translate_mosquitto(&args, dir)?;
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
-    if translation.config.data_dir == folder {
+    if translation.config.data_dir == dir {
         warnings.push(
             "data_dir: without persistence and persistence_location it is relative to the working \
              directory; choose another"
@@ -115,8 +115,8 @@ impl ConfSource for Disk {
         read_text(Path::new(path))
     }
 
-    fn list(&mut self, folder: &str) -> Result<Vec<String>, String> {
-        let entries = std::fs::read_dir(folder).map_err(|error| error.to_string())?;
+    fn list(&mut self, dir: &str) -> Result<Vec<String>, String> {
+        let entries = std::fs::read_dir(dir).map_err(|error| error.to_string())?;
         entries
             .map(|entry| match entry {
                 Ok(entry) => Ok(entry.file_name().to_string_lossy().into_owned()),

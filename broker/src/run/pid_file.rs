@@ -18,16 +18,18 @@ pub(super) struct PidFile {
 
 impl PidFile {
     /// Opens the file without truncating it. Failure is logged and is not fatal.
-    pub(super) fn open(path: PathBuf, rights: &Privileges) -> Option<Self> {
-        let as_user = rights.as_user(|| open(&path, OFlags::empty()));
-        let opened =
-            match (as_user.unwrap_or_else(|error| Err(io::Error::other(error))), rights.owner()) {
-                // A root-owned directory, such as /run.
-                (Err(error), Some(owner)) if error.kind() == io::ErrorKind::PermissionDenied => {
-                    open_for(&path, owner)
-                }
-                (opened, _) => opened,
-            };
+    pub(super) fn open(path: PathBuf, permissions: &Privileges) -> Option<Self> {
+        let as_user = permissions.as_user(|| open(&path, OFlags::empty()));
+        let opened = match (
+            as_user.unwrap_or_else(|error| Err(io::Error::other(error))),
+            permissions.owner(),
+        ) {
+            // A root-owned directory, such as /run.
+            (Err(error), Some(owner)) if error.kind() == io::ErrorKind::PermissionDenied => {
+                open_for(&path, owner)
+            }
+            (opened, _) => opened,
+        };
         match opened {
             Ok(file) => Some(Self { path, file }),
             Err(error) => {

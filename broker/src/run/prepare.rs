@@ -56,7 +56,7 @@ pub(super) async fn prepare(
     loaded: LoadedConfig,
     name: &str,
     version: &'static str,
-    rights: &Privileges,
+    permissions: &Privileges,
     clients: Option<Clients>,
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
@@ -64,16 +64,16 @@ pub(super) async fn prepare(
     // Fail on an invalid file before touching any data.
     let policy = PolicyFiles::of(&config);
     if let Some(files) = &policy {
-        let created = rights.as_user(|| files.prepare_documents(&config))?;
+        let created = permissions.as_user(|| files.prepare_documents(&config))?;
         created.map_err(|faults| StartError::Alone { source: faults.into() })?;
     }
     let policy = policy.map(|files| files.read().map(|records| (files, records))).transpose();
     let policy = policy.map_err(|faults| StartError::Alone { source: faults.into() })?;
     let files = tls_files(&config, name)?;
     let earlier = loaded.earlier_data_dir.as_deref();
-    let directory = patiently(|| open(&config.data_dir, earlier, rights)).await?;
+    let directory = patiently(|| open(&config.data_dir, earlier, permissions)).await?;
     let config = Arc::new(Config { data_dir: directory.path().to_owned(), ..config });
-    let identity = rights.as_user(|| identify(&config, &directory, name))??;
+    let identity = permissions.as_user(|| identify(&config, &directory, name))??;
     let facts = BrokerInfo { version, identity, config_digest: loaded.digest };
     facts.announce(name, &config);
     let watch = ResourceMonitor::new(&config, budget, clients.is_none());
@@ -88,10 +88,10 @@ pub(super) async fn prepare(
         let bind = || match &listener.bind {
             Bind::Tcp(_) => bind().map_err(listener_error),
             // Create a Unix socket as the user, or chown it if root owns the directory.
-            Bind::Unix(path) => match rights.as_user(bind)? {
+            Bind::Unix(path) => match permissions.as_user(bind)? {
                 Err(error) if error.source.kind() == ErrorKind::PermissionDenied => {
                     let bound = bind().map_err(listener_error)?;
-                    rights.give(path)?;
+                    permissions.give(path)?;
                     Ok(bound)
                 }
                 bound => bound.map_err(listener_error),
@@ -102,9 +102,9 @@ pub(super) async fn prepare(
     let enrolment = patiently(|| Endpoint::open(&config, &tls).map_err(enrolment_error)).await?;
     let console = patiently(|| ConsolePort::open(&config)).await?;
     let mut pid_file = None;
-    if let Some(user) = rights.user() {
-        pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, rights));
-        rights.give_up()?;
+    if let Some(user) = permissions.user() {
+        pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, permissions));
+        permissions.give_up()?;
         tracing::info!(user, "dropped root privileges");
         tell_unreadable(&config, user);
     }
@@ -165,11 +165,11 @@ fn is_held(error: &StartError) -> bool {
 fn open(
     own: &Path,
     earlier: Option<&Path>,
-    rights: &Privileges,
+    permissions: &Privileges,
 ) -> Result<DataDirectory, StartError> {
     let earlier = earlier.filter(|earlier| legacy_data::is_inherited(earlier, own));
-    let opened = rights.as_user(|| legacy_data::open(own, earlier))?;
-    opened.map_err(|source| match (rights.user(), &source) {
+    let opened = permissions.as_user(|| legacy_data::open(own, earlier))?;
+    opened.map_err(|source| match (permissions.user(), &source) {
         (Some(user), DataDirectoryError::Io { source: error, .. })
             if error.kind() == std::io::ErrorKind::PermissionDenied =>
         {

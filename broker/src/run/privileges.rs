@@ -54,12 +54,12 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
             "user: the broker stays root, as there is no user {DEFAULT_USER} here"
         ));
     };
-    let folder = translation.earlier_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
-    if !is_writable(folder, &user) {
+    let dir = translation.earlier_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
+    if !is_writable(dir, &user) {
         return Some(format!(
             "user: the broker stays root, as {} is not writable by Mosquitto's default user \
              {DEFAULT_USER}; make that user the directory's owner",
-            folder.display()
+            dir.display()
         ));
     }
     // If HUP cannot reload these files, users removed from them keep their access.
@@ -78,9 +78,9 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
 }
 
 /// Whether a user can write to a directory, or create it.
-fn is_writable(folder: &Path, user: &User) -> bool {
-    let folder = std::path::absolute(folder).unwrap_or_default();
-    let found = folder.ancestors().find_map(|place| place.metadata().ok());
+fn is_writable(dir: &Path, user: &User) -> bool {
+    let dir = std::path::absolute(dir).unwrap_or_default();
+    let found = dir.ancestors().find_map(|place| place.metadata().ok());
     found.is_some_and(|found| allows(&found, user, WRITE | ENTER))
 }
 
@@ -91,7 +91,7 @@ fn is_hidden(file: &Path, user: &User) -> bool {
     places.any(|(place, right)| place.metadata().is_ok_and(|found| !allows(&found, user, right)))
 }
 
-fn allows(found: &Metadata, user: &User, rights: u32) -> bool {
+fn allows(found: &Metadata, user: &User, permissions: u32) -> bool {
     let name = CString::new(user.name.as_str()).unwrap_or_default();
     let groups = getgrouplist(&name, user.gid).unwrap_or_else(|_| vec![user.gid]);
     let mode =
@@ -100,7 +100,7 @@ fn allows(found: &Metadata, user: &User, rights: u32) -> bool {
             (_, true) => found.mode() >> 3,
             _ => found.mode(),
         };
-    mode & rights == rights
+    mode & permissions == permissions
 }
 
 /// A file owner.
@@ -157,9 +157,9 @@ impl Privileges {
     }
 
     /// Makes the target user the owner of an empty directory or a socket.
-    pub(super) fn give(&self, folder: &Path) -> Result<(), PrivilegeError> {
+    pub(super) fn give(&self, dir: &Path) -> Result<(), PrivilegeError> {
         let (Some(owner), Some(name)) = (self.owner(), self.user()) else { return Ok(()) };
-        std::os::unix::fs::lchown(folder, Some(owner.user), Some(owner.group))
+        std::os::unix::fs::lchown(dir, Some(owner.user), Some(owner.group))
             .map_err(|source| PrivilegeError::Refused { name: name.to_owned(), source })
     }
 

@@ -58,10 +58,10 @@ impl<'a> Reload<'a> {
 
     /// Compiling schemas would block the main thread, which feeds the watchdog and validates wills.
     async fn load(&self, broker: &Broker) -> Result<Config, String> {
-        let (args, in_force) = (self.args.clone(), broker.workers.schemas.current());
+        let (args, in_effect) = (self.args.clone(), broker.workers.schemas.current());
         let load = move || {
             let config = load_for(&args).map_err(|error| ErrorChain(&error).to_string())?.config;
-            let compared = schema_files::compare(&config.integrations.schemas, &in_force);
+            let compared = schema_files::compare(&config.integrations.schemas, &in_effect);
             compared.map(|()| config).map_err(|error| error.to_string())
         };
         aside("reload", STACK_BYTES, load).await.map_err(|error| error.to_string())?

@@ -21,7 +21,7 @@ pub(super) fn open(directory: &DataDirectory, name: &str) -> Result<Identity, St
     };
     // Unix seconds exceed any start count, and also increase.
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let aside = directory.mend_starts(seconds);
+    let aside = directory.repair_starts(seconds);
     let aside = aside.map_err(|source| StartError::DataDirectory { source })?;
     if let Some(aside) = aside {
         let set_aside = aside.display();
@@ -59,6 +59,6 @@ fn restore_identity(
         .map_err(|source| StartError::Identity { source })
 }
 
-fn is_empty(folder: &Path) -> bool {
-    std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+fn is_empty(dir: &Path) -> bool {
+    std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none())
 }

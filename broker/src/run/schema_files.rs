@@ -27,9 +27,9 @@ pub(super) fn read(specs: &mut [SchemaSpec]) -> Result<Vec<String>, EntryError> 
 }
 
 /// Compares reloaded schema versions with the active ones.
-pub(super) fn compare(specs: &[SchemaSpec], in_force: &Schemas) -> Result<(), EntryError> {
+pub(super) fn compare(specs: &[SchemaSpec], in_effect: &Schemas) -> Result<(), EntryError> {
     for spec in specs {
-        let before = in_force.get(&spec.name).map(|schema| &**schema);
+        let before = in_effect.get(&spec.name).map(|schema| &**schema);
         if before.is_none_or(|before| before.spec() != spec) {
             let checked = Schema::compile(spec).and_then(|schema| schema.compatibility(before));
             for warning in checked.map_err(|error| error.of(&spec.name))? {

@@ -45,7 +45,7 @@ impl Worker {
     }
 
     /// Enables authorisation requests. The future serves them until the connection must close.
-    pub(super) fn serve_rights(
+    pub(super) fn serve_permissions(
         self: &Rc<Self>,
         socket: &Socket,
         client_id: ClientId,

@@ -273,7 +273,7 @@ impl Worker {
         let (worker, connection) = (Rc::clone(self), socket.connection);
         let (mut end, name) =
             (self.extension_logins.renew(connection, answer), user.extension.clone());
-        let answering = self.serve_rights(socket, client_id.clone(), user);
+        let answering = self.serve_permissions(socket, client_id.clone(), user);
         self.spawn_login(socket, async move {
             let mut extensions = worker.shared.extensions.watch();
             let removed = async {

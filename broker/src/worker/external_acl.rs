@@ -45,7 +45,7 @@ impl Worker {
         request: &AuthRequest,
         login: &Login,
     ) -> Result<Option<Box<Topics>>, RefusalReason> {
-        let grants = match login.rights() {
+        let grants = match login.permissions() {
             Permissions::Stored => return Ok(None),
             Permissions::Listed(grants) => Some(grants.clone()),
             Permissions::Remote => None,

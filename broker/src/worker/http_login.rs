@@ -124,7 +124,7 @@ async fn outside_may_read(
     let (username, client_id) = (in_realm(realm, login.stored_name()), HttpLogins::CLIENT_ID);
     policy.admits(Some(&username), client_id)?;
     let client = policy.authorizer(Some(&username), client_id);
-    Ok(match (login.rights(), login.topic_checks(client_id)) {
+    Ok(match (login.permissions(), login.topic_checks(client_id)) {
         _ if !client.is_asked(Action::Receive, topic) => client.allows(Action::Receive, topic),
         (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
         (_, Some(checks)) => {

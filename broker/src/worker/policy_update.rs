@@ -13,7 +13,7 @@ use broker_kinds::extensions::Loaded;
 use broker_kinds::schemas::Compiled;
 
 /// Maximum hook results queued for the worker, which handles them in one batch. Others wait.
-const RULINGS_MAX: usize = 256;
+const HOOK_RESULTS_MAX: usize = 256;
 
 /// Policies whose ACLs are active but not yet confirmed to the hub.
 #[derive(Default)]
@@ -47,20 +47,20 @@ pub(super) async fn follow_schemas(worker: Rc<Worker>) {
 /// Replaces the engine's hooks when extensions change, and delivers deferred hook results.
 pub(super) async fn follow_extensions(worker: Rc<Worker>) {
     let (mut changes, mut taken) = (worker.shared.extensions.watch(), Vec::new());
-    let (rulings, mut queue) = mpsc::channel(RULINGS_MAX);
+    let (hook_results, mut queue) = mpsc::channel(HOOK_RESULTS_MAX);
     changes.mark_changed();
     loop {
         tokio::select! {
             biased;
             Ok(()) = changes.changed() => {
                 let loaded = Arc::clone(&changes.borrow_and_update());
-                worker.engine.borrow_mut().set_hooks(loaded.hooks(worker.id().0.into(), &rulings));
+                worker.engine.borrow_mut().set_hooks(loaded.hooks(worker.id().0.into(), &hook_results));
                 worker.enforcing.extensions.replace(loaded);
                 worker.report_if_checked();
             }
-            _ = queue.recv_many(&mut taken, RULINGS_MAX) => {
-                for (ticket, ruling) in taken.drain(..) {
-                    worker.engine.borrow_mut().ruled(worker.now(), ticket, ruling);
+            _ = queue.recv_many(&mut taken, HOOK_RESULTS_MAX) => {
+                for (ticket, hook_result) in taken.drain(..) {
+                    worker.engine.borrow_mut().ruled(worker.now(), ticket, hook_result);
                 }
                 worker.flush.set();
                 tokio::task::yield_now().await;

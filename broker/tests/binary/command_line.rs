@@ -28,8 +28,8 @@ fn help_says_how_to_start() {
 
 #[test]
 fn check_accepts_a_good_file_and_names_what_is_wrong_in_a_bad_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(dir.path(), 1);
     let mut raw = config(&pki);
     let path = write_config(&pki, &raw, "broker");
     let path = path.to_str().unwrap();
@@ -46,14 +46,14 @@ fn check_accepts_a_good_file_and_names_what_is_wrong_in_a_bad_one() {
 
 #[test]
 fn a_broker_that_cannot_start_says_why_and_exits_1() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(dir.path(), 1);
     let path = write_config(&pki, &config(&pki), "broker");
     let path = path.to_str().unwrap();
     let (code, _, err) = run(&["run", "--config", path, "--name", "fleet"]);
     assert_eq!(code, Some(1));
     assert!(err.contains("{ordinal}") && err.contains("fleet-0"), "{err}");
-    std::fs::remove_file(folder.path().join("tls.key")).unwrap();
+    std::fs::remove_file(dir.path().join("tls.key")).unwrap();
     let (code, _, err) = run(&["run", "--config", path, "--name", "fleet-0"]);
     assert_eq!(code, Some(1));
     assert!(err.contains("tls.key") && err.contains("No such file"), "{err}");
@@ -61,8 +61,8 @@ fn a_broker_that_cannot_start_says_why_and_exits_1() {
 
 #[test]
 fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("mosquitto.conf");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("mosquitto.conf");
     let conf = path.to_str().unwrap();
     let (code, _, err) = run(&["-c", conf]);
     assert_eq!(code, Some(3));
@@ -73,7 +73,7 @@ fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
     assert!(code == Some(3) && err.contains(words), "{err}");
     assert_eq!(run(&["-c", conf, "--test-config"]).0, Some(3));
     // Its command line is Mosquitto's where the program is called so.
-    let name = folder.path().join("mosquitto");
+    let name = dir.path().join("mosquitto");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_mqtt-broker"), &name).unwrap();
     let code = |name: &std::path::Path, argument| {
         std::process::Command::new(name).arg(argument).output().unwrap().status.code()

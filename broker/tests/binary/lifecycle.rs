@@ -137,7 +137,7 @@ fn a_second_broker_on_the_same_data_directory_is_refused() {
     let mut second = broker.raw.clone();
     second.admin.as_mut().unwrap().listen.set_port(free_port());
     second.peers.as_mut().unwrap().listen.set_port(free_port());
-    let path = broker.pki.folder.join("second.toml");
+    let path = broker.pki.dir.join("second.toml");
     std::fs::write(&path, second.render()).unwrap();
     let output = crate::support::process::program()
         .args(["run", "--name", "fleet-0", "--config"])

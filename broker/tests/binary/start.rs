@@ -19,8 +19,8 @@ const OPEN: &str = "listener PORT 127.0.0.1\nallow_anonymous true\n";
 
 #[test]
 fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notify");
     let name = format!("dunlin-test-{}", std::process::id());
     for (variable, address) in [
         (path.to_str().unwrap().to_owned(), UnixAddress::from_pathname(&path).unwrap()),
@@ -52,8 +52,8 @@ fn systemd_is_told_when_clients_can_connect_at_a_reload_and_at_the_end() {
 
 #[test]
 fn systemds_watchdog_hears_that_the_broker_is_alive() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
     let broker = Mosquitto::new();
@@ -227,8 +227,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
 }
 
 #[test]
-fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_folder_is_that_users()
-{
+fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_dir_is_that_users() {
     let is_root = std::fs::metadata("/proc/self").unwrap().uid() == 0;
     let Some(mosquitto) = id_of("mosquitto").filter(|_| is_root) else {
         return test_kit::left_out("running as root, with Debian's package mosquitto");

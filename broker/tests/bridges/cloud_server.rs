@@ -40,16 +40,16 @@ pub(crate) struct Log {
 
 pub(crate) struct Cloud {
     pub(crate) pki: Pki,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     url: String,
     log: Arc<Mutex<Log>>,
 }
 
 impl Cloud {
     pub(crate) fn start(service: Service) -> Self {
-        let (folder, listener) =
+        let (dir, listener) =
             (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-        let (pki, log) = (Pki::new(folder.path(), 1), Arc::<Mutex<Log>>::default());
+        let (pki, log) = (Pki::new(dir.path(), 1), Arc::<Mutex<Log>>::default());
         pki.write("root.crt", pki.root_pem().as_bytes());
         let scheme = if service == Service::AwsSigned { "wss" } else { "mqtts" };
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
@@ -70,13 +70,13 @@ impl Cloud {
                 }
             }
         });
-        Self { pki, folder, url, log }
+        Self { pki, dir, url, log }
     }
 
     /// The keys of `[bridge.remote]`. `FILES` expands to the certificate directory.
     pub(crate) fn remote(&self, more: &str) -> String {
         let keys = format!("address = '{}'\ntls.ca_file = 'FILES/root.crt'\n{more}", self.url);
-        keys.replace("FILES", self.folder.path().to_str().unwrap())
+        keys.replace("FILES", self.dir.path().to_str().unwrap())
     }
 
     /// Fails if a client has broken a rule.
@@ -90,13 +90,13 @@ impl Cloud {
 fn tls(pki: &Pki) -> Result<ServerConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(pki.folder.join("peer-ca.crt"))?)?;
+    roots.add(CertificateDer::from_pem_file(pki.dir.join("peer-ca.crt"))?)?;
     let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-    let chain = CertificateDer::pem_file_iter(pki.folder.join("tls.crt"))?.flatten().collect();
+    let chain = CertificateDer::pem_file_iter(pki.dir.join("tls.crt"))?.flatten().collect();
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients.allow_unauthenticated().build()?)
-        .with_single_cert(chain, PrivateKeyDer::from_pem_file(pki.folder.join("tls.key"))?)?;
+        .with_single_cert(chain, PrivateKeyDer::from_pem_file(pki.dir.join("tls.key"))?)?;
     config.alpn_protocols = vec![b"x-amzn-mqtt-ca".into()];
     Ok(config)
 }

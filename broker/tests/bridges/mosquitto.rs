@@ -182,7 +182,7 @@ fn properties_qos_0_and_large_payloads_cross_and_the_will_is_published() {
 }
 
 #[test]
-fn a_message_that_the_far_side_refuses_is_a_dead_letter_and_the_next_one_crosses() {
+fn a_message_that_the_remote_broker_refuses_is_a_dead_letter_and_the_next_one_crosses() {
     for (limit, version, reason) in [
         ("max_packet_size", "5.0", "the remote broker's limit is 500"),
         ("message_size_limit", "5.0", "remote broker refused"),
@@ -235,8 +235,8 @@ fn the_second_address_serves_until_the_first_is_back() {
 
 #[test]
 fn tls_checks_the_name_of_the_host() {
-    let folder = tempfile::tempdir().unwrap();
-    let (pki, port, files) = (Pki::new(folder.path(), 0), free_port(), folder.path().display());
+    let dir = tempfile::tempdir().unwrap();
+    let (pki, port, files) = (Pki::new(dir.path(), 0), free_port(), dir.path().display());
     pki.write("root.crt", pki.root_pem().as_bytes());
     let listener = |host| {
         format!("listener {port} {host}\ncertfile {files}/tls.crt\nkeyfile {files}/tls.key\n")
@@ -259,7 +259,7 @@ fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
         "issue bridge
         openssl req -new -x509 -nodes -newkey rsa:2048 -keyout own.key -out own.crt -subj /CN=appliance"
     ) else { return };
-    let (port, files) = (free_port(), openssl.folder().display());
+    let (port, files) = (free_port(), openssl.dir().display());
     let Some(far) = real_mosquitto(&format!(
         "listener {port} 127.0.0.1\ncertfile {files}/own.crt\nkeyfile {files}/own.key\n\
          cafile {files}/ca.crt\nrequire_certificate true"

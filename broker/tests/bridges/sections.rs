@@ -25,7 +25,7 @@ fn connected(far: SocketAddr, lines: &str) -> (Mosquitto, Proxy) {
 }
 
 #[test]
-fn a_far_side_that_has_lost_everything_gets_the_state_and_the_retained_messages_again() {
+fn a_remote_broker_that_has_lost_everything_gets_the_state_and_the_retained_messages_again() {
     let Some(mut far) = real_mosquitto("") else { return };
     let (near, _link) = connected(far.address, "topic state out 1 \"\" up/\ntopic kept out 1");
     publish(near.address, &[retained("kept", "1")]);

@@ -27,16 +27,16 @@ fn refusals(broker: &Broker, message: &str, common_name: &str) -> Vec<Value> {
 
 /// Of another cluster, with certificates of the same authority.
 fn foreigner(cluster: &[Broker]) -> Broker {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = cluster[0].pki.same_authority(folder.path());
-    Broker::stranger(Path::new(PROGRAM), folder, pki, 7, OTHER_CLUSTER_ID, &[&cluster[0]])
+    let dir = tempfile::tempdir().unwrap();
+    let pki = cluster[0].pki.same_authority(dir.path());
+    Broker::stranger(Path::new(PROGRAM), dir, pki, 7, OTHER_CLUSTER_ID, &[&cluster[0]])
 }
 
 /// Says that it is of this cluster, with certificates of another authority.
 fn impostor(cluster: &[Broker]) -> Broker {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(folder.path(), 0);
-    Broker::stranger(Path::new(PROGRAM), folder, pki, 8, CLUSTER_ID, &[&cluster[0]])
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(dir.path(), 0);
+    Broker::stranger(Path::new(PROGRAM), dir, pki, 8, CLUSTER_ID, &[&cluster[0]])
 }
 
 #[test]

@@ -103,9 +103,9 @@ impl Mixed {
     /// Checks that this binary restores the first broker's backup with the same ACLs.
     fn restores_into(&self, program: &Path) {
         let (_, backup) = self.brokers[0].call_bytes("GET", path::BACKUP, b"");
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(folder.path(), 1);
-        let broker = Broker::stranger(program, folder, pki, 0, CLUSTER_ID, &[]);
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path(), 1);
+        let broker = Broker::stranger(program, dir, pki, 0, CLUSTER_ID, &[]);
         let (code, answer) = broker.call_bytes("POST", path::RESTORE, &backup);
         assert_eq!(code, 200, "{}", String::from_utf8_lossy(&answer));
         broker.until_enforced(&self.policy.revision().to_string());
@@ -113,9 +113,9 @@ impl Mixed {
 
     /// Checks that rollback to a binary below the cluster's feature level fails with a clear error.
     fn refuses(&self, older: &Path) {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = self.brokers[0].pki.same_authority(folder.path());
-        let _late = Broker::stranger(older, folder, pki, 3, CLUSTER_ID, &[&self.brokers[0]]);
+        let dir = tempfile::tempdir().unwrap();
+        let pki = self.brokers[0].pki.same_authority(dir.path());
+        let _late = Broker::stranger(older, dir, pki, 3, CLUSTER_ID, &[&self.brokers[0]]);
         let line = eventually("the older broker is named", || {
             let lines = self.brokers[0].process.lines();
             lines.into_iter().find(|line| line["kind"] == "feature_level")
@@ -229,7 +229,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 }
 
 #[test]
-fn the_stored_folders_of_released_stand_alone_brokers_open() {
+fn the_stored_dirs_of_released_stand_alone_brokers_open() {
     for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832"] {
         let broker = Mosquitto::new();
         test_kit::unpack(&format!("{version}-alone"), broker.directory.path());

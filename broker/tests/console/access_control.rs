@@ -112,9 +112,9 @@ fn a_cluster_enforces_edits_keeps_owners_apart_and_shows_no_hash() {
         [facts(0), facts(1)],
         [json!(["pump", "operator", false]), json!(["valve", "console", true])]
     );
-    let rights = ok(path::RIGHTS_EFFECTIVE, json!({"username": "valve", "client_id": "v"}));
-    assert_eq!(rights["roles"][0]["acls"][0]["topic"], "own/%u");
-    assert_eq!(rights["allowed_by_default"], json!(["receive", "unsubscribe"]));
+    let permissions = ok(path::RIGHTS_EFFECTIVE, json!({"username": "valve", "client_id": "v"}));
+    assert_eq!(permissions["roles"][0]["acls"][0]["topic"], "own/%u");
+    assert_eq!(permissions["allowed_by_default"], json!(["receive", "unsubscribe"]));
     let asked =
         json!({"username": "valve", "client_id": "v", "action": "publish", "topic": "own/valve"});
     let decision = ok(path::POLICY_EXPLAIN, asked);
@@ -249,12 +249,12 @@ fn definitions_and_trials_show_no_secret_and_reading_dead_letters_is_audited() {
     let mistake = lone.ok(path::RULES_TEST, &json!({"sql": "SELECT\n  nothing(1) FROM \"a\""}));
     assert_eq!((&mistake["error"]["line"], &mistake["error"]["column"]), (&json!(2), &json!(3)));
     // The broker's environment sets this variable to its own directory.
-    let folder = lone.broker.path("tmp").display().to_string();
+    let dir = lone.broker.path("tmp").display().to_string();
     for field in ["getenv('TMPDIR')", "jq('env', payload)", "jq('$ENV', payload)"] {
         let sql = format!("SELECT {field} AS found FROM \"a\"");
         let tried =
             lone.ok(path::RULES_TEST, &json!({"sql": sql, "messages": [message("a", "1")]}));
-        assert!(!tried.to_string().contains(&folder), "{tried}");
+        assert!(!tried.to_string().contains(&dir), "{tried}");
     }
 
     lone.ok(path::DEAD_LETTERS_LIST, &json!({"name": "hot"}));

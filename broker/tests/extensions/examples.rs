@@ -57,8 +57,8 @@ fn toolchains() -> Option<PathBuf> {
 /// An example's module. It is built again only if one of its sources has changed.
 /// `build` gives the command that writes it to a file.
 fn built(example: &str, sources: &[&str], build: impl FnOnce(&OsStr) -> Command) -> Vec<u8> {
-    let folder = root().join(format!("examples/extension-{example}"));
-    let text = Vec::from_iter(sources.iter().flat_map(|it| fs::read(folder.join(it)).unwrap()));
+    let dir = root().join(format!("examples/extension-{example}"));
+    let text = Vec::from_iter(sources.iter().flat_map(|it| fs::read(dir.join(it)).unwrap()));
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let file = cache.join(format!("extension-{example}-{}.wasm", digest(&text)));
     if !file.exists() {
@@ -66,7 +66,7 @@ fn built(example: &str, sources: &[&str], build: impl FnOnce(&OsStr) -> Command)
         // A build that is interrupted must leave nothing under the final name.
         let scratch = tempfile::tempdir_in(cache).unwrap();
         let module = scratch.path().join("module.wasm");
-        run(build(module.as_os_str()).current_dir(folder));
+        run(build(module.as_os_str()).current_dir(dir));
         fs::rename(module, &file).unwrap();
     }
     fs::read(file).unwrap()
@@ -113,7 +113,7 @@ fn login_service() -> Web {
 /// Everybody may read, and only the group `pumps` may publish.
 fn start([login, timestamp, no_wildcards]: &[Vec<u8>; 3], service: &Web) -> Rig {
     let mut rig = Rig::new();
-    let (rights, key) = (rig.path("rights.json"), rig.path("key"));
+    let (permissions, key) = (rig.path("rights.json"), rig.path("key"));
     let acl = json!({"acltype": "publishClientSend", "topic": "#", "allow": true});
     let document = json!({
         "defaultACLAccess": {"publishClientSend": false, "publishClientReceive": true, "subscribe": true},
@@ -121,9 +121,9 @@ fn start([login, timestamp, no_wildcards]: &[Vec<u8>; 3], service: &Web) -> Rig 
         "groups": [{"groupname": "pumps", "roles": [{"rolename": "report"}]}],
         "roles": [{"rolename": "report", "acls": [acl]}],
     });
-    fs::write(&rights, document.to_string()).unwrap();
+    fs::write(&permissions, document.to_string()).unwrap();
     fs::write(&key, "sesame\n").unwrap();
-    rig.replace("[policy]\n", &format!("[policy]\ndocument = {rights:?}\n"));
+    rig.replace("[policy]\n", &format!("[policy]\ndocument = {permissions:?}\n"));
     let (url, server) = (service.url("/login"), service.url(""));
     // Go has the default fuel.
     let keys = format!(

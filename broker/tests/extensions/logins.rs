@@ -30,8 +30,8 @@ fn cluster() -> (Vec<Broker>, Policy) {
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let roles = vec![RoleAssignment::new("pumps")];
     let group = Group { name: "pumps".into(), roles, ..Group::default() };
-    let rights = vec![Record::Role(role), Record::Group(group)];
-    let policy = change(&brokers, &policy(&["pump"]), rights, Vec::new());
+    let permissions = vec![Record::Role(role), Record::Group(group)];
+    let policy = change(&brokers, &policy(&["pump"]), permissions, Vec::new());
     (brokers, policy)
 }
 

@@ -61,8 +61,8 @@ fn each_line_of_a_batch_has_its_result_and_a_repeat_publishes_only_what_is_missi
     check(&first, 207, "one object per line");
     assert_eq!(column(&first, "line"), json!([1, 3, 4, 5]));
     assert_eq!(column(&first, "status"), json!([200, 400, 422, 200]));
-    let mended = batch.replace("topik", "topic").replace("true", "7");
-    let second = curl.key("k").post("/topics?qos=1", &mended);
+    let repaired = batch.replace("topik", "topic").replace("true", "7");
+    let second = curl.key("k").post("/topics?qos=1", &repaired);
     assert_eq!(
         (second.status(), column(&second, "repeated")),
         (200, json!([true, null, null, true]))

@@ -86,7 +86,7 @@ fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_re
 }
 
 #[test]
-fn who_connects_after_a_hang_up_has_the_new_rights_at_once() {
+fn who_connects_after_a_hang_up_has_the_new_permissions_at_once() {
     let mut broker = Mosquitto::new();
     broker.write("acl", "topic 0\n");
     broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
@@ -196,7 +196,7 @@ fn what_is_imported_is_the_configuration_that_runs_and_keeps_what_is_retained() 
 }
 
 #[test]
-fn a_certificate_names_its_client_and_its_rights() {
+fn a_certificate_names_its_client_and_its_permissions() {
     let mut broker = Mosquitto::new();
     let pki = Pki::new(broker.directory.path(), 0);
     broker.write("acl", "pattern write devices/%u\nuser camera\ntopic extra\n");

@@ -145,7 +145,7 @@ fn a_packet_may_be_as_small_and_a_topic_as_deep_as_with_mosquitto() {
 }
 
 #[test]
-fn brokers_that_share_a_folder_keep_their_messages_apart() {
+fn brokers_that_share_a_dir_keep_their_messages_apart() {
     let mut brokers = ["one.db", "two.db"].map(|file| {
         let broker = Mosquitto::new();
         (broker, format!("listener PORT 127.0.0.1\nallow_anonymous true\npersistence true\npersistence_file {file}\n"))

@@ -32,7 +32,7 @@ pub(super) fn log_in(broker: &Mosquitto, user: &str) -> Client {
 }
 
 /// For each topic, `w` if the user may publish and `s` if it may subscribe.
-pub(super) fn rights<const N: usize>(
+pub(super) fn permissions<const N: usize>(
     broker: &Mosquitto,
     user: &str,
     topics: [&str; N],
@@ -98,7 +98,7 @@ fn home_assistant_enforces_its_acl_file_when_nobody_is_a_superuser() {
     let (broker, _web) = home_assistant(403, "", acl);
     assert_receives(&broker, "homeassistant", "lamp");
     log_in(&broker, "homeassistant").subscribe("$share/group/lamp", 0);
-    assert_eq!(rights(&broker, "person", ["lamp", "person"]), ["", "s"]);
+    assert_eq!(permissions(&broker, "person", ["lamp", "person"]), ["", "s"]);
     let mut addons = log_in(&broker, "addons");
     assert_eq!(publish(&mut addons, "lamp", false), NOT_AUTHORIZED);
     broker.write("acl", "user addons\ntopic lamp\n");
@@ -110,8 +110,8 @@ fn home_assistant_enforces_its_acl_file_when_nobody_is_a_superuser() {
 fn the_acl_file_of_mosquitto_binds_the_superusers_of_home_assistant() {
     let (broker, _web) =
         home_assistant(200, "acl_file acl", "user person\ntopic a\nuser addons\ntopic b\n");
-    assert_eq!(rights(&broker, "person", ["a", "b"]), ["ws", "s"]);
-    assert_eq!(rights(&broker, "addons", ["a", "b"]), ["s", "ws"]);
+    assert_eq!(permissions(&broker, "person", ["a", "b"]), ["ws", "s"]);
+    assert_eq!(permissions(&broker, "addons", ["a", "b"]), ["s", "ws"]);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn chirpstack_carries_an_uplink_to_an_application_and_its_downlink_to_the_gatewa
     pass(&mut gateway, "gateway/0102030405060708/event/ack", &mut network);
     let topics =
         ["gateway/7/event/up", "gateway/7/command/down", "application/1/device/0b/event/up"];
-    assert_eq!(rights(&broker, "chirpstack_gw", topics), ["w", "s", ""]);
+    assert_eq!(permissions(&broker, "chirpstack_gw", topics), ["w", "s", ""]);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn the_users_of_chirpstack_get_their_applications_by_password_or_token() {
     let topics = ["application/1/up", "application/2/up", "gateway/7/up"];
     for (user, expected) in [("ann", ["ws", "", ""]), ("root", ["ws"; 3])] {
         for user in [user, &token("shared", user)] {
-            assert_eq!(rights(&broker, user, topics), expected, "{user}");
+            assert_eq!(permissions(&broker, user, topics), expected, "{user}");
             assert_receives(&broker, user, topics[0]);
         }
     }
@@ -253,7 +253,7 @@ fn a_user_of_postgresql_may_have_many_thousands_of_topics() {
     let broker = start(&conf, &[]);
     let topics =
         ["tenants/north/6000/device/a", "tenants/north/6001/device/a", "tenants/north/1/other/a"];
-    assert_eq!(rights(&broker, "ann", topics), ["ws", "", ""]);
+    assert_eq!(permissions(&broker, "ann", topics), ["ws", "", ""]);
     let mut watcher = broker.client("7", Some("ann"), b"secret");
     watcher.subscribe("tenants/north/7/7/#", 0);
     watcher.subscribe("tenants/north/8/7/#", 0);
@@ -263,7 +263,7 @@ fn a_user_of_postgresql_may_have_many_thousands_of_topics() {
     // Each access has a query of its own. A change of several could reach the broker in two steps.
     postgres.sql("UPDATE acls SET denied = 2 WHERE topic LIKE '%/6000/%'");
     watcher.until_closed();
-    assert_eq!(rights(&broker, "ann", [topics[0]]), ["s"]);
+    assert_eq!(permissions(&broker, "ann", [topics[0]]), ["s"]);
 }
 
 #[test]
@@ -280,8 +280,8 @@ fn the_queries_of_postgresql_may_select_what_the_plugin_takes() {
            @pg_superquery SELECT sum(admin) FROM users WHERE name = $1\n\
            @pg_aclquery SELECT device FROM users WHERE name = $1 AND $2 = $2";
     let broker = start(&conf, &[]);
-    assert_eq!(rights(&broker, "ann", [id, "other"]), ["ws", ""]);
-    assert_eq!(rights(&broker, "root", [id, "other"]), ["ws", "ws"]);
+    assert_eq!(permissions(&broker, "ann", [id, "other"]), ["ws", ""]);
+    assert_eq!(permissions(&broker, "root", [id, "other"]), ["ws", "ws"]);
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn the_sets_of_redis_match_as_in_the_plugin() {
         redis.server.port()
     );
     let broker = start(&conf, &[]);
-    assert_eq!(rights(&broker, "ann", ["own/device", "all/device"]), ["", "w"]);
+    assert_eq!(permissions(&broker, "ann", ["own/device", "all/device"]), ["", "w"]);
     log_in(&broker, "ann").subscribe("$SYS/broker/uptime", 0);
     log_in(&broker, "bob").subscribe("$share/group/a", 0);
 }
@@ -314,9 +314,9 @@ fn mysql_gives_each_access_its_topics_or_all_without_an_acl_query() {
     let conf = connection("mysql", mysql.server.port())
         + "@backends mysql\n@mysql_userquery SELECT hash FROM users WHERE name = ?\n";
     let topics = ["up/ann-device", "down", "other"];
-    assert_eq!(rights(&start(&conf, &[]), "ann", topics), ["ws"; 3]);
+    assert_eq!(permissions(&start(&conf, &[]), "ann", topics), ["ws"; 3]);
     let conf = conf + "@mysql_aclquery SELECT topic FROM acls WHERE name = ? AND rw = ?";
-    assert_eq!(rights(&start(&conf, &[]), "ann", topics), ["w", "s", ""]);
+    assert_eq!(permissions(&start(&conf, &[]), "ann", topics), ["w", "s", ""]);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn a_user_whom_redis_refuses_may_be_admitted_by_ldap() {
     for (user, expected) in
         [("ann", ["w", "s", ""]), ("root", ["ws"; 3]), ("bob", ["", "", "ws"]), ("boss", ["ws"; 3])]
     {
-        assert_eq!(rights(&broker, user, ["a", "b", "c"]), expected, "{user}");
+        assert_eq!(permissions(&broker, user, ["a", "b", "c"]), expected, "{user}");
     }
     assert_eq!(broker.refusal(Some("bob"), b"wrong"), NOT_AUTHORIZED);
 }

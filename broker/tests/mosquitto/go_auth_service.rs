@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use super::go_auth::{NOT_AUTHORIZED, assert_receives, hash, log_in, rights, start};
+use super::go_auth::{NOT_AUTHORIZED, assert_receives, hash, log_in, permissions, start};
 use crate::support::client::{
     CONNACK, Client, DISCONNECT, connect_with, delayed_will, publish_qos1,
 };
@@ -97,7 +97,7 @@ fn the_service_is_asked_once_about_each_access_while_its_answer_is_cached() {
         )
     };
     assert_eq!(service.take_checks(), [4, 2, 1].map(check));
-    assert_eq!(rights(&service.broker, "ann", ["bob/a"]), [""]);
+    assert_eq!(permissions(&service.broker, "ann", ["bob/a"]), [""]);
     let mut ann = log_in(&service.broker, "ann");
     ann.subscribe("ann/#", 0);
     ann.publish("ann/unreadable", b"");
@@ -125,7 +125,7 @@ fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_all
     let passwords = format!("ann:{}\n", hash());
     let service =
         Service::start("http", more, &[("pw", &passwords), ("acl", "user ann\ntopic own")]);
-    assert_eq!(rights(&service.broker, "ann", ["own"]), ["ws"]);
+    assert_eq!(permissions(&service.broker, "ann", ["own"]), ["ws"]);
     assert_eq!(publish(&mut log_in(&service.broker, "ann"), "a&b", false), NOT_AUTHORIZED);
     let form = json!("username=ann&clientid=device&topic=a%26b&acc=2");
     assert_eq!(service.take_checks(), [(String::new(), form)]);
@@ -198,17 +198,17 @@ fn a_will_is_published_while_the_service_allows_its_topic() {
 }
 
 #[test]
-fn in_the_remote_mode_the_service_alone_judges_a_token_of_any_form() {
+fn in_the_remote_mode_the_service_alone_evaluates_a_token_of_any_form() {
     let service = Service::start("jwt", "@jwt_mode remote", &[]);
     let signed = hs256("unknown", &json!({"sub": "ann"}));
     for token in ["opaque-key", &signed] {
-        assert_eq!(rights(&service.broker, token, ["ann/a", "bob/a"]), ["ws", ""]);
+        assert_eq!(permissions(&service.broker, token, ["ann/a", "bob/a"]), ["ws", ""]);
         let first = json!({"clientid": "device", "topic": "ann/a", "acc": 2});
         assert_eq!(service.take_checks()[0], (format!("Bearer {token}"), first));
         assert_eq!(service.broker.lines_with(token), [""; 0]);
     }
     service.broker.log("'ann'");
-    assert_eq!(rights(&service.broker, "root", ["bob/a"]), ["ws"]);
+    assert_eq!(permissions(&service.broker, "root", ["bob/a"]), ["ws"]);
     assert_eq!(service.broker.refusal(Some("withdrawn"), b"any"), NOT_AUTHORIZED);
     service.broker.log("(token)");
     assert_eq!(service.broker.lines_with("withdrawn"), [""; 0]);

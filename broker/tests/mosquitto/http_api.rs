@@ -38,7 +38,7 @@ fn json_of(http: SocketAddr, path: &str) -> Value {
 }
 
 #[test]
-fn the_http_api_tells_version_listeners_and_numbers_and_serves_its_folder_alone() {
+fn the_http_api_tells_version_listeners_and_numbers_and_serves_its_dir_alone() {
     let mut broker = Mosquitto::new();
     std::fs::create_dir_all(broker.path("www/sub")).unwrap();
     let long = "0123456789".repeat(20_000);

@@ -34,11 +34,11 @@ struct Two {
 impl Two {
     fn start(more: &str) -> Self {
         let mut broker = Mosquitto::new();
-        let folder = |name: &str| {
+        let dir = |name: &str| {
             std::fs::create_dir(broker.path(name)).unwrap();
             Pki::new(&broker.path(name), 0)
         };
-        let (inner, outer) = (folder("inner"), folder("outer"));
+        let (inner, outer) = (dir("inner"), dir("outer"));
         let outer_port = free_port();
         broker.write("inner/passwd", BOB);
         broker.write("inner/acl", "user bob\ntopic plant/a\n");
@@ -73,7 +73,7 @@ const INNER_CA: &str = "inner/ca.crt";
 const OUTER_CA: &str = "outer/ca.crt";
 
 #[test]
-fn mosquittos_clients_find_each_listeners_own_certificate_passwords_rights_and_topics() {
+fn mosquittos_clients_find_each_listeners_own_certificate_passwords_permissions_and_topics() {
     let two = Two::start("");
     for (pki, name) in [(&two.inner, INNER_CA), (&two.outer, OUTER_CA)] {
         two.broker.write(name, pki.root_pem());

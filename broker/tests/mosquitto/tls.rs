@@ -111,7 +111,7 @@ fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alo
 }
 
 #[test]
-fn clients_of_the_authorities_of_a_file_and_of_a_folder_are_let_in_but_those_that_are_revoked() {
+fn clients_of_the_authorities_of_a_file_and_of_a_dir_are_let_in_but_those_that_are_revoked() {
     let Some((mut broker, openssl)) = with_certificates(
         "for name in one gone two three; do openssl ecparam -name prime256v1 -genkey -out $name.key; done
         issue server; issue one; issue gone; cp ca.crt first.crt

@@ -212,8 +212,8 @@ fn text_in_a_websocket_ends_only_that_connection() {
 
 #[test]
 fn mqtt_goes_through_a_unix_socket() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("mqtt.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("mqtt.sock");
     let node = node(Protocol::Mqtt, |listener| listener.bind = Bind::Unix(path.clone()));
     let unix = UnixStream::connect(&path).unwrap();
     unix.set_read_timeout(Some(DEADLINE)).unwrap();

@@ -177,7 +177,7 @@ async fn peers_are_found_by_the_endpoint_slices_of_a_service_and_stay_when_its_s
 pub(crate) struct Etcd {
     _process: Process,
     address: SocketAddr,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Etcd {
@@ -195,19 +195,19 @@ impl Etcd {
         peers: SocketAddr,
         tls: &[&str],
     ) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let (url, peer_url) = (format!("{scheme}://{address}"), format!("http://{peers}"));
         let mut command = Command::new(program);
         command
-            .args(["--data-dir", folder.path().to_str().unwrap()])
+            .args(["--data-dir", dir.path().to_str().unwrap()])
             .args(["--listen-client-urls", &url, "--advertise-client-urls", &url])
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .args(["--initial-cluster", &format!("default={peer_url}")])
             .args(tls)
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        Self { _process: Process::spawn(&mut command).unwrap(), address, _folder: folder }
+        Self { _process: Process::spawn(&mut command).unwrap(), address, _dir: dir }
     }
 
     fn try_post(&self, path: &str, body: &str) -> Option<String> {
@@ -270,8 +270,8 @@ async fn who_asks_etcd_logs_in_and_a_wrong_password_is_named() {
     etcd.post("/v3/auth/role/add", r#"{"name":"root"}"#);
     etcd.post("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#);
     etcd.post("/v3/auth/enable", "{}");
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("password");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("password");
     std::fs::write(&file, "wrong\n").unwrap();
     let ca = PeerCa::new();
     let (a, b) = (peer(&ca, 1, "a").await, peer(&ca, 2, "b").await);

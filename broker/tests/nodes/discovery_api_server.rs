@@ -41,8 +41,8 @@ impl Admin {
 #[tokio::test]
 async fn a_real_api_server_is_listed_and_watched_and_a_wrong_token_is_named() {
     let Some(admin) = Admin::read() else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let token_file = folder.path().join("token");
+    let dir = tempfile::tempdir().unwrap();
+    let token_file = dir.path().join("token");
     std::fs::write(&token_file, "wrong").unwrap();
     let service = format!("fleet-{}", std::process::id());
     let server = Server { is_tls: true, host: "127.0.0.1".to_owned(), port: admin.port };

@@ -11,8 +11,8 @@ use super::discovery::{Etcd, peer, problem, registered};
 use super::links::End;
 
 /// A file of this name and content.
-fn file(folder: &Path, name: &str, content: &str) -> PathBuf {
-    let path = folder.join(name);
+fn file(dir: &Path, name: &str, content: &str) -> PathBuf {
+    let path = dir.join(name);
     std::fs::write(&path, content).unwrap();
     path
 }
@@ -20,13 +20,13 @@ fn file(folder: &Path, name: &str, content: &str) -> PathBuf {
 #[tokio::test]
 async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either_is_named() {
     let Some(program) = test_kit::program("etcd") else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
     let (etcd_ca, foreign_ca) = (PeerCa::new(), PeerCa::new());
-    let trusted = file(folder, "ca.crt", &etcd_ca.0.pem);
-    let foreign = file(folder, "foreign-ca.crt", &foreign_ca.0.pem);
+    let trusted = file(dir, "ca.crt", &etcd_ca.0.pem);
+    let foreign = file(dir, "foreign-ca.crt", &foreign_ca.0.pem);
     let [etcd, mine, other] = [("etcd", &etcd_ca), ("mine", &etcd_ca), ("other", &foreign_ca)]
-        .map(|(name, ca)| ca.issue(name, "127.0.0.1").write(folder, name));
+        .map(|(name, ca)| ca.issue(name, "127.0.0.1").write(dir, name));
     let [address, peers] = [(); 2].map(|()| test_kit::free_address());
     let options =
         [("--cert-file", &etcd.0), ("--key-file", &etcd.1), ("--trusted-ca-file", &trusted)];

@@ -104,7 +104,7 @@ pub(crate) async fn three(cluster: &Cluster) -> [Node; 3] {
 }
 
 #[tokio::test]
-async fn a_cluster_is_founded_on_one_node_and_grows_to_three() {
+async fn a_cluster_is_bootstrapped_on_one_node_and_grows_to_three() {
     let cluster = Cluster::with_timing(3, steady());
     let nodes = [cluster.start(0).await, cluster.start(1).await, cluster.start(2).await];
     for node in &nodes {

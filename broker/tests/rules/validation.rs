@@ -148,7 +148,7 @@ fn the_will_of_a_durable_session_meets_a_schema_that_came_after_it_also_after_a_
 }
 
 #[test]
-fn a_delayed_message_of_the_state_is_judged_when_it_is_due() {
+fn a_delayed_message_of_the_state_is_evaluated_when_it_is_due() {
     let broker = Single::started(&schema(DIVERT));
     let mut watcher = watcher(&broker);
     broker.publish("$delayed/1/out/checked", &["10", "1"]);

@@ -66,7 +66,7 @@ fn definitions_come_from_files_in_any_encoding_with_their_imports() {
 }
 
 #[test]
-fn a_broken_or_incompatible_edit_is_refused_in_words_and_the_schema_in_force_stays() {
+fn a_broken_or_incompatible_edit_is_refused_in_words_and_the_schema_in_effect_stays() {
     let (first, narrower) =
         (json_schema(TEMPERATURE), json_schema(&TEMPERATURE.replace("200", "9")));
     let broker = Single::started(&table("t", "", &[&first]));

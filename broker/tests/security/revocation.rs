@@ -172,11 +172,11 @@ fn a_broker_that_was_down_or_is_restored_refuses_from_its_first_answer() {
     let backup = eventually("a backup", || {
         Some(brokers[2].call_bytes("GET", path::BACKUP, b"")).filter(|answer| answer.0 == 200)
     });
-    let folder = tempfile::tempdir().unwrap();
-    let pki = brokers[0].pki.same_authority(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pki = brokers[0].pki.same_authority(dir.path());
     let program = brokers[0].process.binary.clone();
     drop(brokers);
-    let restored = Broker::stranger(&program, folder, pki, 0, test_servers::CLUSTER_ID, &[]);
+    let restored = Broker::stranger(&program, dir, pki, 0, test_servers::CLUSTER_ID, &[]);
     assert_eq!(restored.call_bytes("POST", path::RESTORE, &backup.1).0, 200);
     assert_eq!(device.knock(&restored, "thief").0, NOT_AUTHORIZED);
     Device::new(&restored.pki).enter(&restored, "other");

@@ -78,7 +78,7 @@ fn has_all(broker: &Broker) {
 }
 
 #[test]
-fn a_cluster_is_founded_from_a_backup_with_all_it_had_and_keeps_it() {
+fn a_cluster_is_bootstrapped_from_a_backup_with_all_it_had_and_keeps_it() {
     let before = full();
     let backup = backup(&before);
     let applied = before.status().raft.last_applied_index.unwrap();
@@ -209,9 +209,9 @@ fn what_can_not_be_restored_is_refused_and_the_broker_stays_empty() {
 #[test]
 fn a_backup_of_another_cluster_is_restored_only_where_that_is_asked_for() {
     let backup = backup(&full());
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(folder.path(), 1);
-    let other = Broker::stranger(Path::new(PROGRAM), folder, pki, 0, "01KANOTHER", &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(dir.path(), 1);
+    let other = Broker::stranger(Path::new(PROGRAM), dir, pki, 0, "01KANOTHER", &[]);
     let body = refused(&other, path::RESTORE, &backup);
     assert_eq!(body.reason, Reason::ForeignBackup);
     assert!(body.message.contains("01KANOTHER") && body.message.contains("allow_foreign=true"));

@@ -43,13 +43,13 @@ int fsync(int descriptor)
 "#;
 
 /// A program that runs the broker so that its fsync fails while `switch` is there.
-fn program(folder: &Path, switch: &Path) -> PathBuf {
-    let (source, library) = (folder.join("failing.c"), folder.join("failing.so"));
+fn program(dir: &Path, switch: &Path) -> PathBuf {
+    let (source, library) = (dir.join("failing.c"), dir.join("failing.so"));
     fs::write(&source, FAILING).unwrap();
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source);
     assert!(compiler.status().unwrap().success(), "a C compiler is needed");
-    let program = folder.join("broker");
+    let program = dir.join("broker");
     let script = format!(
         "#!/bin/sh\nexport LD_PRELOAD={} SYNC_FAILS_WITH={}\nexec {PROGRAM} \"$@\"\n",
         library.display(),
@@ -67,10 +67,10 @@ fn retain(client: &mut Client, payload: &[u8]) {
 
 #[test]
 fn a_failed_fsync_ends_the_process_and_what_it_did_not_keep_is_not_acknowledged() {
-    let folder = tempfile::tempdir().unwrap();
-    let switch = folder.path().join("fails");
+    let dir = tempfile::tempdir().unwrap();
+    let switch = dir.path().join("fails");
     // Early: a process that another test starts meanwhile keeps the script busy until its exec.
-    let failing = program(folder.path(), &switch);
+    let failing = program(dir.path(), &switch);
     let mut broker = Broker::founded();
     broker.process.stop();
     broker.process.binary = failing;

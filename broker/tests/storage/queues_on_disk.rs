@@ -93,9 +93,9 @@ fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_
     drop(client);
     let mut publisher = returning(&broker, "publisher");
     publisher.publish_acknowledged("t/0", &payload(0, 0));
-    let folder = broker.path("data/segments");
+    let dir = broker.path("data/segments");
     let file = eventually("the message is on the disk", || {
-        let file = fs::read_dir(&folder).ok()?.next()?.ok()?.path();
+        let file = fs::read_dir(&dir).ok()?.next()?.ok()?.path();
         (fs::metadata(&file).ok()?.len() > BYTES as u64).then_some(file)
     });
     eventually("it has left the memory", || number(broker.metrics, "durable_cache_bytes") == 0);

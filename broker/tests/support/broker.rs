@@ -29,21 +29,21 @@ pub(crate) struct Broker {
     pub(crate) raw: RawConfig,
     name: String,
     administrator: Arc<ClientConfig>,
-    _folder: Arc<tempfile::TempDir>,
+    _dir: Arc<tempfile::TempDir>,
 }
 
 impl Broker {
     /// A broker alone: started, not founded.
     pub(crate) fn start() -> Self {
-        let folder = Arc::new(tempfile::tempdir().unwrap());
-        let pki = Arc::new(Pki::new(folder.path(), 1));
+        let dir = Arc::new(tempfile::tempdir().unwrap());
+        let pki = Arc::new(Pki::new(dir.path(), 1));
         let raw = config(&pki);
-        Self::spawn(Path::new(PROGRAM), &folder, &pki, raw, 0)
+        Self::spawn(Path::new(PROGRAM), &dir, &pki, raw, 0)
     }
 
     fn spawn(
         program: &Path,
-        folder: &Arc<tempfile::TempDir>,
+        dir: &Arc<tempfile::TempDir>,
         pki: &Arc<Pki>,
         raw: RawConfig,
         ordinal: usize,
@@ -51,8 +51,8 @@ impl Broker {
         let name = format!("fleet-{ordinal}");
         let launcher = Launcher::new(program).env("DUNLIN_NAME", &name);
         let process = Process { launcher, admin: admin(&raw).listen };
-        let (administrator, pki, _folder) = (pki.administrator(), pki.clone(), folder.clone());
-        let mut broker = Self { process, raw, name, administrator, pki, _folder };
+        let (administrator, pki, _dir) = (pki.administrator(), pki.clone(), dir.clone());
+        let mut broker = Self { process, raw, name, administrator, pki, _dir };
         broker.restart();
         broker
     }
@@ -101,18 +101,18 @@ impl Broker {
     }
 
     fn unfounded(program: &Path, size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Self> {
-        let folder = Arc::new(tempfile::tempdir().unwrap());
-        let pki = Arc::new(Pki::new(folder.path(), size));
+        let dir = Arc::new(tempfile::tempdir().unwrap());
+        let pki = Arc::new(Pki::new(dir.path(), size));
         let mut raws: Vec<RawConfig> = (0..size).map(|_| config(&pki)).collect();
         let peers: Vec<StaticPeer> =
             (0..).zip(&raws).map(|(ordinal, raw)| peer(ordinal, raw)).collect();
         for (ordinal, raw) in raws.iter_mut().enumerate() {
             change(raw);
-            raw.data_dir = folder.path().join(format!("data-{ordinal}"));
+            raw.data_dir = dir.path().join(format!("data-{ordinal}"));
             raw.peers.as_mut().unwrap().discovery = RawDiscovery::Static(peers.clone());
         }
         let raws = raws.into_iter().enumerate();
-        raws.map(|(ordinal, raw)| Self::spawn(program, &folder, &pki, raw, ordinal)).collect()
+        raws.map(|(ordinal, raw)| Self::spawn(program, &dir, &pki, raw, ordinal)).collect()
     }
 
     fn founded_from(brokers: Vec<Self>, voters: usize) -> Vec<Self> {
@@ -140,7 +140,7 @@ impl Broker {
     /// cluster id is another, or the authority of its certificates is.
     pub(crate) fn stranger(
         program: &Path,
-        folder: tempfile::TempDir,
+        dir: tempfile::TempDir,
         pki: Pki,
         ordinal: usize,
         cluster_id: &str,
@@ -152,7 +152,7 @@ impl Broker {
         let own = peer(ordinal, &raw);
         let peers = peers.iter().map(|broker| broker.as_peer()).chain([own]).collect();
         raw.peers.as_mut().unwrap().discovery = RawDiscovery::Static(peers);
-        Self::spawn(program, &Arc::new(folder), &Arc::new(pki), raw, ordinal)
+        Self::spawn(program, &Arc::new(dir), &Arc::new(pki), raw, ordinal)
     }
 
     /// How others find it.

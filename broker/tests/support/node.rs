@@ -39,7 +39,7 @@ pub(crate) struct Node {
     listeners: Vec<Arc<ListenerCounters>>,
     runtime: Option<Runtime>,
     hub_queue: Option<mpsc::Receiver<ToHub>>,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 /// What a test may choose.
@@ -131,8 +131,8 @@ fn handle(number: u8) -> (WorkerHandle, mpsc::Receiver<ToWorker>) {
 
 impl Node {
     pub(crate) fn start(options: Options) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(folder.path(), 1);
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path(), 1);
         let files = TlsFiles::new(Some(&pki.paths()), Some(&pki.cluster_paths()), "fleet-0");
         let tls = Arc::new(TlsStore::load(files.unwrap()).unwrap());
         let listeners = listeners(&options);
@@ -190,7 +190,7 @@ impl Node {
             listeners: counters,
             runtime: Some(runtime),
             hub_queue: Some(hub_queue),
-            _folder: folder,
+            _dir: dir,
         };
         if options.hub_runs {
             node.run_hub();

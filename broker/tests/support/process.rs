@@ -36,7 +36,7 @@ pub(crate) fn admin(config: &RawConfig) -> &RawAdmin {
 
 /// Writes the file.
 pub(crate) fn write_config(pki: &Pki, config: &RawConfig, name: &str) -> PathBuf {
-    let path = pki.folder.join(format!("{name}.toml"));
+    let path = pki.dir.join(format!("{name}.toml"));
     std::fs::write(&path, config.render()).unwrap();
     path
 }

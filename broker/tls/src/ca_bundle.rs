@@ -101,9 +101,9 @@ impl CaBundle {
 const LABEL_END: &[u8] = b"CERTIFICATE-----";
 
 /// Lists the files, sorted by name.
-fn files_of(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
-    let failed = |source| TlsError::Read { path: folder.to_owned(), source };
-    let entries = std::fs::read_dir(folder).map_err(failed)?;
+fn files_of(dir: &Path) -> Result<Vec<PathBuf>, TlsError> {
+    let failed = |source| TlsError::Read { path: dir.to_owned(), source };
+    let entries = std::fs::read_dir(dir).map_err(failed)?;
     let paths: Result<Vec<_>, _> = entries.map(|entry| entry.map(|entry| entry.path())).collect();
     let mut paths = paths.map_err(failed)?;
     paths.retain(|path| path.is_file());

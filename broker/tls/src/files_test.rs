@@ -132,7 +132,7 @@ fn a_file_that_cant_be_used_is_named_with_what_to_do() {
 }
 
 #[test]
-fn a_chain_is_completed_from_files_and_folders_without_the_root() {
+fn a_chain_is_completed_from_files_and_dirs_without_the_root() {
     let Some(files) = Files::new(
         "cp ca.crt root.crt
         issue one -extfile $(with basicConstraints=critical,CA:TRUE)

@@ -13,33 +13,33 @@ use super::{TlsFiles, TlsStore, common_name, subject_name};
 
 /// A CA and its directory.
 struct Ca {
-    folder: PathBuf,
+    dir: PathBuf,
     ca: certificates::Ca,
 }
 
 impl Ca {
-    fn new(folder: &Path, name: &str) -> Self {
-        let this = Self { folder: folder.join(name), ca: certificates::Ca::root(name) };
-        std::fs::create_dir(&this.folder).unwrap();
-        std::fs::write(this.folder.join("ca.crt"), &this.ca.pem).unwrap();
+    fn new(dir: &Path, name: &str) -> Self {
+        let this = Self { dir: dir.join(name), ca: certificates::Ca::root(name) };
+        std::fs::create_dir(&this.dir).unwrap();
+        std::fs::write(this.dir.join("ca.crt"), &this.ca.pem).unwrap();
         this.issue_server();
         this
     }
 
     fn issue_server(&self) {
-        self.ca.localhost(ALWAYS).write(&self.folder, "tls");
+        self.ca.localhost(ALWAYS).write(&self.dir, "tls");
     }
 
     fn revoke(&self, serial: u64, until: i64) {
         let list = self.ca.list(1, [serial], (ALWAYS.0, until));
-        std::fs::write(self.folder.join("crl"), list.pem().unwrap()).unwrap();
+        std::fs::write(self.dir.join("crl"), list.pem().unwrap()).unwrap();
     }
 
     fn paths(&self, has_list: bool) -> TlsPaths {
         TlsPaths {
-            client_ca: Some(self.folder.join("ca.crt")),
-            client_crl: has_list.then(|| self.folder.join("crl")),
-            ..test_servers::tls_paths(self.folder.join("tls.crt"), self.folder.join("tls.key"))
+            client_ca: Some(self.dir.join("ca.crt")),
+            client_crl: has_list.then(|| self.dir.join("crl")),
+            ..test_servers::tls_paths(self.dir.join("tls.crt"), self.dir.join("tls.key"))
         }
     }
 
@@ -79,8 +79,8 @@ const REQUIRED: ClientCertificates = ClientCertificates::Required;
 
 #[test]
 fn a_listener_shows_and_trusts_what_its_own_files_say_and_reads_them_again_by_itself() {
-    let folder = tempfile::tempdir().unwrap();
-    let (base, own) = (Ca::new(folder.path(), "base"), Ca::new(folder.path(), "own"));
+    let dir = tempfile::tempdir().unwrap();
+    let (base, own) = (Ca::new(dir.path(), "base"), Ca::new(dir.path(), "own"));
     let files = TlsFiles::new(Some(&base.paths(false)), None, "alone").unwrap();
     let store = TlsStore::load(files.with_own([(1, own.paths(false))])).unwrap();
     let shakes = |listener: u8, client: &Arc<ClientConfig>| {
@@ -101,7 +101,7 @@ fn a_listener_shows_and_trusts_what_its_own_files_say_and_reads_them_again_by_it
     assert!(Arc::ptr_eq(&store.listener(0, NONE).unwrap(), &first));
     let renewed = store.listener(1, NONE).unwrap();
     assert!(!Arc::ptr_eq(&renewed, &second) && shakes(1, &of_own));
-    std::fs::write(own.folder.join("tls.crt"), "broken").unwrap();
+    std::fs::write(own.dir.join("tls.crt"), "broken").unwrap();
     store.reload(true);
     assert!(shakes(1, &own.client(1)), "its certificate stays in use");
     assert!(!Arc::ptr_eq(&store.listener(0, NONE).unwrap(), &first), "all were read again");
@@ -111,8 +111,8 @@ fn a_listener_shows_and_trusts_what_its_own_files_say_and_reads_them_again_by_it
 
 #[test]
 fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named() {
-    let folder = tempfile::tempdir().unwrap();
-    let own = Ca::new(folder.path(), "own");
+    let dir = tempfile::tempdir().unwrap();
+    let own = Ca::new(dir.path(), "own");
     let files = || TlsFiles::new(None, None, "alone").unwrap().with_own([(3, own.paths(true))]);
     let error = TlsStore::load(files()).unwrap_err().to_string();
     assert!(error.contains("own/crl"), "{error}");
@@ -123,8 +123,8 @@ fn listeners_with_files_of_their_own_need_no_others_and_a_missing_one_is_named()
 
 #[test]
 fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
-    let folder = tempfile::tempdir().unwrap();
-    let ca = Ca::new(folder.path(), "ca");
+    let dir = tempfile::tempdir().unwrap();
+    let ca = Ca::new(dir.path(), "ca");
     ca.revoke(1, ALWAYS.1);
     let files = TlsFiles::new(Some(&ca.paths(true)), None, "alone").unwrap();
     let store = TlsStore::load(files).unwrap();
@@ -138,7 +138,7 @@ fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
     ca.revoke(9, ALWAYS.0 + DAY);
     store.reload(false);
     assert!(!shake(config(), &one), "the list is out of date");
-    std::fs::write(ca.folder.join("crl"), "no list").unwrap();
+    std::fs::write(ca.dir.join("crl"), "no list").unwrap();
     store.reload(false);
     let error = store.status().last_reload_error.unwrap();
     assert!(error.message.contains("revocation list"), "{error:?}");

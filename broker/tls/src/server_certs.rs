@@ -106,11 +106,11 @@ impl ServerCerts {
         let (path, old) = (&files.server_certificate, Some(&self.main));
         let new = reading.pair(path, &files.server_key, old);
         let new = new.map(|new| reading.with_intermediate(new, old));
-        let new = new.and_then(|new| reading.judge(path, new, old));
+        let new = new.and_then(|new| reading.evaluate(path, new, old));
         let mut outcome = new.map(|new| self.main = new);
         for (entry, slot) in files.named_certificates.iter().zip(&mut self.named) {
             let new = reading.named(entry, slot.as_ref(), self.surroundings.is_alone);
-            let new = new.and_then(|new| reading.judge(&entry.certificate, new, slot.as_ref()));
+            let new = new.and_then(|new| reading.evaluate(&entry.certificate, new, slot.as_ref()));
             outcome = outcome.and(new.map(|new| *slot = Some(new)));
         }
         self.staple(&reading.issuers);
@@ -259,7 +259,7 @@ impl Loader {
     }
 
     /// Returns `new` if it may replace `old`.
-    fn judge(&mut self, path: &Path, new: Pair, old: Option<&Pair>) -> Result<Pair, TlsError> {
+    fn evaluate(&mut self, path: &Path, new: Pair, old: Option<&Pair>) -> Result<Pair, TlsError> {
         if let Some(old) = old
             && let Err(error) = new.standing.check(path, &old.standing, self.now)
         {

@@ -14,15 +14,15 @@ use super::*;
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The files of `fleet-0`.
-struct Folder {
+struct Directory {
     pki: Pki,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
-impl Folder {
+impl Directory {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        Self { pki: Pki::new(folder.path(), 1), _folder: folder }
+        let dir = tempfile::tempdir().unwrap();
+        Self { pki: Pki::new(dir.path(), 1), _dir: dir }
     }
 
     fn server_leaf(&self) -> Leaf {
@@ -48,9 +48,9 @@ fn any(store: &TlsStore) -> std::sync::Arc<rustls::ServerConfig> {
 
 #[test]
 fn the_status_names_what_is_served_and_trusted() {
-    let folder = Folder::new();
-    let status = folder.load().status();
-    let pem = std::fs::read(folder.pki.path("tls.crt")).unwrap();
+    let dir = Directory::new();
+    let status = dir.load().status();
+    let pem = std::fs::read(dir.pki.path("tls.crt")).unwrap();
     let facts = operator_pki::CertificateFacts::from_pem(&pem).unwrap();
     let server = status.server.unwrap();
     assert_eq!(server.fingerprint, facts.fingerprint);
@@ -62,12 +62,12 @@ fn the_status_names_what_is_served_and_trusted() {
 
 #[test]
 fn replaced_files_are_used_after_a_reload() {
-    let folder = Folder::new();
-    let store = folder.load();
+    let dir = Directory::new();
+    let store = dir.load();
     let (before, config) = (fingerprint(&store), any(&store));
     store.reload(false);
     assert_eq!(fingerprint(&store), before, "nothing has changed");
-    folder.pki.issue_server();
+    dir.pki.issue_server();
     assert!(store.pending().is_some());
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
@@ -77,16 +77,16 @@ fn replaced_files_are_used_after_a_reload() {
 
 #[test]
 fn a_certificate_without_its_key_is_reported_and_the_old_pair_stays() {
-    let folder = Folder::new();
-    let store = folder.load();
+    let dir = Directory::new();
+    let store = dir.load();
     let before = fingerprint(&store);
-    let new = folder.server_leaf();
-    folder.pki.write("tls.crt", new.pair.certificate.as_bytes());
+    let new = dir.server_leaf();
+    dir.pki.write("tls.crt", new.pair.certificate.as_bytes());
     store.reload(false);
     assert_eq!(fingerprint(&store), before);
     let error = store.status().last_reload_error.unwrap();
     assert!(error.message.contains("tls.crt") && error.message.contains("tls.key"), "{error:?}");
-    folder.pki.write("tls.key", new.pair.key.as_bytes());
+    dir.pki.write("tls.key", new.pair.key.as_bytes());
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
     assert_eq!(store.status().last_reload_error, None, "mended");
@@ -94,11 +94,11 @@ fn a_certificate_without_its_key_is_reported_and_the_old_pair_stays() {
 
 #[test]
 fn broken_peer_files_do_not_keep_a_server_certificate_out() {
-    let folder = Folder::new();
-    let store = folder.load();
+    let dir = Directory::new();
+    let store = dir.load();
     let before = fingerprint(&store);
-    folder.pki.write("peer-0.crt", b"not a certificate");
-    folder.pki.issue_server();
+    dir.pki.write("peer-0.crt", b"not a certificate");
+    dir.pki.issue_server();
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
     assert!(store.status().last_reload_error.unwrap().message.contains("peer-0.crt"));
@@ -108,12 +108,12 @@ fn broken_peer_files_do_not_keep_a_server_certificate_out() {
 fn a_missing_or_empty_file_is_named() {
     for name in ["tls.crt", "tls.key", "client-ca.crt", "admin-ca.crt", "peer-0.key", "peer-ca.crt"]
     {
-        let folder = Folder::new();
-        folder.pki.write(name, b"");
-        let error = TlsStore::load(folder.files()).unwrap_err();
+        let dir = Directory::new();
+        dir.pki.write(name, b"");
+        let error = TlsStore::load(dir.files()).unwrap_err();
         assert!(error.to_string().contains(name), "{name} is empty: {error}");
-        std::fs::remove_file(folder.pki.path(name)).unwrap();
-        let error = TlsStore::load(folder.files()).unwrap_err();
+        std::fs::remove_file(dir.pki.path(name)).unwrap();
+        let error = TlsStore::load(dir.files()).unwrap_err();
         assert!(matches!(error, TlsError::Read { .. }), "{name} is missing: {error}");
         assert!(error.to_string().contains(name), "{error}");
     }
@@ -121,32 +121,32 @@ fn a_missing_or_empty_file_is_named() {
 
 #[test]
 fn a_peer_certificate_without_its_key_is_refused_with_both_files_named() {
-    let folder = Folder::new();
+    let dir = Directory::new();
     let peer = LeafRequest::peer("fleet-0", CLUSTER_ID, Vec::new(), DAY);
-    folder.pki.write("peer-0.key", folder.pki.issue(&peer).pair.key.as_bytes());
-    let error = TlsStore::load(folder.files()).unwrap_err().to_string();
+    dir.pki.write("peer-0.key", dir.pki.issue(&peer).pair.key.as_bytes());
+    let error = TlsStore::load(dir.files()).unwrap_err().to_string();
     assert!(error.contains("peer-0.crt") && error.contains("peer-0.key"), "{error}");
 }
 
 #[test]
 fn a_link_that_is_swapped_is_a_change() {
-    let folder = Folder::new();
+    let dir = Directory::new();
     // As Kubernetes mounts a Secret: tls.crt -> ..data/tls.crt, ..data -> ..2026_01.
-    let (old, new) = (folder.pki.path("..old"), folder.pki.path("..new"));
+    let (old, new) = (dir.pki.path("..old"), dir.pki.path("..new"));
     for generation in [&old, &new] {
         std::fs::create_dir(generation).unwrap();
-        let leaf = folder.server_leaf();
+        let leaf = dir.server_leaf();
         std::fs::write(generation.join("tls.crt"), leaf.pair.certificate).unwrap();
         std::fs::write(generation.join("tls.key"), leaf.pair.key.as_bytes()).unwrap();
     }
     let link = |to: &Path, at: &str| {
-        let _ = std::fs::remove_file(folder.pki.path(at));
-        std::os::unix::fs::symlink(to, folder.pki.path(at)).unwrap();
+        let _ = std::fs::remove_file(dir.pki.path(at));
+        std::os::unix::fs::symlink(to, dir.pki.path(at)).unwrap();
     };
     link(&old, "..data");
     link(Path::new("..data/tls.crt"), "tls.crt");
     link(Path::new("..data/tls.key"), "tls.key");
-    let store = folder.load();
+    let store = dir.load();
     let before = fingerprint(&store);
     link(&new, "..data");
     store.reload(false);
@@ -155,9 +155,9 @@ fn a_link_that_is_swapped_is_a_change() {
 
 #[test]
 fn the_common_name_is_the_identity() {
-    let folder = Folder::new();
+    let dir = Directory::new();
     let name_of = |name: &str| {
-        let leaf = folder.pki.issue(&LeafRequest::client(name, DAY));
+        let leaf = dir.pki.issue(&LeafRequest::client(name, DAY));
         let der = CertificateDer::from_pem_slice(leaf.pair.certificate.as_bytes()).unwrap();
         common_name(&der).map(|name| name.to_string())
     };

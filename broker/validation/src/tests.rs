@@ -193,14 +193,14 @@ fn only_marks_may_make_a_packet_larger_than_the_broker_takes() {
 }
 
 #[test]
-fn the_behaviour_of_a_connection_outlives_a_gate_and_is_judged_at_its_end() {
+fn the_behaviour_of_a_connection_outlives_a_gate_and_is_evaluated_at_its_end() {
     let (mut spec, tallies) = (spec("s", FailureAction::Refuse), ValidationStats::default());
     (spec.behaviour.forbid_repeats, spec.behaviour.messages_min) = (true, Some(3));
     let mut memory = None;
     let refused = [(); 2].map(|()| {
         let mut gate = gate(&[&spec], &tallies);
         let checks = gate.checks("t/a").unwrap();
-        gate.judge(&checks, &arrival(&publish(FINE)), Some(&mut memory)).decision.is_some()
+        gate.evaluate(&checks, &arrival(&publish(FINE)), Some(&mut memory)).decision.is_some()
     });
     assert_eq!(refused, [false, true]);
     let failures = gate(&[&spec], &tallies).part(NOW, "pump", memory);

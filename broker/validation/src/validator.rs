@@ -51,7 +51,7 @@ impl Gate for SchemaValidator {
         Some(Box::new(self.schemas.for_topic(topic)?))
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         checks: &Checks,
         arrival: &GateInput<'_>,

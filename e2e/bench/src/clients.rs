@@ -34,7 +34,7 @@ const UNDISTURBED: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientsArgs {
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Number of sessions.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(1_000..=1_000_000))]

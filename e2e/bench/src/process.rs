@@ -91,8 +91,8 @@ pub async fn settled(pid: u32, within: Duration) -> Result<Usage> {
 
 /// The directory with the other binaries: `given`, or this binary's directory.
 pub(crate) fn binaries(given: Option<&Path>) -> Result<PathBuf> {
-    if let Some(folder) = given {
-        return Ok(folder.to_owned());
+    if let Some(dir) = given {
+        return Ok(dir.to_owned());
     }
     let own = std::env::current_exe().context("cannot locate this binary")?;
     Ok(own.parent().context("cannot locate this binary's directory")?.to_owned())

@@ -31,7 +31,7 @@ const FILL: usize = 10_000;
 #[derive(Clone, Debug, clap::Args)]
 pub struct RevocationArgs {
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Entries in the long revocation list.
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..=900_000))]
@@ -57,11 +57,11 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
         raise_open_files(wanted) >= wanted,
         "the open-file limit is too low: lower --connections"
     );
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let brokers = Brokers::start_with_client_certificates(&ClusterSettings {
         program: binaries(args.binaries.as_deref())?.join("mqtt-broker"),
-        folder: folder.path().to_owned(),
-        places: loopback(BROKERS, folder.path()),
+        dir: dir.path().to_owned(),
+        places: loopback(BROKERS, dir.path()),
         workers: 0,
     })?;
     for node in &brokers.nodes {
@@ -72,12 +72,12 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
         })?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Harness { brokers: &brokers, folder: folder.path() }.measure(args))
+    runtime.block_on(Harness { brokers: &brokers, dir: dir.path() }.measure(args))
 }
 
 struct Harness<'a> {
     brokers: &'a Brokers,
-    folder: &'a Path,
+    dir: &'a Path,
 }
 
 impl Harness<'_> {
@@ -115,7 +115,7 @@ impl Harness<'_> {
     fn device(&self) -> Result<(Tls, Revocation)> {
         let wanted = LeafRequest::client(&self.brokers.login.username, Duration::from_hours(24));
         self.brokers.pki.write_leaf("device", &wanted);
-        let [chain, key] = ["device.crt", "device.key"].map(|name| self.folder.join(name));
+        let [chain, key] = ["device.crt", "device.key"].map(|name| self.dir.join(name));
         let tls = Tls::read(&self.brokers.pki.path("ca.crt"), Some((&chain, &key)), "localhost")?;
         let der = CertificateDer::from_pem_file(&chain)?;
         Ok((tls, Revocation::of_certificate(&der, Reason::KeyCompromise)?))

@@ -76,8 +76,8 @@ impl Leaf {
     }
 
     /// Writes `STEM.key` and `STEM.crt`. Returns the paths of the certificate and the key.
-    pub fn write(&self, folder: &Path, stem: &str) -> (PathBuf, PathBuf) {
-        let [chain, key] = ["crt", "key"].map(|ending| folder.join(format!("{stem}.{ending}")));
+    pub fn write(&self, dir: &Path, stem: &str) -> (PathBuf, PathBuf) {
+        let [chain, key] = ["crt", "key"].map(|ending| dir.join(format!("{stem}.{ending}")));
         std::fs::write(&key, &self.key).expect("a writable folder");
         std::fs::write(&chain, &self.chain).expect("a writable folder");
         (chain, key)

@@ -67,7 +67,7 @@ with() { printf '%s\\n' \"$@\" > extensions; echo extensions; }
 
 /// A directory in which a shell runs `openssl`.
 pub struct Openssl {
-    folder: PathBuf,
+    dir: PathBuf,
     /// Functions of the shell that all lines may call.
     words: &'static str,
     _temporary: Option<tempfile::TempDir>,
@@ -76,8 +76,8 @@ pub struct Openssl {
 impl Openssl {
     /// An empty directory whose scripts can call these shell functions.
     pub fn with_words(words: &'static str) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        Self { folder: folder.path().to_owned(), words, _temporary: Some(folder) }
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        Self { dir: dir.path().to_owned(), words, _temporary: Some(dir) }
     }
 
     /// Makes a company's CA called `Works`, and runs `lines`.
@@ -94,8 +94,8 @@ impl Openssl {
     }
 
     /// The same in this directory.
-    pub fn as_for_mosquitto_in(folder: &Path, lines: &str) -> Option<Self> {
-        Self { folder: folder.to_owned(), words: "", _temporary: None }.with_authority(lines)
+    pub fn as_for_mosquitto_in(dir: &Path, lines: &str) -> Option<Self> {
+        Self { dir: dir.to_owned(), words: "", _temporary: None }.with_authority(lines)
     }
 
     fn with_authority(self, lines: &str) -> Option<Self> {
@@ -119,7 +119,7 @@ impl Openssl {
 
     fn try_run(&self, lines: &str) -> Result<String, String> {
         let mut shell = Command::new("sh");
-        shell.args(["-ec", &format!("{}{lines}", self.words)]).current_dir(&self.folder);
+        shell.args(["-ec", &format!("{}{lines}", self.words)]).current_dir(&self.dir);
         let output = shell.output().map_err(|error| error.to_string())?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -128,13 +128,13 @@ impl Openssl {
     }
 
     /// The directory.
-    pub fn folder(&self) -> &Path {
-        &self.folder
+    pub fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// The path of one of its files.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     /// The content of one of its files.
@@ -149,13 +149,13 @@ impl Openssl {
 
     /// The response of `openssl ocsp` to a request, valid for an hour and signed by `signer`.
     pub fn respond(&self, request: &[u8], signer: &str) -> Vec<u8> {
-        let folder = tempfile::tempdir().expect("a temporary file");
-        std::fs::write(folder.path().join("request"), request).expect("a temporary file");
+        let dir = tempfile::tempdir().expect("a temporary file");
+        std::fs::write(dir.path().join("request"), request).expect("a temporary file");
         self.run(&format!(
             "openssl ocsp -index index -CA ca.crt -rsigner {signer}.crt -rkey {signer}.key -nmin 60 \
              -reqin {0}/request -respout {0}/response",
-            folder.path().display()
+            dir.path().display()
         ));
-        std::fs::read(folder.path().join("response")).expect("a temporary file")
+        std::fs::read(dir.path().join("response")).expect("a temporary file")
     }
 }

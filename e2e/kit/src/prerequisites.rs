@@ -60,10 +60,10 @@ pub fn program(name: &str) -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).unwrap_or_default();
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let path = variable("PATH");
-    let folders = versions.map(|version| version.path().join("bin"));
-    let folders = folders.chain(std::env::split_paths(&path));
-    let folders = folders.chain(["/usr/sbin".into(), variable("KUBEBUILDER_ASSETS").into()]);
-    let found = folders.map(|folder| folder.join(name)).find(|file| file.is_file());
+    let dirs = versions.map(|version| version.path().join("bin"));
+    let dirs = dirs.chain(std::env::split_paths(&path));
+    let dirs = dirs.chain(["/usr/sbin".into(), variable("KUBEBUILDER_ASSETS").into()]);
+    let found = dirs.map(|dir| dir.join(name)).find(|file| file.is_file());
     let package = PACKAGES.iter().find(|(_, programs)| programs.contains(&name));
     let need = match name {
         "minio" => "conda-forge's minio-server".to_owned(),
@@ -96,9 +96,9 @@ pub fn has_library(name: &str) -> bool {
 pub fn has_rust_for_wasm() -> bool {
     let mut rustc = std::process::Command::new("rustc");
     rustc.args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"]);
-    let folder = rustc.output().ok().and_then(|output| String::from_utf8(output.stdout).ok());
-    let folder = folder.map(|line| PathBuf::from(line.trim())).filter(|folder| folder.is_dir());
-    or_left_out(folder, "rustup target add wasm32-unknown-unknown").is_some()
+    let dir = rustc.output().ok().and_then(|output| String::from_utf8(output.stdout).ok());
+    let dir = dir.map(|line| PathBuf::from(line.trim())).filter(|dir| dir.is_dir());
+    or_left_out(dir, "rustup target add wasm32-unknown-unknown").is_some()
 }
 
 /// A file or directory that `make test-tools` has fetched. Without it, the test is [`left_out`].

@@ -30,7 +30,7 @@ impl Oidc {
         let (_, node, modules, site) = (curl?, node?, modules?, Site::new());
         let mut serve = site.command(node, "--input-type=module --eval");
         serve.arg(include_str!("../../node/provider.mjs")).current_dir(modules);
-        serve.arg(site.port.to_string()).arg(site.folder.path());
+        serve.arg(site.port.to_string()).arg(site.dir.path());
         serve.envs(redirect_uri.map(|uri| ("CONSOLE_REDIRECT_URIS", uri)));
         Some(Self { server: site.serve(serve, "listening", Signal::KILL) })
     }

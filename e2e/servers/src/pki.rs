@@ -36,7 +36,7 @@ pub fn tls_paths(server_certificate: PathBuf, server_key: PathBuf) -> TlsPaths {
 #[derive(Clone)]
 pub struct Pki {
     /// The directory. Its `ca.crt` is the root.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// The authority.
     pub authority: Authority,
     hosts: Vec<String>,
@@ -45,27 +45,22 @@ pub struct Pki {
 
 impl Pki {
     /// Issues what brokers `fleet-0` to `fleet-<brokers - 1>` need on 127.0.0.1, for a day.
-    pub fn new(folder: &Path, brokers: usize) -> Self {
+    pub fn new(dir: &Path, brokers: usize) -> Self {
         let hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-        Self::for_hosts(folder, brokers, hosts, Duration::from_hours(24))
+        Self::for_hosts(dir, brokers, hosts, Duration::from_hours(24))
     }
 
     /// The same for brokers that clients know by other names.
-    pub fn for_hosts(
-        folder: &Path,
-        brokers: usize,
-        hosts: Vec<String>,
-        lifetime: Duration,
-    ) -> Self {
+    pub fn for_hosts(dir: &Path, brokers: usize, hosts: Vec<String>, lifetime: Duration) -> Self {
         let wanted = AuthorityRequest { cluster_name: "fleet".to_owned() };
         let authority =
             ensure_authority(None, &wanted, Timestamp::now()).expect("a CA").into_value();
-        Self { folder: folder.to_owned(), authority, hosts, lifetime }.with_files(brokers)
+        Self { dir: dir.to_owned(), authority, hosts, lifetime }.with_files(brokers)
     }
 
     /// The same CA in another directory, without any broker files yet.
-    pub fn same_authority(&self, folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), ..self.clone() }.with_files(0)
+    pub fn same_authority(&self, dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), ..self.clone() }.with_files(0)
     }
 
     fn with_files(self, brokers: usize) -> Self {
@@ -109,7 +104,7 @@ impl Pki {
 
     /// The path of one of its files.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     /// Replaces a file in one step.
@@ -137,7 +132,7 @@ impl Pki {
 
     /// The tables `[cluster]` and `[tls]` of a member's `broker.toml`.
     pub fn tables(&self) -> String {
-        let at = self.folder.display();
+        let at = self.dir.display();
         format!(
             "[cluster]\nname = 'fleet'\nid = '{CLUSTER_ID}'\n\
              [tls]\nserver_certificate = '{at}/tls.crt'\nserver_key = '{at}/tls.key'\n\

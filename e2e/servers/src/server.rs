@@ -28,7 +28,7 @@ pub struct Server {
 
 /// Two free ports, and a directory with `ca.pem`, `cert.pem` and `key.pem` for 127.0.0.1.
 pub(crate) struct Site {
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) port: u16,
     /// For servers that offer TLS on a second port.
     pub(crate) tls_port: u16,
@@ -36,8 +36,8 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let site = Self { folder, port: free_port(), tls_port: free_port() };
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let site = Self { dir, port: free_port(), tls_port: free_port() };
         let ca = Ca::root("test CA");
         let leaf = ca.issue(&params(&["127.0.0.1"], ALWAYS));
         site.write("ca.pem", &ca.pem);
@@ -47,7 +47,7 @@ impl Site {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) {
@@ -57,10 +57,10 @@ impl Site {
 
     /// A command that runs in the directory, written as `@`. Spaces separate the arguments.
     pub(crate) fn command(&self, program: impl AsRef<Path>, arguments: &str) -> Command {
-        let folder = self.folder.path().to_string_lossy();
+        let dir = self.dir.path().to_string_lossy();
         let mut command = Command::new(program.as_ref());
-        command.args(arguments.split_whitespace().map(|word| word.replace('@', &folder)));
-        command.current_dir(&self.folder).env("LC_ALL", "C");
+        command.args(arguments.split_whitespace().map(|word| word.replace('@', &dir)));
+        command.current_dir(&self.dir).env("LC_ALL", "C");
         command
     }
 
@@ -85,8 +85,8 @@ impl Server {
     }
 
     /// The directory with the server's data, `log`, `ca.pem`, `cert.pem` and `key.pem`.
-    pub fn folder(&self) -> &Path {
-        self.site.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.site.dir.path()
     }
 
     /// The process's identifier, while it runs.

@@ -75,11 +75,11 @@ fn lose_disk(cluster: &Cluster, random: &mut Random, place: usize) {
 }
 
 /// Restores these link directions after a delay.
-fn mend_later(cluster: &Cluster, pause: Duration, directions: Vec<(NodeId, NodeId)>) {
+fn repair_later(cluster: &Cluster, pause: Duration, directions: Vec<(NodeId, NodeId)>) {
     let network = cluster.network.clone();
     spawn(async move {
         sleep(pause).await;
-        network.mend(&directions);
+        network.repair(&directions);
     });
 }
 
@@ -131,7 +131,7 @@ fn block(cluster: &Cluster, pause: Duration, directions: Vec<(NodeId, NodeId)>) 
     for (from, to) in &directions {
         cluster.network.block(*from, *to);
     }
-    mend_later(cluster, pause, directions);
+    repair_later(cluster, pause, directions);
 }
 
 fn slow_links(cluster: &Cluster, random: &mut Random, place: usize) {
@@ -145,7 +145,7 @@ fn slow_links(cluster: &Cluster, random: &mut Random, place: usize) {
         cluster.network.slow(*from, *to, millis);
     }
     note(cluster, Count::LinksSlow, format!("links of {} are slow by {millis} ms", node.id));
-    mend_later(cluster, pause, directions);
+    repair_later(cluster, pause, directions);
 }
 
 fn slow_disk(cluster: &Cluster, random: &mut Random, place: usize) {

@@ -28,7 +28,7 @@ const PREFIXES: [&str; 2] = ["t/", "late/"];
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The time limit for the feeds to become active on every broker.
-const IN_FORCE: Duration = Duration::from_secs(30);
+const IN_EFFECT: Duration = Duration::from_secs(30);
 
 /// The identifiers that members have seen.
 #[derive(Default)]
@@ -40,7 +40,7 @@ struct Seen {
 /// Activates the feeds on every broker. On timeout, returns the unmet condition.
 pub(crate) async fn start(cluster: &Cluster) -> Option<String> {
     spawn(follow_processes(cluster.clone()));
-    let missing = within(IN_FORCE, || {
+    let missing = within(IN_EFFECT, || {
         let mut nodes = cluster.nodes().into_iter();
         let node = nodes.find(|node| node.meta.state().feeds().version() == 0)?;
         Some(format!("{} has no feeds", node.id))

@@ -151,8 +151,8 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     let node = Arc::new(Node { id, name, life, disk, meta, hub, gate, workers });
     cluster.place(place, |place| place.node = Some(Arc::clone(&node)));
     cluster.network.open(id);
-    let (judging, life) = (entry_of(&node, clock).judge_due(), node.life.clone());
-    spawn(async move { life.during(judging).await });
+    let (evaluating, life) = (entry_of(&node, clock).evaluate_due(), node.life.clone());
+    spawn(async move { life.during(evaluating).await });
     spawn(watch(cluster.clone(), place, node));
 }
 

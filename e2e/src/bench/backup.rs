@@ -24,8 +24,8 @@ const WITHIN: Duration = Duration::from_secs(300);
 
 /// Fills the queues, backs them up, restores them into a new cluster, and receives every message.
 pub(super) async fn run(args: &BenchArgs) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let [manifests, first, second] = ["m", "first", "second"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir()?;
+    let [manifests, first, second] = ["m", "first", "second"].map(|name| dir.path().join(name));
     copy(Path::new("examples/quickstart"), &manifests)?;
     let each = args.queued.div_ceil(SESSIONS).max(1);
     let mut cluster = json!({"version": env!("CARGO_PKG_VERSION"), "sessions": {"queuedMessagesMax": each.max(10_000)}});

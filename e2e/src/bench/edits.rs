@@ -16,8 +16,8 @@ const TELEMETRY: &str = "fleet/pump-17/telemetry/pressure";
 
 /// Starts the quickstart, edits its rule again and again, and prints the times.
 pub(super) async fn run(args: &BenchArgs) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (manifests, state) = (folder.path().join("manifests"), folder.path().join("state"));
+    let dir = tempfile::tempdir()?;
+    let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
     copy(Path::new("examples/quickstart"), &manifests)?;
     let started = Instant::now();
     let up = LocalUp::start(&args.operator(), &manifests, &state)?;

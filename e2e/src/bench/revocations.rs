@@ -63,8 +63,8 @@ impl Edit {
 /// Times each kind of edit, and prints the times.
 pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     ensure!(args.edits > 0, "--edits must be at least 1");
-    let folder = tempfile::tempdir()?;
-    let (manifests, state) = (folder.path().join("manifests"), folder.path().join("state"));
+    let dir = tempfile::tempdir()?;
+    let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
     std::fs::create_dir(&manifests)?;
     save(&manifests, &cluster(&json!({})))?;
     for name in Edit::ALL.iter().flat_map(|edit| edit.users(args.edits)) {

@@ -22,8 +22,8 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 /// Starts with `count` users more than the quickstart has, restarts, and prints what it took.
 pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (manifests, state) = (folder.path().join("manifests"), folder.path().join("state"));
+    let dir = tempfile::tempdir()?;
+    let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
     copy(Path::new("examples/quickstart"), &manifests)?;
     std::fs::write(manifests.join("many.yaml"), many(count)?)?;
     let started = Instant::now();
@@ -82,12 +82,12 @@ async fn settled(state: &Path) -> BTreeMap<PathBuf, SystemTime> {
 /// When each object's and each secret's file was written last.
 fn stamps(state: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let mut found = BTreeMap::new();
-    let mut folders = vec![state.join("objects"), state.join("secrets")];
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+    let mut dirs = vec![state.join("objects"), state.join("secrets")];
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(&dir).into_iter().flatten().flatten() {
             let path = entry.path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if let Ok(at) = entry.metadata().and_then(|meta| meta.modified()) {
                 found.insert(path, at);
             }

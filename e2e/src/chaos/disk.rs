@@ -30,14 +30,14 @@ impl Drop for Disks {
 }
 
 impl Disks {
-    /// Mounts a disk for each broker below `folder`.
+    /// Mounts a disk for each broker below `dir`.
     ///
     /// # Errors
     /// This user may not.
-    pub(super) fn mount(folder: &Path) -> Result<Self> {
+    pub(super) fn mount(dir: &Path) -> Result<Self> {
         let mut disks = Self(Vec::new());
         for node in 0..BROKERS {
-            let disk = folder.join(format!("disk-{node}"));
+            let disk = dir.join(format!("disk-{node}"));
             std::fs::create_dir(&disk)?;
             let size = format!("size={DISK_MEBIBYTES}m,mode=0700");
             let options = ["-t", "tmpfs", "-o", &size, "dunlin-chaos"];
@@ -89,8 +89,8 @@ impl Disks {
 pub(super) fn remove_leftovers() -> Result<()> {
     let mounts = std::fs::read_to_string("/proc/mounts")?;
     for mounted in mounts.lines().filter_map(|line| line.split(' ').nth(1)) {
-        let run_folder = Path::new(mounted).parent().and_then(Path::file_name);
-        if run_folder.is_some_and(|name| is_left_over(&name.to_string_lossy())) {
+        let run_dir = Path::new(mounted).parent().and_then(Path::file_name);
+        if run_dir.is_some_and(|name| is_left_over(&name.to_string_lossy())) {
             run("umount", &[mounted])?;
         }
     }

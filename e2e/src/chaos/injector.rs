@@ -54,7 +54,7 @@ pub(super) struct Infrastructure {
 
 impl Infrastructure {
     /// Makes namespaces, unless `is_loopback`, and disks where they are `wanted`.
-    pub(super) fn prepare(folder: &Path, is_loopback: bool, wants_disks: bool) -> Self {
+    pub(super) fn prepare(dir: &Path, is_loopback: bool, wants_disks: bool) -> Self {
         let mut left_out = LeftOut::new();
         let made = || super::network::remove_leftovers().and_then(|()| Network::create());
         let network = (!is_loopback).then(made).and_then(|network| {
@@ -65,7 +65,7 @@ impl Infrastructure {
             });
             noted.ok()
         });
-        let mounted = || super::disk::remove_leftovers().and_then(|()| Disks::mount(folder));
+        let mounted = || super::disk::remove_leftovers().and_then(|()| Disks::mount(dir));
         let disks = wants_disks.then(mounted).and_then(|disks| {
             let noted = disks.map_err(|error| left_out.push(format!("no full disks: {error:#}")));
             noted.ok()
@@ -85,14 +85,14 @@ impl Infrastructure {
     ///
     /// # Errors
     /// It does not become ready.
-    pub(super) fn start(self, program: PathBuf, folder: &Path) -> Result<Injector> {
+    pub(super) fn start(self, program: PathBuf, dir: &Path) -> Result<Injector> {
         let mut places = match &self.network {
-            None => loopback(BROKERS, folder),
+            None => loopback(BROKERS, dir),
             Some(network) => (0..BROKERS)
                 .map(|node| Placement {
                     address: network.broker(node),
                     namespace: Some(network.namespace(node)),
-                    data: folder.join(format!("data-{node}")),
+                    data: dir.join(format!("data-{node}")),
                 })
                 .collect(),
         };
@@ -101,7 +101,7 @@ impl Infrastructure {
                 place.data = disks.data(node);
             }
         }
-        let settings = ClusterSettings { program, folder: folder.to_owned(), places, workers: 2 };
+        let settings = ClusterSettings { program, dir: dir.to_owned(), places, workers: 2 };
         let brokers = Brokers::start(&settings)?;
         Ok(Injector { brokers, disks: self.disks, network: self.network })
     }

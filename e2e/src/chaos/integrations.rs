@@ -54,7 +54,7 @@ impl Targets {
         shared: &Arc<Shared>,
         host: Ipv4Addr,
         program: PathBuf,
-        folder: &Path,
+        dir: &Path,
     ) -> Result<Self> {
         let noting = Arc::clone(shared);
         let web = Web::start_on(host, move |request| {
@@ -63,10 +63,10 @@ impl Targets {
             }
             (200, String::new())
         });
-        let folder = folder.join("far");
-        std::fs::create_dir(&folder)?;
-        let places = vec![Placement { address: host, namespace: None, data: folder.join("data") }];
-        let far = Brokers::start(&ClusterSettings { program, folder, places, workers: 1 })?;
+        let dir = dir.join("far");
+        std::fs::create_dir(&dir)?;
+        let places = vec![Placement { address: host, namespace: None, data: dir.join("data") }];
+        let far = Brokers::start(&ClusterSettings { program, dir, places, workers: 1 })?;
         far.integrate(vec![sink(&web)?, rule(BRIDGE, true, &format!("far/{TOPICS}"))?])?;
         let mut records = vec![sink(&web)?, bridge(&far)?];
         for (name, is_ordered) in RULES {

@@ -49,20 +49,16 @@ pub(super) fn run(args: &ChaosArgs, interrupted: &AtomicBool) -> Result<bool> {
     }
     let seed = args.seed();
     let prefix = format!("{PREFIX}{}-", std::process::id());
-    let mut folder = tempfile::Builder::new().prefix(&prefix).tempdir()?;
-    folder.disable_cleanup(true);
-    println!(
-        "seed {seed}, {} faults; history and logs in {}",
-        args.faults,
-        folder.path().display()
-    );
-    let outcome = in_folder(args, seed, folder.path(), interrupted);
+    let mut dir = tempfile::Builder::new().prefix(&prefix).tempdir()?;
+    dir.disable_cleanup(true);
+    println!("seed {seed}, {} faults; history and logs in {}", args.faults, dir.path().display());
+    let outcome = in_dir(args, seed, dir.path(), interrupted);
     let has_found = !matches!(outcome, Ok(None | Some(true)));
     if has_found || args.keep {
-        let history = folder.path().join(HISTORY);
+        let history = dir.path().join(HISTORY);
         println!("to check the history again: dunlin-e2e chaos --check {}", history.display());
     } else {
-        folder.disable_cleanup(false);
+        dir.disable_cleanup(false);
     }
     if has_found {
         println!("to run it again: {}", command(args, seed));
@@ -85,15 +81,15 @@ fn command(args: &ChaosArgs, seed: u64) -> String {
 }
 
 /// Whether nothing was wrong; `None` when it was interrupted before it was over.
-fn in_folder(
+fn in_dir(
     args: &ChaosArgs,
     seed: u64,
-    folder: &Path,
+    dir: &Path,
     interrupted: &AtomicBool,
 ) -> Result<Option<bool>> {
     let mut kinds = args.kinds();
     let ground =
-        Infrastructure::prepare(folder, args.loopback, kinds.contains(&super::Kind::DiskFull));
+        Infrastructure::prepare(dir, args.loopback, kinds.contains(&super::Kind::DiskFull));
     if args.loopback {
         println!("left out: partitions, as --loopback says");
     }
@@ -104,15 +100,15 @@ fn in_folder(
     }
     let rounds = plan(seed, args.faults, &kinds);
     let program = args.binaries.join("mqtt-broker");
-    let injector = ground.start(program.clone(), folder)?;
+    let injector = ground.start(program.clone(), dir)?;
     let shared = Arc::new(Shared {
-        history: History::create(&folder.join(HISTORY))?,
+        history: History::create(&dir.join(HISTORY))?,
         addresses: injector.brokers.nodes.iter().map(|node| node.plain).collect(),
         login: injector.brokers.login.clone(),
         is_healed: AtomicBool::new(false),
         stop: AtomicBool::new(false),
     });
-    let targets = Targets::start(&injector.brokers, &shared, injector.host(), program, folder)?;
+    let targets = Targets::start(&injector.brokers, &shared, injector.host(), program, dir)?;
     let started = Instant::now();
     let mut run = Run { injector, shared: Arc::clone(&shared), interrupted, started, fault: 0 };
     let mut clients = Clients::start(&shared, seed)?;

@@ -29,8 +29,8 @@ pub(super) async fn from_mosquitto() -> Result<()> {
 }
 
 async fn imported_and_served(cluster: &Cluster) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
+    let dir = tempfile::tempdir()?;
+    let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
     std::fs::write(path("mosquitto.conf"), CONF)?;
     std::fs::write(path("acl"), "user u\ntopic a/#\n")?;
     std::fs::write(path("mosquitto.db"), DATABASE)?;

@@ -48,14 +48,11 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
 
     forget(cluster)?;
 
-    let folder = tempfile::tempdir()?;
-    let folder = folder.path().display();
-    says(&format!("backup fleet -f {folder}/backup"), &["wrote and checked"])?;
-    says(
-        &format!("report fleet -f {folder}/report -o json"),
-        &["\"gaps\": []", "logs/fleet-2.log"],
-    )?;
-    let report = subprocess::run("tar", &["-xzOf", &format!("{folder}/report")])?;
+    let dir = tempfile::tempdir()?;
+    let dir = dir.path().display();
+    says(&format!("backup fleet -f {dir}/backup"), &["wrote and checked"])?;
+    says(&format!("report fleet -f {dir}/report -o json"), &["\"gaps\": []", "logs/fleet-2.log"])?;
+    let report = subprocess::run("tar", &["-xzOf", &format!("{dir}/report")])?;
     let password = String::from_utf8(cluster.secret("pump-17-mqtt", "password")?)?;
     ensure!(
         !report.contains(&password) && !report.contains("PRIVATE KEY"),

@@ -29,7 +29,7 @@ pub(crate) fn rules(lifetime_days: u64) -> Vec<Value> {
     let subject = Subject {
         namespace: "iot",
         name: "fleet",
-        is_founded: true,
+        is_bootstrapped: true,
         leaf_lifetime: Duration::from_hours(24 * lifetime_days),
         volume_bytes: 10_000,
     };
@@ -85,8 +85,8 @@ fn alerts_fire_and_stay_quiet_as_their_cases_say() {
     if !test_kit::has(&["promtool"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
-    let test = folder.path().join("test.json");
+    let dir = tempfile::tempdir().unwrap();
+    let test = dir.path().join("test.json");
     let mut failures = Vec::new();
     for case in cases() {
         let mut rules = rules(case.lifetime_days.unwrap_or(90));
@@ -94,7 +94,7 @@ fn alerts_fire_and_stay_quiet_as_their_cases_say() {
         rules
             .retain(|rule| case.fires.iter().chain(&case.quiet).any(|name| rule["alert"] == *name));
         let file = json!({"groups": [{"name": "all", "rules": rules}]});
-        std::fs::write(folder.path().join("rules.json"), file.to_string()).unwrap();
+        std::fs::write(dir.path().join("rules.json"), file.to_string()).unwrap();
         std::fs::write(&test, promtool_test(&case).to_string()).unwrap();
         if let Err(error) = run("promtool", &["test", "rules", &test.to_string_lossy()]) {
             failures.push(format!("{}: {error}", case.name));

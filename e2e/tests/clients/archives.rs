@@ -85,8 +85,8 @@ fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
     run(&binaries().join("mqtt-operator").to_string_lossy(), &all)
 }
 
-fn files(folder: &Path) -> Result<Vec<String>> {
-    let entries = std::fs::read_dir(folder)?.flatten();
+fn files(dir: &Path) -> Result<Vec<String>> {
+    let entries = std::fs::read_dir(dir)?.flatten();
     let mut names: Vec<_> = entries.flat_map(|entry| entry.file_name().into_string()).collect();
     names.sort();
     Ok(names)

@@ -24,18 +24,18 @@ fn commands() -> Result<(String, Vec<String>)> {
 
 /// Runs commands in a directory against a cluster's first broker, and returns their outputs. A
 /// leadership transfer is sent to the leader.
-fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Result<Vec<String>> {
+fn shell(up: &LocalUp, dir: &Path, define: &str, commands: &[String]) -> Result<Vec<String>> {
     for (file, secret, key) in [
         ("ca.crt", "fleet-ca-bundle", "ca.crt"),
         ("admin.crt", "fleet-admin", "tls.crt"),
         ("admin.key", "fleet-admin", "tls.key"),
     ] {
-        std::fs::write(folder.join(file), secret_entry(up, secret, key)?)?;
+        std::fs::write(dir.join(file), secret_entry(up, secret, key)?)?;
     }
-    let folder = folder.display();
+    let dir = dir.display();
     let at = |broker: &str, command: &String| -> Result<String> {
         let port = admin_port(up, broker)?;
-        let script = format!("set -e; cd {folder}; port={port}\n{define}\n{command}\n");
+        let script = format!("set -e; cd {dir}; port={port}\n{define}\n{command}\n");
         run("bash", &["-c", &script]).with_context(|| command.clone())
     };
     let one = |command: &String| {
@@ -52,8 +52,8 @@ fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Resu
 
 /// Calls the first broker with the runbook's `admin`. The directory gets `ca.crt` and the admin's
 /// keys.
-pub(crate) fn admin(up: &LocalUp, folder: &Path, arguments: &str) -> Result<()> {
-    shell(up, folder, &commands()?.0, &[format!("admin {arguments}")]).map(drop)
+pub(crate) fn admin(up: &LocalUp, dir: &Path, arguments: &str) -> Result<()> {
+    shell(up, dir, &commands()?.0, &[format!("admin {arguments}")]).map(drop)
 }
 
 /// The port of `[admin] listen` in a broker's configuration.
@@ -82,8 +82,8 @@ fn commands_work(earlier: &Path) -> Result<()> {
     if !test_kit::has(&["curl"]) {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let manifests = quickstart(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let manifests = quickstart(dir.path())?;
     let operator = binaries().join("mqtt-operator");
     let runtime = tokio::runtime::Runtime::new()?;
     let (define, commands) = commands()?;
@@ -91,10 +91,10 @@ fn commands_work(earlier: &Path) -> Result<()> {
         commands.into_iter().partition(|command| command.contains("/v1/cluster/restore"));
     ensure!(restores.len() == 1 && others.len() >= 7, "{restores:?}, {others:?}");
 
-    let up = LocalUp::start(earlier, &manifests, &folder.path().join("first"))?;
+    let up = LocalUp::start(earlier, &manifests, &dir.path().join("first"))?;
     wait_until_ready(&up)?;
     runtime.block_on(store(&Users::of(&up)?))?;
-    let printed = shell(&up, folder.path(), &define, &others)?;
+    let printed = shell(&up, dir.path(), &define, &others)?;
     let all = printed.join("\n");
     for part in ["\"losses_tolerated\":1", "\"queued_messages\":", "\"to\":", "\"draining\":true"] {
         ensure!(all.contains(part), "{part} in {all}");
@@ -104,9 +104,9 @@ fn commands_work(earlier: &Path) -> Result<()> {
     let cluster = manifests.join("cluster.yaml");
     let text = std::fs::read_to_string(&cluster)?;
     std::fs::write(&cluster, text.replace("replicas: 3", "replicas: 3\n  foundedFrom: Backup"))?;
-    let up = LocalUp::start(&operator, &manifests, &folder.path().join("second"))?;
+    let up = LocalUp::start(&operator, &manifests, &dir.path().join("second"))?;
     let restored = wait_for_backup(&up, &runtime)
-        .and_then(|()| shell(&up, folder.path(), &define, &restores))
+        .and_then(|()| shell(&up, dir.path(), &define, &restores))
         .and_then(|printed| {
             ensure!(printed[0].contains("\"log_index\":"), "{printed:?}");
             wait_until_ready(&up)?;

@@ -17,7 +17,7 @@ pub(crate) struct Running {
     /// For `clients.py`.
     pub(crate) settings: serde_json::Value,
     pub(crate) manifests: PathBuf,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 /// The binaries are in the parent of the test binary's directory.
@@ -48,8 +48,8 @@ pub(crate) fn turn() -> MutexGuard<'static, ()> {
 }
 
 /// A copy of the quickstart's manifests. It names the oldest release, which all versions can run.
-pub(crate) fn quickstart(folder: &Path) -> Result<PathBuf> {
-    let manifests = folder.join("manifests");
+pub(crate) fn quickstart(dir: &Path) -> Result<PathBuf> {
+    let manifests = dir.join("manifests");
     std::fs::create_dir(&manifests)?;
     for entry in std::fs::read_dir(root().join("examples/quickstart"))? {
         let entry = entry?;
@@ -60,20 +60,20 @@ pub(crate) fn quickstart(folder: &Path) -> Result<PathBuf> {
     Ok(manifests)
 }
 
-/// Runs `local up` on these manifests with the state in `folder`, until all is ready.
-pub(crate) fn ready_in(folder: &Path, manifests: &Path) -> Result<LocalUp> {
-    let up = LocalUp::start(&binaries().join("mqtt-operator"), manifests, &folder.join("state"))?;
+/// Runs `local up` on these manifests with the state in `dir`, until all is ready.
+pub(crate) fn ready_in(dir: &Path, manifests: &Path) -> Result<LocalUp> {
+    let up = LocalUp::start(&binaries().join("mqtt-operator"), manifests, &dir.join("state"))?;
     wait_until_ready(&up)?;
     Ok(up)
 }
 
 fn start() -> Result<Running> {
-    let folder = tempfile::tempdir()?;
-    let manifests = quickstart(folder.path())?;
-    let up = ready_in(folder.path(), &manifests)?;
+    let dir = tempfile::tempdir()?;
+    let manifests = quickstart(dir.path())?;
+    let up = ready_in(dir.path(), &manifests)?;
     let file = |secret: &str, key: &str| -> Result<String> {
         let bytes = secret_entry(&up, secret, key)?;
-        let path = folder.path().join(format!("{secret}-{key}"));
+        let path = dir.path().join(format!("{secret}-{key}"));
         std::fs::write(&path, bytes)?;
         Ok(path.to_string_lossy().into_owned())
     };
@@ -87,7 +87,7 @@ fn start() -> Result<Running> {
         "certificate": file("control-room-mqtt", "tls.crt")?,
         "key": file("control-room-mqtt", "tls.key")?,
     });
-    Ok(Running { up, settings, manifests, _folder: folder })
+    Ok(Running { up, settings, manifests, _dir: dir })
 }
 
 pub(crate) fn wait_until_ready(up: &LocalUp) -> Result<()> {

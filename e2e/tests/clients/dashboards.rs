@@ -37,7 +37,7 @@ struct Prometheus {
 
 impl Prometheus {
     /// Scrapes as the PodMonitors do: with the public root only, and with the labels of a pod.
-    fn start(folder: &Path, up: &LocalUp, operator: &str) -> Result<Self> {
+    fn start(dir: &Path, up: &LocalUp, operator: &str) -> Result<Self> {
         let target = |address: &str, namespace: &str, pod: &str| {
             let labels = json!({"namespace": namespace, "pod": pod});
             json!({"targets": [address], "labels": labels})
@@ -46,14 +46,14 @@ impl Prometheus {
         for pod in ["fleet-0", "fleet-1", "fleet-2"] {
             brokers.push(target(&format!("127.0.0.1:{}", admin_port(up, pod)?), "iot", pod));
         }
-        std::fs::write(folder.join("ca.crt"), secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
+        std::fs::write(dir.join("ca.crt"), secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
         let operator = target(operator, "dunlin-system", "operator");
         let configuration = json!({"global": {"scrape_interval": "2s"}, "scrape_configs": [
             {"job_name": "brokers", "scheme": "https", "static_configs": brokers,
                 "tls_config": {"ca_file": "ca.crt", "server_name": "localhost"}},
             {"job_name": "operator", "static_configs": [operator]},
         ]});
-        std::fs::write(folder.join("prometheus.json"), configuration.to_string())?;
+        std::fs::write(dir.join("prometheus.json"), configuration.to_string())?;
         let address = test_kit::free_address();
         let mut command = Command::new("prometheus");
         command.args([
@@ -61,7 +61,7 @@ impl Prometheus {
             "--storage.tsdb.path=tsdb",
             "--log.level=error",
         ]);
-        command.arg(format!("--web.listen-address={address}")).current_dir(folder);
+        command.arg(format!("--web.listen-address={address}")).current_dir(dir);
         Ok(Self { _process: Process::spawn(&mut command)?, address })
     }
 
@@ -176,8 +176,8 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     if !test_kit::has(&["prometheus"]) {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
+    let dir = tempfile::tempdir()?;
+    let (manifests, state) = (quickstart(dir.path())?, dir.path().join("state"));
     // Only a cluster with a source has the metrics of sources. Nobody asks this one.
     let file = manifests.join("cluster.yaml");
     let staff = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
@@ -202,6 +202,6 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
         (binaries().join("mqtt-operator"), test_kit::free_address().to_string());
     let up = LocalUp::start_with(&operator, &manifests, &state, &["--http-listen", &address])?;
     wait_until_ready(&up)?;
-    let prometheus = Prometheus::start(folder.path(), &up, &address)?;
+    let prometheus = Prometheus::start(dir.path(), &up, &address)?;
     tokio::runtime::Runtime::new()?.block_on(check(&prometheus, &up))
 }

@@ -15,15 +15,15 @@ fn assert_prints(example: &str, programs: &[&str], texts: &[&str]) {
         return;
     }
     let _turn = turn();
-    let folder = tempfile::tempdir().expect("folder");
+    let dir = tempfile::tempdir().expect("folder");
     let script = root().join(format!("examples/{example}/run.sh"));
     let output =
-        Command::new(script).arg(binaries()).env("TMPDIR", folder.path()).output().expect("bash");
+        Command::new(script).arg(binaries()).env("TMPDIR", dir.path()).output().expect("bash");
     let [printed, errors] =
         [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     let found = texts.iter().try_fold(&*printed, |rest, text| Some(rest.split_once(text)?.1));
     assert!(output.status.success() && found.is_some(), "{printed}\n{errors}");
-    assert_eq!(folder.path().read_dir().expect("folder").count(), 0);
+    assert_eq!(dir.path().read_dir().expect("folder").count(), 0);
 }
 
 #[test]
@@ -110,11 +110,11 @@ fn the_extension_turns_frames_into_json_refuses_a_damaged_one_and_takes_a_new_se
 #[test]
 fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<()> {
     let _turn = turn();
-    let (folder, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
+    let (dir, log) = (tempfile::tempdir()?, tempfile::NamedTempFile::new()?);
     let mut command = Command::new(root().join("examples/fleet/run.sh"));
     command.arg(binaries()).arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
     let mut fleet =
-        Process::logged(command.env("TMPDIR", folder.path()), log.path())?.ending_in_order();
+        Process::logged(command.env("TMPDIR", dir.path()), log.path())?.ending_in_order();
     // The operator first makes the credentials of 264 users, which takes a starved machine a minute.
     let wait = within(6 * DEADLINE).every(std::time::Duration::from_millis(500));
     let mut browser = fleet.until(wait, "a link", |fleet| Browser::with_link(&fleet.printed()))?;
@@ -131,6 +131,6 @@ fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<
         })?;
     }
     drop(fleet);
-    ensure!(folder.path().read_dir()?.count() == 0, "it leaves no file behind");
+    ensure!(dir.path().read_dir()?.count() == 0, "it leaves no file behind");
     Ok(())
 }

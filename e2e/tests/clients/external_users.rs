@@ -110,12 +110,13 @@ async fn a_broken_source_shows_until_it_is_removed(up: &LocalUp, port: u16) -> R
 }
 
 #[test]
-fn an_outside_group_has_its_rights_and_administers_clients_beside_the_operator() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let files = folder.path().join("manifests");
+fn an_outside_group_has_its_permissions_and_administers_clients_beside_the_operator() -> Result<()>
+{
+    let dir = tempfile::tempdir()?;
+    let files = dir.path().join("manifests");
     std::fs::create_dir(&files)?;
     std::fs::write(files.join("fleet.yaml"), manifests(env!("CARGO_PKG_VERSION")).to_string())?;
     std::fs::write(files.join("secret.yaml"), secret(SIGNING_KEY).to_string())?;
-    let up = ready_in(folder.path(), &files)?;
+    let up = ready_in(dir.path(), &files)?;
     tokio::runtime::Runtime::new()?.block_on(check(&up))
 }

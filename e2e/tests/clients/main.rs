@@ -62,7 +62,7 @@ paho_checks!(
     wills,
     session_is_kept,
     one_connection_per_client_id,
-    rights,
+    permissions,
     the_oldest_version,
 );
 
@@ -86,8 +86,8 @@ fn printed_mosquitto_lines_work_as_pasted() {
          for i in $(seq 40); do {publish}; kill -0 $listener 2>/dev/null || break; sleep 0.25; done\n\
          wait $listener\ntest -s got\n"
     );
-    let folder = tempfile::tempdir().expect("folder");
-    let text = format!("cd {}\n{script}", folder.path().display());
+    let dir = tempfile::tempdir().expect("folder");
+    let text = format!("cd {}\n{script}", dir.path().display());
     if let Err(error) = run("bash", &["-c", &text]) {
         panic!("{error:#}\n{printed}");
     }

@@ -31,27 +31,27 @@ printf 'user room\ntopic fleet/#\npattern read fleet/%%u/#\n' > acl";
 type Ports = [u16; 2];
 
 struct Site<'a> {
-    folder: &'a Path,
+    dir: &'a Path,
     mosquitto: PathBuf,
     runtime: Runtime,
 }
 
 impl Site<'_> {
     fn shell(&self, script: &str) -> Result<String> {
-        let (folder, binaries) = (self.folder.display(), binaries());
-        run("bash", &["-ec", &format!("cd {folder}; PATH={}:$PATH\n{script}", binaries.display())])
+        let (dir, binaries) = (self.dir.display(), binaries());
+        run("bash", &["-ec", &format!("cd {dir}; PATH={}:$PATH\n{script}", binaries.display())])
     }
 
     /// Runs Mosquitto with the configuration of a directory, at free ports of loopback. It writes
     /// `mosquitto.db` when it is dropped.
     fn start(&self, name: &str) -> Result<(Process, Ports)> {
         let ports = [(); 2].map(|()| test_kit::free_port());
-        let mut conf = fs::read_to_string(self.folder.join(name).join("mosquitto.conf"))?;
+        let mut conf = fs::read_to_string(self.dir.join(name).join("mosquitto.conf"))?;
         for (old, new) in [8883, 8884].into_iter().zip(ports) {
             conf =
                 conf.replace(&format!("listener {old}\n"), &format!("listener {new} 127.0.0.1\n"));
         }
-        let path = self.folder.join("running.conf");
+        let path = self.dir.join("running.conf");
         fs::write(&path, format!("user root\nlog_type error\n{conf}"))?;
         let mut running = Process::spawn(Command::new(&self.mosquitto).arg("-c").arg(path))?;
         running.until_listening(([127, 0, 0, 1], ports[1]).into())?;
@@ -106,7 +106,7 @@ impl Site<'_> {
             "persistence true\npersistence_location @/\npassword_file @/passwords\nacl_file @/acl\n\
              listener 8883\n{tls}\nlistener 8884\n{tls}\nrequire_certificate true\nuse_identity_as_username true\n"
         );
-        let old = self.folder.join("old");
+        let old = self.dir.join("old");
         fs::write(old.join("mosquitto.conf"), conf.replace('@', &old.to_string_lossy()))?;
         let (_running, ports) = self.start("old")?;
         for client in ["first", "second"] {
@@ -121,7 +121,7 @@ impl Site<'_> {
 
     fn run_cluster(&self) -> Result<()> {
         self.shell("mv old copy; mqtt-operator import copy --name fleet --ca-key ca.key")?;
-        let (manifests, state) = (self.folder.join("imported"), self.folder.join("state"));
+        let (manifests, state) = (self.dir.join("imported"), self.dir.join("state"));
         let up = LocalUp::start(&binaries().join("mqtt-operator"), &manifests, &state)?;
         wait_for_backup(&up, &self.runtime)?;
         self.shell("mqtt-operator ctl --state state restore fleet -f imported/state.backup")?;
@@ -148,8 +148,8 @@ fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
         return Ok(());
     };
     let _turn = turn();
-    let folder = tempfile::tempdir()?;
-    let site = Site { folder: folder.path(), mosquitto, runtime: Runtime::new()? };
+    let dir = tempfile::tempdir()?;
+    let site = Site { dir: dir.path(), mosquitto, runtime: Runtime::new()? };
     site.run_mosquitto()?;
     site.run_cluster()?;
     // The backup has the hashes and the authority too.
@@ -165,16 +165,16 @@ fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
 
 #[test]
 fn sources_of_identity_and_bridges_reach_the_imported_files() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let conf = "listener 1883\nplugin go-auth.so\nauth_opt_backends redis\n\
                 connection up\naddress far.example\ntopic # both 1\n";
-    fs::write(folder.path().join("mosquitto.conf"), conf)?;
+    fs::write(dir.path().join("mosquitto.conf"), conf)?;
     for arguments in [["import", "mosquitto.conf"], ["export", "imported"]] {
         let mut command = Command::new(binaries().join("mqtt-operator"));
-        let output = command.args(arguments).current_dir(&folder).output()?;
+        let output = command.args(arguments).current_dir(&dir).output()?;
         ensure!(output.status.success(), "{output:?}");
     }
-    let report = fs::read_to_string(folder.path().join("exported/report.md"))?;
+    let report = fs::read_to_string(dir.path().join("exported/report.md"))?;
     ensure!(report.contains("`redis`") && report.contains("MqttBridge up"), "{report}");
     Ok(())
 }

@@ -38,10 +38,10 @@ async fn is_another(up: &LocalUp, users: &std::path::Path) -> Result<()> {
 
 #[test]
 fn the_certificate_of_a_deleted_user_is_refused_when_there_is_one_of_its_name_again() {
-    let folder = tempfile::tempdir().expect("folder");
-    let manifests = quickstart(folder.path()).expect("manifests");
+    let dir = tempfile::tempdir().expect("folder");
+    let manifests = quickstart(dir.path()).expect("manifests");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let up = ready_in(folder.path(), &manifests).expect("ready");
+    let up = ready_in(dir.path(), &manifests).expect("ready");
     if let Err(error) = runtime.block_on(is_another(&up, &manifests.join("users.yaml"))) {
         panic!("{error:#}\nlocal up printed:\n{}", up.printed());
     }

@@ -44,8 +44,8 @@ pub(crate) async fn is_stored(people: &Users) -> Result<()> {
 
 /// Stores messages under the operator `earlier`, and finds them under today's.
 fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (manifests, state) = (quickstart(folder.path())?, folder.path().join("state"));
+    let dir = tempfile::tempdir()?;
+    let (manifests, state) = (quickstart(dir.path())?, dir.path().join("state"));
     if !flags[0].is_empty() {
         // The operator of 0.1.0 runs only the version of the broker that it is given.
         let cluster = "cluster.yaml";

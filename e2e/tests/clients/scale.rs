@@ -77,12 +77,12 @@ async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
 
 #[test]
 fn brokers_are_taken_away_and_added_and_each_message_of_qos_2_arrives_once() {
-    let folder = tempfile::tempdir().expect("folder");
-    let manifests = quickstart(folder.path()).expect("manifests");
+    let dir = tempfile::tempdir().expect("folder");
+    let manifests = quickstart(dir.path()).expect("manifests");
     let cluster = manifests.join("cluster.yaml");
     let text = std::fs::read_to_string(&cluster).expect("manifest");
     std::fs::write(cluster, text.replace("replicas: 3", "replicas: 9")).expect("manifest");
-    let up = ready_in(folder.path(), &manifests).expect("ready");
+    let up = ready_in(dir.path(), &manifests).expect("ready");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     if let Err(error) = runtime.block_on(messages_arrive_once(&up)) {
         panic!("{error:#}\nlocal up printed:\n{}", up.printed());

@@ -9,7 +9,7 @@ use crate::cluster::binaries;
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const PASSWORDS: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
-const RIGHTS: &str = "user bob\ntopic readwrite own/#\ntopic replay own/#\n";
+const PERMISSIONS: &str = "user bob\ntopic readwrite own/#\ntopic replay own/#\n";
 
 const CONFIGURATION: &str = r#"
 data_dir = "data"
@@ -49,7 +49,7 @@ impl Standalone {
         let mut launcher = Launcher::new(binaries().join("mqtt-broker"));
         Leaf::self_signed(&params(&["localhost"], ALWAYS)).write(launcher.directory.path(), "tls");
         launcher.write("passwords", PASSWORDS);
-        launcher.write("rights", RIGHTS);
+        launcher.write("rights", PERMISSIONS);
         launcher.write("broker.toml", CONFIGURATION);
         launcher.launch(&mut launcher.command(&["run", "--config", "broker.toml"]))?;
         let [mqtts, wss] = ["mqtts", "wss"].map(|name| launcher.listener(name).port());

@@ -17,55 +17,52 @@ use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
 /// Writes the MqttCluster, with a session expiry long enough for a permanent fixture.
-fn put_cluster(folder: &Path, founded_from: &str, level: Option<u16>) -> Result<()> {
+fn put_cluster(dir: &Path, founded_from: &str, level: Option<u16>) -> Result<()> {
     let mut spec = json!({"version": "0.1.0", "replicas": 3, "foundedFrom": founded_from,
         "sessions": {"expiryMax": "876000h"}});
     if let Some(level) = level {
         spec["brokerConfig"] = json!({"cluster": {"feature_level_max": level}});
     }
-    Ok(fs::write(
-        folder.join("manifests/cluster.yaml"),
-        cluster_manifest("fleet", spec).to_string(),
-    )?)
+    Ok(fs::write(dir.join("manifests/cluster.yaml"), cluster_manifest("fleet", spec).to_string())?)
 }
 
-fn start(operator: &Path, folder: &Path, state: &str) -> Result<LocalUp> {
-    LocalUp::start(operator, &folder.join("manifests"), &folder.join(state))
+fn start(operator: &Path, dir: &Path, state: &str) -> Result<LocalUp> {
+    LocalUp::start(operator, &dir.join("manifests"), &dir.join(state))
 }
 
 /// Founds a cluster from `state.backup`.
-fn restored(operator: &Path, folder: &Path, state: &str, level: Option<u16>) -> Result<LocalUp> {
-    put_cluster(folder, "Backup", level)?;
-    let up = start(operator, folder, state)?;
+fn restored(operator: &Path, dir: &Path, state: &str, level: Option<u16>) -> Result<LocalUp> {
+    put_cluster(dir, "Backup", level)?;
+    let up = start(operator, dir, state)?;
     wait_for_backup(&up, &tokio::runtime::Runtime::new()?)?;
-    admin(&up, folder, "'/v1/cluster/restore?allow_foreign=true' -X POST -T state.backup")?;
+    admin(&up, dir, "'/v1/cluster/restore?allow_foreign=true' -X POST -T state.backup")?;
     wait_until_ready(&up)?;
     Ok(up)
 }
 
 /// Has an operator write `state.backup`, `state` and, if supported, `archive.backup`. The state is
 /// restored from the backup, so its data directories have a snapshot followed by log entries.
-fn write(operator: &Path, folder: &Path, level: Option<u16>) -> Result<()> {
+fn write(operator: &Path, dir: &Path, level: Option<u16>) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
-    quickstart(folder)?;
-    put_cluster(folder, "New", level)?;
-    let first = start(operator, folder, "first")?;
+    quickstart(dir)?;
+    put_cluster(dir, "New", level)?;
+    let first = start(operator, dir, "first")?;
     wait_until_ready(&first)?;
     runtime.block_on(store(&Users::of(&first)?))?;
-    admin(&first, folder, "/v1/backup --output state.backup")?;
+    admin(&first, dir, "/v1/backup --output state.backup")?;
     drop(first);
-    fs::remove_dir_all(folder.join("first"))?;
+    fs::remove_dir_all(dir.join("first"))?;
 
-    let up = restored(operator, folder, "state", level)?;
+    let up = restored(operator, dir, "state", level)?;
     runtime.block_on(async {
         let mut pump = Users::of(&up)?.pump(Version::V5, 1).await?;
         ensure!(pump.publish(&telemetry("later"), "44", 1, true).await?, "it is acknowledged");
         Ok(())
     })?;
     if run(&operator.to_string_lossy(), &["ctl", "--help"]).is_ok() {
-        ctl(operator, &up, "backup", &folder.join("archive.backup"))?;
+        ctl(operator, &up, "backup", &dir.join("archive.backup"))?;
     }
-    fs::write(folder.join("password"), secret_entry(&up, "pump-17-mqtt", "password")?)?;
+    fs::write(dir.join("password"), secret_entry(&up, "pump-17-mqtt", "password")?)?;
     Ok(())
 }
 
@@ -92,21 +89,21 @@ fn has_everything(up: &LocalUp, [password, ca]: &[Vec<u8>; 2]) -> Result<()> {
 }
 
 /// Today's programs open all that [`write`] left, and raise it to today's feature level.
-fn opens(folder: &Path, has_archive: bool) -> Result<()> {
+fn opens(dir: &Path, has_archive: bool) -> Result<()> {
     let operator = binaries().join("mqtt-operator");
-    let issued = [fs::read(folder.join("password"))?, fs::read(folder.join("ca.crt"))?];
-    put_cluster(folder, "Backup", None)?;
-    has_everything(&start(&operator, folder, "state")?, &issued).context("the laptop state")?;
+    let issued = [fs::read(dir.join("password"))?, fs::read(dir.join("ca.crt"))?];
+    put_cluster(dir, "Backup", None)?;
+    has_everything(&start(&operator, dir, "state")?, &issued).context("the laptop state")?;
 
-    let up = restored(&operator, folder, "from-backup", None).context("the backup")?;
+    let up = restored(&operator, dir, "from-backup", None).context("the backup")?;
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(is_stored(&Users::of(&up)?)).context("the backup")?;
     drop(up);
 
     if has_archive {
-        let up = start(&operator, folder, "from-archive")?;
+        let up = start(&operator, dir, "from-archive")?;
         wait_for_backup(&up, &runtime)?;
-        ctl(&operator, &up, "restore", &folder.join("archive.backup"))?;
+        ctl(&operator, &up, "restore", &dir.join("archive.backup"))?;
         has_everything(&up, &issued).context("the archive")?;
     }
     Ok(())
@@ -116,13 +113,13 @@ fn stored_opens(name: &str, has_archive: bool) -> Result<()> {
     if !test_kit::has(&["curl"]) {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    test_kit::unpack(&format!("{name}-laptop"), folder.path());
-    let file = folder.path().join("state/clusters/fleet/cluster.json");
+    let dir = tempfile::tempdir()?;
+    test_kit::unpack(&format!("{name}-laptop"), dir.path());
+    let file = dir.path().join("state/clusters/fleet/cluster.json");
     let mut record: Value = serde_json::from_slice(&fs::read(&file)?)?;
     give_free_ports(&mut record["ports"]);
     fs::write(file, record.to_string())?;
-    opens(folder.path(), has_archive)
+    opens(dir.path(), has_archive)
 }
 
 /// The ports that the state remembers may be another test's by now.
@@ -164,8 +161,8 @@ fn the_state_backup_and_archive_of_the_previous_version_open() -> Result<()> {
     let previous = test_kit::previous("mqtt-operator");
     let (Some(previous), true) = (previous, test_kit::has(&["curl"])) else { return Ok(()) };
     let level = std::env::var("DUNLIN_STORE_LEVEL").ok().map(|level| level.parse()).transpose()?;
-    let folder = tempfile::tempdir()?;
-    write(&previous, folder.path(), level)?;
-    test_kit::store("laptop", folder.path());
-    opens(folder.path(), folder.path().join("archive.backup").exists())
+    let dir = tempfile::tempdir()?;
+    write(&previous, dir.path(), level)?;
+    test_kit::store("laptop", dir.path());
+    opens(dir.path(), dir.path().join("archive.backup").exists())
 }

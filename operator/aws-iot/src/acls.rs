@@ -27,16 +27,17 @@ const STEPS: [(&str, i32); 3] = [(".deny", DENY_PRIORITY), ("", 0), (".rest", -D
 pub(crate) struct Grantee {
     pub(crate) group: String,
     pub(crate) name: String,
-    pub(crate) rights: Permissions,
+    pub(crate) permissions: Permissions,
 }
 
 /// The objects for these groups. Groups with equal rules share an object, which has the name of the first.
 pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
     let mut acls: Vec<MqttAcl> = Vec::new();
     let mut open: BTreeMap<(usize, BTreeSet<Right>), usize> = BTreeMap::new();
-    for Grantee { group, name, rights } in holders {
-        let steps = [rights.denied.clone(), rights.allowed.clone(), rest(rights)];
-        for key in steps.into_iter().enumerate().filter(|(_, rights)| !rights.is_empty()) {
+    for Grantee { group, name, permissions } in holders {
+        let steps = [permissions.denied.clone(), permissions.allowed.clone(), rest(permissions)];
+        for key in steps.into_iter().enumerate().filter(|(_, permissions)| !permissions.is_empty())
+        {
             let subject = Subject { group: Some(group.clone()), ..Subject::default() };
             let shared = open.get(&key).map(|at| &mut acls[*at].spec.subjects);
             if let Some(subjects) = shared.filter(|subjects| subjects.len() < SUBJECTS_MAX) {
@@ -73,17 +74,18 @@ fn allowing(allowed: &BTreeSet<Right>) -> Vec<AclRule> {
 }
 
 /// The actions that would fall through to the default access, which allows receiving.
-fn rest(rights: &Permissions) -> BTreeSet<Right> {
+fn rest(permissions: &Permissions) -> BTreeSet<Right> {
     let actions = [RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe];
     let all = actions.map(|action| EVERYTHING.map(|all| (Form::Pattern, action, all.to_owned())));
-    let is_open = |right: &Right| !rights.allowed.contains(right) && !rights.denied.contains(right);
+    let is_open =
+        |right: &Right| !permissions.allowed.contains(right) && !permissions.denied.contains(right);
     all.into_iter().flatten().filter(is_open).collect()
 }
 
 /// Topics with the same actions share a rule.
-fn rules(rights: &BTreeSet<Right>, effect: Effect, priority: i32) -> Vec<AclRule> {
+fn rules(permissions: &BTreeSet<Right>, effect: Effect, priority: i32) -> Vec<AclRule> {
     let mut actions: BTreeMap<(bool, &str), Vec<RuleAction>> = BTreeMap::new();
-    for (form, action, topic) in rights {
+    for (form, action, topic) in permissions {
         actions.entry((*form == Form::Literal, topic)).or_default().push(*action);
     }
     let mut topics: BTreeMap<(bool, Vec<RuleAction>), Vec<String>> = BTreeMap::new();

@@ -127,9 +127,9 @@ pub fn import(
         if let Some(other) = taken.insert(name.clone(), file.name) {
             return Err(failed(Problem::SameName { name, other: other.to_owned() }));
         }
-        let rights = permissions::of(policy, &mut report).map_err(failed)?;
+        let permissions = permissions::of(policy, &mut report).map_err(failed)?;
         report.carried.push(format!("the policy {:?}, for the group `{name}`", policy.name));
-        let holder = Grantee { group: name.clone(), name, rights };
+        let holder = Grantee { group: name.clone(), name, permissions };
         all.extend(acls::build(&[holder], cluster).map_err(failed)?);
     }
     all.extend(of_devices.transpose()?.unwrap_or_default());
@@ -145,13 +145,13 @@ fn device_acls(
     let (mut holders, mut namesakes) = (Vec::new(), BTreeMap::<String, u32>::new());
     for device in device::read(file)? {
         let policy = device.policy(policies, report)?;
-        let rights = permissions::of(&policy, report)?;
+        let permissions = permissions::of(&policy, report)?;
         // No policy name has a dot and a number. The number separates `pump_1` from `pump-1`.
         let name = object_name(&policy.name, DEVICE_NAME_LENGTH_MAX).ok_or(Problem::Nameless)?;
         let number = namesakes.entry(name.clone()).or_default();
         *number += 1;
         let (group, name) = (format!("$user:{}", device.name), format!("{name}.{number}"));
-        holders.push(Grantee { group, name, rights });
+        holders.push(Grantee { group, name, permissions });
     }
     report.carried.push(format!("listed devices, each under its own name: {}", holders.len()));
     acls::build(&holders, cluster)

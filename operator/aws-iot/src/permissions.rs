@@ -37,7 +37,7 @@ pub(crate) fn of(policy: &Policy, report: &mut Report) -> Result<Permissions, Pr
         policy,
         client_ids: client_ids(policy, report),
         report,
-        rights: Permissions::default(),
+        permissions: Permissions::default(),
         published: BTreeSet::new(),
         retained: BTreeSet::new(),
         accounts: BTreeSet::new(),
@@ -52,7 +52,7 @@ struct Translation<'a> {
     policy: &'a Policy,
     client_ids: ClientIds,
     report: &'a mut Report,
-    rights: Permissions,
+    permissions: Permissions,
     /// The names that may be published to, and those where a message may be retained.
     published: BTreeSet<&'a str>,
     retained: BTreeSet<&'a str>,
@@ -160,7 +160,9 @@ impl<'a> Translation<'a> {
             self.published.insert(name);
         }
         self.note_names(statement, name, &topics);
-        self.rights.allowed.extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
+        self.permissions
+            .allowed
+            .extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
     }
 
     fn deny(
@@ -186,7 +188,9 @@ impl<'a> Translation<'a> {
                 self.note(kind, &format!("{what}: {why}"), statement, &format!("{right:?} {name}"));
             }
             self.note_names(statement, name, &topics);
-            self.rights.denied.extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
+            self.permissions
+                .denied
+                .extend(topics.into_iter().map(|(form, topic)| (form, right, topic)));
         }
         Ok(())
     }
@@ -223,7 +227,7 @@ impl<'a> Translation<'a> {
                 self.report.about(Difference::Wider, text, format!("{policy}: {name}"));
             }
         }
-        let allowed = || self.rights.allowed.iter();
+        let allowed = || self.permissions.allowed.iter();
         let subscribed = || allowed().filter(|(_, action, _)| *action == RuleAction::Subscribe);
         if subscribed().next().is_some() && subscribed().all(|(.., topic)| topic != "#") {
             let text = "A client that may subscribe to a filter may also use it in a `$share/` subscription";
@@ -235,7 +239,7 @@ impl<'a> Translation<'a> {
                 self.report.about(Difference::Wider, text, format!("{policy}: {region} {account}"));
             }
         }
-        self.rights
+        self.permissions
     }
 }
 

@@ -23,7 +23,7 @@ fn root() -> PathBuf {
 
 /// README.md and the pages in the subdirectories of docs/, each with its text.
 fn pages() -> Vec<(PathBuf, String)> {
-    let entries = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let entries = |dir| std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let docs = entries(root().join("docs")).filter(|path| path.is_dir()).flat_map(entries);
     let pages = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let read = |path: PathBuf| {
@@ -122,7 +122,7 @@ fn policy(acls: &[MqttAcl]) -> Policy {
 }
 
 #[test]
-fn rights_are_decided_as_the_documentation_says() {
+fn permissions_are_decided_as_the_documentation_says() {
     let page = std::fs::read_to_string(root().join("docs/start/access-control.md")).unwrap();
     let mut count = 0;
     for (yaml, after) in blocks(&page, "yaml") {

@@ -54,7 +54,7 @@ pub struct EnrolmentCaSpec<'a> {
     /// The IDs of old CAs to remove now.
     pub retire: &'a [String],
     /// Whether the cluster is bootstrapped. No rotation starts before that.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// The CAs that devices depend on.
     pub in_use: CasInUse<'a>,
 }
@@ -120,7 +120,7 @@ pub fn keep_enrolment_ca(
         ca.current = sign(&facts.common_name, &key, now)?;
         issued = Some(IssueReason::RenewalDue { not_after: facts.not_after });
     }
-    if wish.is_founded && wish.counter > ca.state.counter && !ca.is_rotating() {
+    if wish.is_bootstrapped && wish.counter > ca.state.counter && !ca.is_rotating() {
         let next = make(wish.cluster_name, now)?;
         news.push(RotationEvent::Started(vec![id(ENROLMENT, &next.certificate)]));
         (ca.next, ca.state.next) = (Some(next), Some(wish.counter));

@@ -171,7 +171,7 @@ impl ExternalCa {
         };
         let mut same = Hierarchy { root, chain, ..same.clone() };
         same.renew_intermediates(Some(&one.signer), now)?;
-        if !wish.is_founded || kept.is_some_and(|kept| kept.next.is_some()) {
+        if !wish.is_bootstrapped || kept.is_some_and(|kept| kept.next.is_some()) {
             return Ok(same);
         }
         Ok(same.rotated(wish.counters, &one.signer, wish.cluster_name, now)?.unwrap_or(same))

@@ -22,7 +22,7 @@ pub struct CaSecrets<'a> {
     /// The operator-managed CAs.
     pub own: Option<&'a SecretData>,
     /// The active CAs derived from an external CA.
-    pub in_force: Option<&'a SecretData>,
+    pub in_effect: Option<&'a SecretData>,
     /// The operator's admin API certificate. Its issuer identifies the CA that brokers trust.
     pub admin: Option<&'a SecretData>,
 }
@@ -54,13 +54,13 @@ pub struct CaSpec<'a> {
     /// The IDs of old CAs to remove now.
     pub retire: &'a [String],
     /// Whether the cluster is bootstrapped. Nothing depends on its CAs before that.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// The CAs that devices depend on.
     pub in_use: CasInUse<'a>,
 }
 
 /// The active CAs. Store them before any leaf: as [`CaSecrets::own`] for [`Source::Own`], then delete
-/// the other Secret; otherwise as [`CaSecrets::in_force`].
+/// the other Secret; otherwise as [`CaSecrets::in_effect`].
 #[derive(Debug)]
 pub struct ReconciledCa<T = Authority> {
     /// The CAs.
@@ -87,12 +87,12 @@ pub fn keep_authority(
     let (before, mut kept) = match wish.source {
         Source::Own => {
             let own = wish.in_use.usable(stored.own.map(read))?;
-            let left = stored.in_force.and_then(|data| read(data).ok());
+            let left = stored.in_effect.and_then(|data| read(data).ok());
             (own.clone(), keep_own(own, left, wish, now)?)
         }
         Source::Given(_) | Source::Missing => {
-            let in_force = wish.in_use.usable(stored.in_force.map(read))?;
-            (in_force.clone(), keep_given(in_force, stored, wish, now)?)
+            let in_effect = wish.in_use.usable(stored.in_effect.map(read))?;
+            (in_effect.clone(), keep_given(in_effect, stored, wish, now)?)
         }
     };
     let authority = &mut kept.authority;
@@ -139,7 +139,7 @@ fn keep_own(
         }
     };
     kept.news.extend(replaced);
-    if wish.is_founded && kept.authority.next.is_none() {
+    if wish.is_bootstrapped && kept.authority.next.is_none() {
         let current = &kept.authority.current;
         let wanted = if wish.counters.root > current.counters.root {
             Some(Hierarchy::make(later, wish.counters.at_least(current.counters), now)?)
@@ -160,15 +160,15 @@ fn keep_own(
 }
 
 fn keep_given(
-    in_force: Option<Authority>,
+    in_effect: Option<Authority>,
     stored: CaSecrets<'_>,
     wish: &CaSpec<'_>,
     now: Timestamp,
 ) -> Result<ReconciledCa, PkiError> {
     let own = stored.own.and_then(|data| read(data).ok());
     let own_revision = own.as_ref().map_or(0, |own| own.revision);
-    let base = match in_force {
-        Some(in_force) if in_force.revision >= own_revision => Some(in_force),
+    let base = match in_effect {
+        Some(in_effect) if in_effect.revision >= own_revision => Some(in_effect),
         Some(_) => own,
         // It may have been unused since the spec switched to an external CA.
         None => own.filter(|own| {
@@ -240,7 +240,7 @@ impl ReconciledCa {
             self.news.extend(authority.next.take().map(|_| RotationEvent::Cancelled));
         } else if authority.next.as_ref().is_some_and(|next| next.ids() == ids) {
             authority.next = Some(wanted);
-        } else if wish.is_founded {
+        } else if wish.is_bootstrapped {
             authority.next = Some(wanted);
             let new = ids.into_iter().filter(|id| !current.contains(id));
             self.news.push(RotationEvent::Started(new.collect()));

@@ -29,9 +29,9 @@ fn failure(act: &str, path: &Path, error: &io::Error) -> Failure {
     reason.because(format!("cannot {act} {}: {error}: {advice}", path.display()))
 }
 
-pub(super) async fn list(folder: &Path) -> Result<Vec<String>, Failure> {
-    let failed = |error| failure("list", folder, &error);
-    let mut entries = fs::read_dir(folder).await.map_err(failed)?;
+pub(super) async fn list(dir: &Path) -> Result<Vec<String>, Failure> {
+    let failed = |error| failure("list", dir, &error);
+    let mut entries = fs::read_dir(dir).await.map_err(failed)?;
     let mut names = Vec::new();
     while let Some(entry) = entries.next_entry().await.map_err(failed)? {
         names.extend(entry.file_name().into_string());
@@ -66,8 +66,8 @@ pub(super) async fn write(path: &Path, pieces: ByteStream) -> Result<(), Failure
         return Err(failure);
     }
     // Some network file systems cannot sync a directory.
-    if let Ok(folder) = File::open(path.with_file_name(".")).await {
-        let _ = folder.sync_all().await;
+    if let Ok(dir) = File::open(path.with_file_name(".")).await {
+        let _ = dir.sync_all().await;
     }
     Ok(())
 }

@@ -122,13 +122,13 @@ async fn key_files_may_have_comments_marks_and_any_line_ends() {
 
 #[test]
 fn a_key_that_is_malformed_or_does_not_fit_gives_no_seal_and_is_not_repeated() {
-    let ((public, private), folder) = (pair(), tempfile::tempdir().unwrap());
+    let ((public, private), dir) = (pair(), tempfile::tempdir().unwrap());
     let named = |file: &str| {
         EncryptionKeys::of(Some(&spec(&[&public], Some("keys"))), |_| secret(&[file.as_bytes()]))
     };
     let given = |value: &str| EncryptionKeys::for_arguments(&[value.to_owned()]);
     let in_file = |text: &str| {
-        let path = folder.path().join("recipients");
+        let path = dir.path().join("recipients");
         std::fs::write(&path, text).unwrap();
         given(path.to_str().unwrap())
     };
@@ -181,20 +181,20 @@ async fn the_age_program_opens_our_archives_and_we_open_its_output() {
     if !test_kit::has(&["age", "age-keygen"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let run = |program, arguments: &[&str]| {
-        let output = Command::new(program).args(arguments).current_dir(&folder).output().unwrap();
+        let output = Command::new(program).args(arguments).current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     };
     run("age-keygen", &["-o", "key"]);
     let public = String::from_utf8(run("age-keygen", &["-y", "key"])).unwrap();
-    let keys = PrivateKeys::in_files(&[folder.path().join("key")]);
+    let keys = PrivateKeys::in_files(&[dir.path().join("key")]);
     for plain in [PLAIN, &PLAIN[..64 << 10]] {
         let ours = sealed(plain, &seal(&[&public]).unwrap()).await;
-        std::fs::write(folder.path().join("ours"), ours).unwrap();
+        std::fs::write(dir.path().join("ours"), ours).unwrap();
         assert!(run("age", &["-d", "-i", "key", "ours"]) == plain);
-        std::fs::write(folder.path().join("plain"), plain).unwrap();
+        std::fs::write(dir.path().join("plain"), plain).unwrap();
         assert!(
             opened(&run("age", &["-r", public.trim(), "plain"]), &keys).await.unwrap() == plain
         );

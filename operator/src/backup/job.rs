@@ -92,11 +92,11 @@ pub(super) async fn run(
         let identity = AdminIdentity::from_secret_data(&mounted(ADMIN_MOUNT));
         identity.map(HttpsAdmin::new).map_err(|error| failed(chain(&error)))
     };
-    let folder = args.mounts.join(DESTINATION_MOUNT);
+    let dir = args.mounts.join(DESTINATION_MOUNT);
     let account = order.destination.service_account();
     let role = account.map(|name| Role::of_pod(name, variable)).transpose()?;
     let store =
-        ArchiveStore::open(&order.destination, folder, |_| Some(mounted(DESTINATION_MOUNT)), role)?;
+        ArchiveStore::open(&order.destination, dir, |_| Some(mounted(DESTINATION_MOUNT)), role)?;
     let (encryption, key_files) = (order.encryption.as_ref(), |_: &str| Some(mounted(KEYS_MOUNT)));
     match order.task {
         Task::BackUp(backup) => {

@@ -64,16 +64,16 @@ fn full_name(cluster: &MqttCluster) -> String {
 
 /// A store whose names are paths.
 fn files() -> ArchiveStore {
-    ArchiveStore::Folder(PathBuf::new())
+    ArchiveStore::Directory(PathBuf::new())
 }
 
 /// The operator's active copy of an external CA; empty if there is none.
-async fn in_force(platform: &Platform, cluster: &MqttCluster) -> Result<SecretData, Failure> {
+async fn in_effect(platform: &Platform, cluster: &MqttCluster) -> Result<SecretData, Failure> {
     let authority = &cluster.spec.tls.authority;
     if authority.secret_name.is_none() && authority.issuer_ref.is_none() {
         return Ok(SecretData::new());
     }
-    let name = ClusterNames::new(cluster.name_any()).ca_in_force_secret();
+    let name = ClusterNames::new(cluster.name_any()).ca_in_effect_secret();
     platform.secret(&cluster.namespace().unwrap_or_default(), &name).await
 }
 
@@ -81,7 +81,7 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
     let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
     let given = cluster.spec.tls.authority.secret_name.clone();
     let secret = given.unwrap_or_else(|| ClusterNames::new(&*name).ca_secret());
-    let mut authority = in_force(platform, cluster).await?;
+    let mut authority = in_effect(platform, cluster).await?;
     if authority.is_empty() {
         authority = platform.secret(&namespace, &secret).await?;
     }
@@ -223,12 +223,12 @@ pub async fn prepare_restore(
         Platform::Kubernetes(client) => manual::hand_over(client, cluster, &handover).await?,
         Platform::Local(state) => local::hand_over(state, cluster, &handover)?,
     }
-    let (names, in_force) =
-        (ClusterNames::new(cluster.name_any()), in_force(platform, cluster).await?);
-    let secret = if in_force.is_empty() && cluster.spec.tls.authority.secret_name.is_none() {
+    let (names, in_effect) =
+        (ClusterNames::new(cluster.name_any()), in_effect(platform, cluster).await?);
+    let secret = if in_effect.is_empty() && cluster.spec.tls.authority.secret_name.is_none() {
         names.ca_secret()
-    } else if operator_pki::have_one_source(&in_force, &handover.identities.authority()) {
-        names.ca_in_force_secret()
+    } else if operator_pki::have_one_source(&in_effect, &handover.identities.authority()) {
+        names.ca_in_effect_secret()
     } else {
         // The cluster keeps its user-provided CA.
         return Ok(());

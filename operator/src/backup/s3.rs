@@ -103,20 +103,20 @@ impl Bucket {
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
-        let (folder, mut names, mut next) = (self.spec.folder(), Vec::new(), None::<String>);
+        let (dir, mut names, mut next) = (self.spec.folder(), Vec::new(), None::<String>);
         for _ in 0..PAGES_MAX {
             let credentials = self.credentials().await?;
             let mut action = self.signer.list_objects_v2(Some(&credentials));
             action.with_delimiter("/");
-            if !folder.is_empty() {
-                action.with_prefix(folder.clone());
+            if !dir.is_empty() {
+                action.with_prefix(dir.clone());
             }
             if let Some(token) = next {
                 action.with_continuation_token(token);
             }
             let text = self.ask(call("s3:ListBucket", &action), Bytes::new()).await?;
             let page = ListObjectsV2::parse_response(&as_aws(&text)).map_err(|_| self.no_s3())?;
-            let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&folder));
+            let keys = page.contents.iter().filter_map(|object| object.key.strip_prefix(&dir));
             names.extend(keys.map(str::to_owned));
             next = page.next_continuation_token;
             if next.is_none() {

@@ -12,34 +12,34 @@ use super::{ByteStream, directory};
 
 /// A flat set of named archives.
 pub(crate) enum ArchiveStore {
-    Folder(PathBuf),
+    Directory(PathBuf),
     Bucket(Box<Bucket>),
 }
 
 impl ArchiveStore {
-    /// Opens a destination. `folder` is the volume's mount path, and `secret` looks up a bucket's
+    /// Opens a destination. `dir` is the volume's mount path, and `secret` looks up a bucket's
     /// Secret. A `role` overrides that Secret's keys.
     pub(crate) fn open(
         destination: &Destination,
-        folder: PathBuf,
+        dir: PathBuf,
         secret: impl FnOnce(&str) -> Option<SecretData>,
         role: Option<Role>,
     ) -> Result<Self, Failure> {
-        let Some(s3) = &destination.s3 else { return Ok(Self::Folder(folder)) };
+        let Some(s3) = &destination.s3 else { return Ok(Self::Directory(dir)) };
         let secret = s3.secret().and_then(secret).unwrap_or_default();
         Ok(Self::Bucket(Box::new(Bucket::open(s3, &secret, role)?)))
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
         match self {
-            Self::Folder(path) => directory::list(path).await,
+            Self::Directory(path) => directory::list(path).await,
             Self::Bucket(bucket) => bucket.list().await,
         }
     }
 
     pub(super) async fn read(&self, name: &str) -> Result<ByteStream, Failure> {
         match self {
-            Self::Folder(path) => directory::read(&path.join(name)).await,
+            Self::Directory(path) => directory::read(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.read(name).await,
         }
     }
@@ -47,14 +47,14 @@ impl ArchiveStore {
     /// Writes an archive atomically.
     pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
         match self {
-            Self::Folder(path) => directory::write(&path.join(name), pieces).await,
+            Self::Directory(path) => directory::write(&path.join(name), pieces).await,
             Self::Bucket(bucket) => bucket.write(name, pieces).await,
         }
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
         match self {
-            Self::Folder(path) => directory::remove(&path.join(name)).await,
+            Self::Directory(path) => directory::remove(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.remove(name).await,
         }
     }

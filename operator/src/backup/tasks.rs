@@ -210,8 +210,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_state_that_breaks_or_ends_early_leaves_no_archive() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = ArchiveStore::Folder(folder.path().to_owned());
+        let dir = tempfile::tempdir().unwrap();
+        let store = ArchiveStore::Directory(dir.path().to_owned());
         let broken = (Err(Reason::BrokerFailed.because("gone")), Reason::BrokerFailed);
         for (piece, reason) in [broken, (Ok("DUNLIN-BACKUP\n".into()), Reason::ArchiveDamaged)] {
             let pieces =

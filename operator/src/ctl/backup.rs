@@ -20,9 +20,9 @@ use crate::backup::manual::{self, NewFile};
 fn platform(session: &Session) -> Result<manual::Platform> {
     match &session.platform {
         Platform::Kubernetes(client) => Ok(manual::Platform::Kubernetes(client.clone())),
-        Platform::Local(folder) => match folder.stopped() {
+        Platform::Local(dir) => match dir.stopped() {
             Some(stopped) => anyhow::bail!(stopped),
-            None => Ok(manual::Platform::Local(folder.path())),
+            None => Ok(manual::Platform::Local(dir.path())),
         },
     }
 }

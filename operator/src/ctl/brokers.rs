@@ -55,7 +55,7 @@ pub(super) fn dial(session: &Session) -> Result<Arc<dyn Dial>> {
             Ok(Arc::new(PortForward(Api::namespaced(client.clone(), &session.namespace))))
         }
         // Another process may have reused a stopped cluster's ports.
-        Platform::Local(folder) => match folder.stopped() {
+        Platform::Local(dir) => match dir.stopped() {
             Some(stopped) => bail!(stopped),
             None => Ok(Arc::new(Tcp)),
         },
@@ -107,7 +107,7 @@ impl Brokers {
         let all = broker_names(cluster).into_iter().filter_map(|broker| {
             let port = match &session.platform {
                 Platform::Kubernetes(_) => ADMIN_PORT,
-                Platform::Local(folder) => folder.admin_port(namespace, &name, &broker)?,
+                Platform::Local(dir) => dir.admin_port(namespace, &name, &broker)?,
             };
             Some(endpoint(broker, port))
         });

@@ -123,9 +123,9 @@ impl Report<'_> {
 
     async fn add_brokers(&mut self, evidence: &Evidence) {
         let session = self.session;
-        if let Platform::Local(folder) = &session.platform {
+        if let Platform::Local(dir) = &session.platform {
             for broker in &evidence.brokers {
-                let file = folder.configuration(
+                let file = dir.configuration(
                     &session.namespace,
                     &evidence.cluster.name_any(),
                     &broker.name,
@@ -180,7 +180,7 @@ impl Report<'_> {
 /// Writes a new file, and leaves no partial file on failure.
 fn write(
     path: &Path,
-    folder: &str,
+    dir: &str,
     files: &[(String, String)],
     redactor: &Redactor,
 ) -> std::io::Result<()> {
@@ -191,7 +191,7 @@ fn write(
         header.set_size(text.len() as u64);
         header.set_mode(0o644);
         header.set_mtime(Timestamp::now().as_second().unsigned_abs());
-        archive.append_data(&mut header, format!("{folder}/{name}"), text.as_bytes())?;
+        archive.append_data(&mut header, format!("{dir}/{name}"), text.as_bytes())?;
     }
     let bytes = archive.into_inner()?.finish()?;
     let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;

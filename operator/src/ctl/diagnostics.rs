@@ -40,8 +40,8 @@ impl Gaps {
 /// The diagnostic data available from the object alone.
 pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
     let mut evidence = Evidence::new(cluster, session.command(), Timestamp::now());
-    if let Platform::Local(folder) = &session.platform {
-        (evidence.stopped, evidence.refusals) = (folder.stopped(), folder.refusals());
+    if let Platform::Local(dir) = &session.platform {
+        (evidence.stopped, evidence.refusals) = (dir.stopped(), dir.refusals());
     }
     evidence
 }

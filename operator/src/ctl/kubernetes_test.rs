@@ -164,8 +164,8 @@ async fn a_report_has_no_secret_that_was_put_into_a_pod_or_an_event() {
         &format!("{CORE}/events/a"),
         json!({"involvedObject": {"name": "fleet"}, "message": "saw hunter2"}),
     );
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("report.tar.gz");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("report.tar.gz");
     run(&api, &format!("report -f {}", file.display())).await.unwrap();
     let mut text = String::new();
     flate2::read::GzDecoder::new(std::fs::File::open(file).unwrap())

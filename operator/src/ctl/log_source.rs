@@ -52,8 +52,8 @@ impl LogSource {
                 pods: Api::namespaced(client.clone(), &session.namespace).into(),
                 container: Some("broker".to_owned()),
             },
-            Platform::Local(folder) => {
-                Origin::File { path: folder.log(&session.namespace, &name), offset: 0 }
+            Platform::Local(dir) => {
+                Origin::File { path: dir.log(&session.namespace, &name), offset: 0 }
             }
         };
         Self { name, origin, latest: Timestamp::now() }

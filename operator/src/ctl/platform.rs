@@ -51,7 +51,7 @@ impl Platform {
         labels: &str,
     ) -> Result<Vec<Value>> {
         match self {
-            Self::Local(folder) => Ok(folder.objects(namespace, &kind.plural)),
+            Self::Local(dir) => Ok(dir.objects(namespace, &kind.plural)),
             Self::Kubernetes(client) => {
                 list(client, DynamicObject::url_path(kind, namespace), labels).await
             }
@@ -97,8 +97,8 @@ impl Platform {
     ) -> Result<Option<Value>> {
         Ok(match self {
             _ if args::name(name).is_err() => None,
-            Self::Local(folder) => {
-                let all = folder.objects(Some(namespace), &kind.plural);
+            Self::Local(dir) => {
+                let all = dir.objects(Some(namespace), &kind.plural);
                 all.into_iter().find(|object| object["metadata"]["name"] == name)
             }
             Self::Kubernetes(client) => {
@@ -110,7 +110,7 @@ impl Platform {
 
     pub(super) async fn secret(&self, namespace: &str, name: &str) -> Result<SecretData> {
         let found = match self {
-            Self::Local(folder) => folder.secret(namespace, name),
+            Self::Local(dir) => dir.secret(namespace, name),
             Self::Kubernetes(_) => self.get::<Secret>(namespace, name).await?.as_ref().map(data_of),
         };
         found.with_context(|| format!("the operator has not created the Secret {name} yet"))
@@ -118,8 +118,8 @@ impl Platform {
 
     /// The Secrets that the operator creates or reads.
     pub(super) async fn secrets(&self, namespace: &str) -> Result<Vec<SecretData>> {
-        if let Self::Local(folder) = self {
-            return Ok(folder.secrets());
+        if let Self::Local(dir) = self {
+            return Ok(dir.secrets());
         }
         let mut all = Vec::new();
         for labels in [format!("{MANAGED_BY_LABEL}={MANAGER}"), format!("{WATCH_LABEL}=true")] {

@@ -130,7 +130,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         Some(version) if version == *wanted => version,
         version => format!("{} (desired: {wanted})", or_dash(version)),
     };
-    let rights = status.policy.map(|policy| {
+    let permissions = status.policy.map(|policy| {
         format!(
             "{} users, {} rules, revision {}",
             policy.users,
@@ -143,7 +143,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         ("Version", version),
         ("Feature level", or_dash(evidence.feature_level())),
         ("Quorum", or_dash(evidence.quorum())),
-        ("Policy", or_dash(rights)),
+        ("Policy", or_dash(permissions)),
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),
     ];

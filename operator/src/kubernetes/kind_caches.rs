@@ -21,8 +21,8 @@ pub(crate) struct KindCaches(Vec<Arc<dyn AnyCache>>);
 
 impl KindCaches {
     /// Starts the watches.
-    pub(super) fn watch(watches: &mut Watches, rights: &Arc<AccessControl>) -> Self {
-        Self(each_declared!(K => watch::<K>(watches, rights)).into())
+    pub(super) fn watch(watches: &mut Watches, permissions: &Arc<AccessControl>) -> Self {
+        Self(each_declared!(K => watch::<K>(watches, permissions)).into())
     }
 
     /// The objects of a cluster that are not being deleted, and the kinds that can't be listed. It
@@ -64,12 +64,15 @@ struct Cache<K: Declared> {
     listing: Arc<Mutex<Listing>>,
 }
 
-fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<AccessControl>) -> Arc<dyn AnyCache> {
+fn watch<K: Declared>(
+    watches: &mut Watches,
+    permissions: &Arc<AccessControl>,
+) -> Arc<dyn AnyCache> {
     let listing = Arc::new(Mutex::new(Listing::Awaited));
     let noted = Arc::clone(&listing);
     let key =
         |it: &K| Some(ClusterKey { namespace: it.namespace()?, name: it.inputs().cluster.into() });
-    let store = watch_dependents(watches, rights, key, move |now| {
+    let store = watch_dependents(watches, permissions, key, move |now| {
         let mut noted = noted.lock();
         *noted = now.max(*noted);
     });
@@ -79,11 +82,11 @@ fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<AccessControl>) -> Arc
 /// Caches a kind whose objects reference a cluster. Each edit wakes that cluster's worker.
 pub(super) fn watch_dependents<K: Namespaced>(
     watches: &mut Watches,
-    rights: &Arc<AccessControl>,
+    permissions: &Arc<AccessControl>,
     cluster: fn(&K) -> Option<ClusterKey>,
     on_listed: impl Fn(Listing) + Send + 'static,
 ) -> Store<K> {
-    let (rights, seen) = (Arc::clone(rights), ChangeFilter::new());
+    let (permissions, seen) = (Arc::clone(permissions), ChangeFilter::new());
     watches.cache(None, move |change: &Change<'_, K>| {
         let (Change::Seen(object) | Change::Gone(object)) = change else {
             on_listed(if matches!(change, Change::Failed) {
@@ -91,12 +94,12 @@ pub(super) fn watch_dependents<K: Namespaced>(
             } else {
                 Listing::Done
             });
-            return rights.wake_known();
+            return permissions.wake_known();
         };
         if seen.is_news(change)
             && let Some(key) = cluster(object)
         {
-            rights.wake(&key);
+            permissions.wake(&key);
         }
     })
 }

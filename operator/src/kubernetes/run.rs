@@ -169,9 +169,9 @@ async fn look_after(
     mut shutdown: watch::Receiver<bool>,
 ) {
     let clusters = DirtySet::default();
-    let rights = Arc::new(AccessControl::new(clusters.clone()));
+    let permissions = Arc::new(AccessControl::new(clusters.clone()));
     let mut watches = Watches::new(kube_client.clone(), namespace.clone());
-    let caches = caches(&mut watches, &clusters, &rights);
+    let caches = caches(&mut watches, &clusters, &permissions);
     let _watching = watches.into_tasks();
     let ready = wait_until_ready(&caches);
     tokio::select! {
@@ -182,7 +182,7 @@ async fn look_after(
     readiness.part_is_ready();
     count_objects(&metrics, &caches);
     let concurrency = settings.concurrency;
-    let scope = Arc::new(Scope::new(kube_client, caches, settings, metrics, factory, rights));
+    let scope = Arc::new(Scope::new(kube_client, caches, settings, metrics, factory, permissions));
     for cluster in scope.caches.clusters.state() {
         if let Some(key) = ClusterKey::of(&cluster) {
             clusters.mark(key);
@@ -226,7 +226,7 @@ fn wake_all(scope: &Scope) {
         .filter_map(|user| ClusterKey::of_user(user))
         .chain(acls.iter().filter_map(|acl| ClusterKey::of_acl(acl)));
     for key in keys {
-        scope.rights.wake(&key);
+        scope.permissions.wake(&key);
     }
 }
 
@@ -280,28 +280,28 @@ where
     }
 }
 
-fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<AccessControl>) -> Caches {
+fn caches(watches: &mut Watches, clusters: &DirtySet, permissions: &Arc<AccessControl>) -> Caches {
     let label = format!("{MANAGED_BY_LABEL}={MANAGER}");
     let own = Some(label.as_str());
     let given = format!("{WATCH_LABEL}=true");
     Caches {
-        clusters: watch_clusters(watches, clusters, rights),
-        users: watch_dependents(watches, rights, ClusterKey::of_user, drop),
-        acls: watch_dependents(watches, rights, ClusterKey::of_acl, drop),
+        clusters: watch_clusters(watches, clusters, permissions),
+        users: watch_dependents(watches, permissions, ClusterKey::of_user, drop),
+        acls: watch_dependents(watches, permissions, ClusterKey::of_acl, drop),
         backups: Backups::watch(watches, own),
-        integrations: KindCaches::watch(watches, rights),
+        integrations: KindCaches::watch(watches, permissions),
         own_secrets: {
-            let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
+            let (clusters, permissions) = (clusters.clone(), Arc::clone(permissions));
             Secrets::watch(watches, &label, move |change| {
                 if let Some(key) = instance_of(change) {
-                    rights.wake(&key);
+                    permissions.wake(&key);
                     if !is_of_user(change) {
                         clusters.mark(key);
                     }
                 }
             })
         },
-        given_secrets: watch_given_secrets(watches, &given, clusters, rights),
+        given_secrets: watch_given_secrets(watches, &given, clusters, permissions),
         pods: watch_owned(watches, own, clusters),
         stateful_sets: watch_owned(watches, own, clusters),
         config_maps: watch_owned(watches, own, clusters),
@@ -345,13 +345,14 @@ fn is_of_user(change: &Change<'_, Secret>) -> bool {
 fn watch_clusters(
     watches: &mut Watches,
     clusters: &DirtySet,
-    rights: &Arc<AccessControl>,
+    permissions: &Arc<AccessControl>,
 ) -> Store<MqttCluster> {
-    let (clusters, rights, seen) = (clusters.clone(), Arc::clone(rights), ChangeFilter::new());
+    let (clusters, permissions, seen) =
+        (clusters.clone(), Arc::clone(permissions), ChangeFilter::new());
     watches.cache(None, move |change: &Change<'_, MqttCluster>| {
         let (Change::Seen(cluster) | Change::Gone(cluster)) = change else {
-            for key in rights.known() {
-                rights.wake(&key);
+            for key in permissions.known() {
+                permissions.wake(&key);
                 clusters.mark(key);
             }
             return;
@@ -359,7 +360,7 @@ fn watch_clusters(
         if seen.is_news(change)
             && let Some(key) = ClusterKey::of(cluster)
         {
-            rights.wake(&key);
+            permissions.wake(&key);
             clusters.mark(key);
         }
     })
@@ -370,14 +371,14 @@ fn watch_given_secrets(
     watches: &mut Watches,
     label: &str,
     clusters: &DirtySet,
-    rights: &Arc<AccessControl>,
+    permissions: &Arc<AccessControl>,
 ) -> Store<Secret> {
-    let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
+    let (clusters, permissions) = (clusters.clone(), Arc::clone(permissions));
     watches.cache(Some(label), move |change: &Change<'_, Secret>| {
         let (Change::Seen(secret) | Change::Gone(secret)) = change else { return };
-        for key in rights.known() {
+        for key in permissions.known() {
             if Some(&key.namespace) == secret.metadata.namespace.as_ref() {
-                rights.wake(&key);
+                permissions.wake(&key);
                 clusters.mark(key);
             }
         }

@@ -148,7 +148,7 @@ pub(crate) struct Scope {
     /// The prepared clusters and their admin API clients.
     pub brokers: Brokers,
     /// Wakes the access control workers.
-    pub rights: Arc<AccessControl>,
+    pub permissions: Arc<AccessControl>,
     /// Per-object retry backoff.
     pub backoff: Backoff,
     /// Objects that applying does not change.
@@ -171,7 +171,7 @@ impl Scope {
         settings: Settings,
         metrics: Metrics,
         factory: AdminFactory,
-        rights: Arc<AccessControl>,
+        permissions: Arc<AccessControl>,
     ) -> Self {
         let reporter =
             Reporter { controller: MANAGER.into(), instance: Some(settings.identity.clone()) };
@@ -184,7 +184,7 @@ impl Scope {
             settings,
             metrics,
             brokers,
-            rights,
+            permissions,
             backoff: Backoff::default(),
             unchangeable: NoOpApplies::default(),
             orders: Default::default(),

@@ -34,8 +34,8 @@ pub(super) fn report(metrics: &Metrics, store: Store) {
 /// The stored CA: the active copy of a user-provided CA, or the generated one.
 fn own_authority(store: &Store, cluster: &MqttCluster) -> Option<Authority> {
     let (names, namespace) = (ClusterNames::new(cluster.name_any()), cluster.namespace()?);
-    let in_force = store.secret(&namespace, &names.ca_in_force_secret());
-    let entries = in_force.or_else(|| store.secret(&namespace, &names.ca_secret()))?.into_iter();
+    let in_effect = store.secret(&namespace, &names.ca_in_effect_secret());
+    let entries = in_effect.or_else(|| store.secret(&namespace, &names.ca_secret()))?.into_iter();
     let texts = entries.filter_map(|(key, pem)| Some((key, String::from_utf8(pem).ok()?)));
     Authority::without_keys(&texts.collect()).ok()
 }

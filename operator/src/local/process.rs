@@ -142,8 +142,8 @@ fn open_log(path: &Path) -> Result<std::fs::File, StateError> {
         path: path.display().to_string(),
         cause: source,
     };
-    if let Some(folder) = path.parent() {
-        make_private_dir(folder)?;
+    if let Some(dir) = path.parent() {
+        make_private_dir(dir)?;
     }
     if std::fs::metadata(path).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
         std::fs::rename(path, path.with_extension("log.1")).map_err(failed)?;

@@ -222,10 +222,10 @@ pub(crate) fn make_private_dir(path: &Path) -> Result<(), StateError> {
 pub(crate) fn write_private(path: &Path, content: &[u8]) -> Result<(), StateError> {
     let failed =
         |source| StateError::Io { act: "write", path: path.display().to_string(), cause: source };
-    if let Some(folder) = path.parent()
-        && !folder.is_dir()
+    if let Some(dir) = path.parent()
+        && !dir.is_dir()
     {
-        make_private_dir(folder)?;
+        make_private_dir(dir)?;
     }
     let mut name = path.file_name().unwrap_or_default().to_os_string();
     name.push(".new");

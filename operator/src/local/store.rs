@@ -130,8 +130,8 @@ impl Store {
         name: &str,
         data: &SecretData,
     ) -> Result<bool, StateError> {
-        let folder = self.secret_dir(namespace, name);
-        let before = read_secret(&folder).unwrap_or_default();
+        let dir = self.secret_dir(namespace, name);
+        let before = read_secret(&dir).unwrap_or_default();
         if before == *data {
             return Ok(false);
         }
@@ -140,11 +140,11 @@ impl Store {
             data.iter().partition(|(key, _)| key.ends_with(".key"));
         for (key, content) in keys.into_iter().chain(others) {
             if before.get(key) != Some(content) {
-                write_private(&folder.join(key), content)?;
+                write_private(&dir.join(key), content)?;
             }
         }
         for key in before.keys().filter(|key| !data.contains_key(*key)) {
-            let _ = std::fs::remove_file(folder.join(key));
+            let _ = std::fs::remove_file(dir.join(key));
         }
         Ok(true)
     }
@@ -166,9 +166,9 @@ impl Store {
 
     /// The namespaces and names of all generated Secrets, sorted.
     pub(crate) fn secret_names(&self) -> Vec<(String, String)> {
-        let folders = entries(&self.state.path(SECRETS));
-        let names = folders.iter().filter_map(|folder| {
-            let name = folder.file_name()?.to_str()?;
+        let dirs = entries(&self.state.path(SECRETS));
+        let names = dirs.iter().filter_map(|dir| {
+            let name = dir.file_name()?.to_str()?;
             Some(match name.split_once('_') {
                 Some((namespace, name)) => (namespace.to_owned(), name.to_owned()),
                 None => ("default".to_owned(), name.to_owned()),
@@ -179,11 +179,11 @@ impl Store {
 }
 
 /// Reads a Secret from a directory with one file per entry.
-pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
-    if !folder.is_dir() {
+pub(crate) fn read_secret(dir: &Path) -> Option<SecretData> {
+    if !dir.is_dir() {
         return None;
     }
-    let files = entries(folder);
+    let files = entries(dir);
     let data = files.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?.to_owned();
         if name.ends_with(".new") { None } else { Some((name, std::fs::read(path).ok()?)) }
@@ -214,8 +214,8 @@ fn insert(objects: &mut Objects, kind: Kind, object: ManifestObject) {
 }
 
 /// A directory's entries, sorted; empty if it does not exist.
-pub(crate) fn entries(folder: &Path) -> Vec<PathBuf> {
-    let Ok(listing) = std::fs::read_dir(folder) else { return Vec::new() };
+pub(crate) fn entries(dir: &Path) -> Vec<PathBuf> {
+    let Ok(listing) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut paths: Vec<PathBuf> = listing.flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths

@@ -74,11 +74,11 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
         manifests: shown,
         inputs: inputs.clone(),
     };
-    let mut folder = Loader::new(inputs);
+    let mut dir = Loader::new(inputs);
     if lock.manifests_before.as_ref() == Some(&platform.manifests) {
-        folder = folder.read_before();
+        dir = dir.read_before();
     }
-    Up::new(platform, folder).run(readiness).await
+    Up::new(platform, dir).run(readiness).await
 }
 
 /// The specified broker binary, or the one next to this executable.
@@ -107,7 +107,7 @@ async fn until(at: Option<Instant>) {
 
 struct Up {
     platform: Platform,
-    folder: Loader,
+    dir: Loader,
     objects: Objects,
     complaints: Vec<Diagnostic>,
     tasks: JoinSet<Identity>,
@@ -132,11 +132,11 @@ struct Running {
 }
 
 impl Up {
-    fn new(platform: Platform, folder: Loader) -> Self {
+    fn new(platform: Platform, dir: Loader) -> Self {
         let objects = platform.store.load();
         let statuses = statuses_of(&objects);
         Self {
-            folder,
+            dir,
             objects: without_statuses(objects),
             complaints: Vec::new(),
             tasks: JoinSet::new(),
@@ -162,7 +162,7 @@ impl Up {
     /// Reloads the manifests and sends the changes to the tasks.
     fn read(&mut self) {
         let noticed = Instant::now();
-        let reading = self.folder.read(&self.objects, Timestamp::now());
+        let reading = self.dir.read(&self.objects, Timestamp::now());
         self.again_at = reading.is_doubtful.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());
         for complaint in &reading.complaints {
             if !self.complaints.contains(complaint) {
@@ -233,7 +233,7 @@ impl Up {
         for (identity, ..) in of_backups.iter().filter(|(_, _, edit)| edit.verb == "deleted") {
             self.platform.store.remove(identity);
         }
-        self.refuse_homeless();
+        self.refuse_orphans();
     }
 
     fn hand_over(&mut self, cluster: &Identity, desired: Desired) {
@@ -305,7 +305,7 @@ impl Up {
     }
 
     /// Rejects objects whose cluster does not exist.
-    fn refuse_homeless(&mut self) {
+    fn refuse_orphans(&mut self) {
         for (identity, stored) in &self.objects {
             let Some(cluster) = stored.object.cluster() else { continue };
             let home = Identity {

@@ -133,18 +133,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_folder_that_replaces_the_watched_one_is_followed() {
+    async fn a_dir_that_replaces_the_watched_one_is_followed() {
         let dir = tempfile::tempdir().unwrap();
-        let (project, folder) = (dir.path().join("project"), dir.path().join("project/manifests"));
-        std::fs::create_dir_all(&folder).unwrap();
-        let mut watch = ManifestWatch::new(vec![folder.clone()]);
+        let (project, watched) = (dir.path().join("project"), dir.path().join("project/manifests"));
+        std::fs::create_dir_all(&watched).unwrap();
+        let mut watch = ManifestWatch::new(vec![watched.clone()]);
         assert!(!notices_a_change(&mut watch).await, "nothing has changed");
         // The kernel reports nothing of a parent that moves.
         std::fs::rename(&project, dir.path().join("earlier")).unwrap();
-        std::fs::create_dir_all(&folder).unwrap();
-        std::fs::write(folder.join("users.yaml"), "x").unwrap();
-        assert!(notices_a_change(&mut watch).await, "the new folder");
-        std::fs::remove_file(folder.join("users.yaml")).unwrap();
+        std::fs::create_dir_all(&watched).unwrap();
+        std::fs::write(watched.join("users.yaml"), "x").unwrap();
+        assert!(notices_a_change(&mut watch).await, "the new watched");
+        std::fs::remove_file(watched.join("users.yaml")).unwrap();
         assert!(notices_a_change(&mut watch).await, "a deletion in it");
     }
 

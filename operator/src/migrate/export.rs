@@ -18,7 +18,7 @@ use crate::backup::keys::PrivateKeys;
 
 const PLUGIN: &str = "mosquitto_dynamic_security.so";
 /// Where distributions install the plugin. The first is the Docker image's directory.
-const PLUGIN_FOLDERS: [&str; 5] = [
+const PLUGIN_DIRS: [&str; 5] = [
     "/usr/lib",
     "/usr/lib64",
     "/usr/lib/x86_64-linux-gnu",
@@ -71,7 +71,7 @@ impl ExportArgs {
             state = Some(content);
         }
         let prefix = std::path::absolute(self.prefix.as_ref().unwrap_or(&self.output))?;
-        let plugins = PLUGIN_FOLDERS.map(|folder| Path::new(folder).join(PLUGIN));
+        let plugins = PLUGIN_DIRS.map(|dir| Path::new(dir).join(PLUGIN));
         let installed = plugins.iter().find(|path| path.exists());
         let options = ExportOptions {
             prefix: &prefix.to_string_lossy(),

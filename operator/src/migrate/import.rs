@@ -121,14 +121,14 @@ impl ImportArgs {
     }
 
     fn steps(&self, has_backup: bool) -> String {
-        let folder = quoted(&self.output.to_string_lossy());
+        let dir = quoted(&self.output.to_string_lossy());
         let mut steps = format!(
-            "1. `kubectl apply -f {folder}`, or on this machine `mqtt-operator local up -f {folder}`\n"
+            "1. `kubectl apply -f {dir}`, or on this machine `mqtt-operator local up -f {dir}`\n"
         );
         if has_backup {
             let namespace =
                 self.namespace.as_ref().map(|own| format!(" -n {own}")).unwrap_or_default();
-            let restore = format!("restore {} -f {folder}/{BACKUP}{namespace}", self.name());
+            let restore = format!("restore {} -f {dir}/{BACKUP}{namespace}", self.name());
             steps += &format!(
                 "2. Wait until all objects are applied and the cluster reports BackupAwaited.\n\
                  3. `kubectl mqtt {restore}`, or on this machine `mqtt-operator ctl {restore}`\n"

@@ -11,7 +11,7 @@ use operator_mosquitto::Files;
 
 const CONF: &str = "mosquitto.conf";
 /// Subdirectories searched for `mosquitto.conf`.
-const CONF_FOLDERS: [&str; 5] = ["", "config", "mosquitto", "mosquitto/config", "etc/mosquitto"];
+const CONF_DIRS: [&str; 5] = ["", "config", "mosquitto", "mosquitto/config", "etc/mosquitto"];
 /// A configuration in one of these directories is a live installation, not a copy.
 const INSTALLED: [&str; 4] = [
     "/etc/mosquitto",
@@ -26,7 +26,7 @@ pub(super) struct Disk {
     /// The files that were read.
     pub(super) used: BTreeSet<PathBuf>,
     /// The directory of `main`.
-    folder: PathBuf,
+    dir: PathBuf,
     /// The root of the copied tree.
     root: PathBuf,
     /// Whether absolute paths are local. In a copy, they could point to another installation.
@@ -40,21 +40,21 @@ impl Disk {
         for path in database.into_iter().chain([source]) {
             path.metadata().with_context(|| format!("cannot read {}", path.display()))?;
         }
-        let places = CONF_FOLDERS.iter().map(|folder| source.join(folder).join(CONF));
+        let places = CONF_DIRS.iter().map(|dir| source.join(dir).join(CONF));
         let main = places.chain([source.to_owned()]).find(|path| path.is_file());
         let main = main.with_context(|| {
             format!("{} has no {CONF}: specify the configuration file itself", source.display())
         })?;
-        let folder = std::path::absolute(&main)?.with_file_name("").canonicalize()?;
-        let top = if source.is_dir() { source.canonicalize()? } else { folder.clone() };
+        let dir = std::path::absolute(&main)?.with_file_name("").canonicalize()?;
+        let top = if source.is_dir() { source.canonicalize()? } else { dir.clone() };
         // The Docker image has `config` and `data` side by side.
         let root = top.parent().filter(|_| top.ends_with("config")).unwrap_or(&top).to_owned();
         Ok(Self {
-            is_in_place: is_in_place || INSTALLED.iter().any(|own| folder == Path::new(own)),
+            is_in_place: is_in_place || INSTALLED.iter().any(|own| dir == Path::new(own)),
             main: main.to_string_lossy().into_owned(),
             given: database.map(Path::to_owned).into_iter().chain([main]).collect(),
             used: BTreeSet::new(),
-            folder,
+            dir,
             root,
         })
     }
@@ -68,12 +68,12 @@ impl Disk {
         }
         let parts: Vec<_> = path.components().filter(|part| *part != Component::RootDir).collect();
         let ends = (0..parts.len()).map(|from| parts[from..].iter().collect::<PathBuf>());
-        let mut places = ends.flat_map(|end| [self.folder.join(&end), self.root.join(end)]);
+        let mut places = ends.flat_map(|end| [self.dir.join(&end), self.root.join(end)]);
         if let Some(found) = places.find(|place| place.exists()) {
             return Ok(Some(found));
         }
-        let folders = std::fs::read_dir(&self.root).into_iter().flatten().flatten();
-        let places = folders.filter_map(|folder| Some(folder.path().join(path.file_name()?)));
+        let dirs = std::fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let places = dirs.filter_map(|dir| Some(dir.path().join(path.file_name()?)));
         let mut found = places.filter(|place| place.exists());
         match (found.next(), found.next()) {
             (Some(one), Some(other)) => Err(format!(
@@ -113,11 +113,11 @@ impl ConfSource for Disk {
         self.bytes(path)?.map(decode).ok_or_else(|| self.missing())
     }
 
-    fn list(&mut self, folder: &str) -> Result<Vec<String>, String> {
-        let folder = self.locate(folder)?.ok_or_else(|| self.missing())?;
+    fn list(&mut self, dir: &str) -> Result<Vec<String>, String> {
+        let dir = self.locate(dir)?.ok_or_else(|| self.missing())?;
         let name = |entry: std::fs::DirEntry| entry.file_name().to_string_lossy().into_owned();
         let names =
-            std::fs::read_dir(folder).and_then(|all| all.map(|entry| entry.map(name)).collect());
+            std::fs::read_dir(dir).and_then(|all| all.map(|entry| entry.map(name)).collect());
         names.map_err(|error| error.to_string())
     }
 

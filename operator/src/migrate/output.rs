@@ -14,18 +14,18 @@ const PRINTED_ITEMS_MAX: usize = 5;
 
 /// Writes the files and the report with owner-only permissions. Returns the text to print.
 pub(super) fn write(
-    folder: &Path,
+    dir: &Path,
     mut files: Vec<(&str, Vec<u8>)>,
     report: &Report,
     steps: &str,
 ) -> Result<String> {
-    let shown = folder.display();
-    let is_free = fs::read_dir(folder).map_or(!folder.exists(), |mut all| all.next().is_none());
+    let shown = dir.display();
+    let is_free = fs::read_dir(dir).map_or(!dir.exists(), |mut all| all.next().is_none());
     ensure!(is_free, "{shown} exists and is not an empty directory: choose another with --output");
     let text = |items_max| format!("{}## Next steps\n\n{steps}", report.render(items_max));
     files.push((REPORT, text(usize::MAX).into()));
     let mut created = Vec::new();
-    if let Err(error) = create(folder, &files, &mut created) {
+    if let Err(error) = create(dir, &files, &mut created) {
         // A partial set of ACLs could allow more than the full set.
         created.iter().for_each(|path| drop(fs::remove_file(path)));
         return Err(error)
@@ -35,10 +35,10 @@ pub(super) fn write(
     Ok(format!("{}\nWritten to {shown}: {}\n", text(PRINTED_ITEMS_MAX), names.join(", ")))
 }
 
-fn create(folder: &Path, files: &[(&str, Vec<u8>)], created: &mut Vec<PathBuf>) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+fn create(dir: &Path, files: &[(&str, Vec<u8>)], created: &mut Vec<PathBuf>) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     for (name, content) in files {
-        let path = folder.join(name);
+        let path = dir.join(name);
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
         created.push(path);
         file.write_all(content)?;

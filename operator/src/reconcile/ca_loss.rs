@@ -52,7 +52,7 @@ impl RecordedCas {
 impl<B: Backend> Reconcile<'_, B> {
     pub(super) fn remembered_authority(&self) -> RecordedCas {
         let is_own = self.cluster.authority_secret.is_none();
-        let is_any = self.is_founded || is_own && self.backend.has_volumes_of_a_ca();
+        let is_any = self.is_bootstrapped || is_own && self.backend.has_volumes_of_a_ca();
         RecordedCas { is_any, ..self.remembered("", |ca| !ca.is_for_enrolment()) }
     }
 
@@ -65,14 +65,15 @@ impl<B: Backend> Reconcile<'_, B> {
         };
         let is_any = remembered.is_any
             || self.backend.has_volumes_of_an_enrolment_ca()
-            || self.is_founded && is_copied();
+            || self.is_bootstrapped && is_copied();
         RecordedCas { is_any, ..remembered }
     }
 
     /// `kind` keeps the losses of two Secrets apart while the status lists no CA.
     fn remembered(&self, kind: &str, is_meant: impl Fn(&ListedCa) -> bool) -> RecordedCas {
         // Until the bootstrap, an archive may still replace the CAs.
-        let status = self.object.status.as_ref().filter(|status| status.founded && self.is_founded);
+        let status =
+            self.object.status.as_ref().filter(|status| status.founded && self.is_bootstrapped);
         let reports = status.and_then(|status| status.authority.as_ref());
         let reports = reports.iter().flat_map(|report| &report.certificates);
         let cas: Vec<ListedCa> = reports.filter_map(listed).filter(is_meant).collect();

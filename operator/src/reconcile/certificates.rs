@@ -45,7 +45,7 @@ impl<E> Default for Certificates<E> {
 pub(crate) fn authority_secret(cluster: &ValidatedCluster) -> String {
     match cluster.authority_secret {
         None => cluster.names.ca_secret(),
-        Some(_) => cluster.names.ca_in_force_secret(),
+        Some(_) => cluster.names.ca_in_effect_secret(),
     }
 }
 
@@ -88,7 +88,7 @@ impl<B: Backend> Reconcile<'_, B> {
         problems.extend(written.err());
         let enrolment = self.keep_enrolment_ca().await;
         // A restore must not go on without the archive's enrolment CA, or its devices are locked out.
-        let is_whole = problems.is_empty() && (self.is_founded || enrolment.is_ok());
+        let is_whole = problems.is_empty() && (self.is_bootstrapped || enrolment.is_ok());
         let enrolment = enrolment.map_err(|problem| problems.push(problem)).ok().flatten();
         let leaves = is_whole.then_some(leaves);
         problems.splice(0..0, of_given.map(|problem| self.authority_error(problem)));
@@ -112,7 +112,7 @@ impl<B: Backend> Reconcile<'_, B> {
         backend.write(&name, Content::Authority(&kept.authority)).await?;
         self.tell_kept(&name, kept.issued.as_ref(), &kept.news).await;
         if self.cluster.authority_secret.is_none() {
-            backend.remove(&self.cluster.names.ca_in_force_secret()).await?;
+            backend.remove(&self.cluster.names.ca_in_effect_secret()).await?;
         }
         Ok(kept)
     }
@@ -143,9 +143,9 @@ impl<B: Backend> Reconcile<'_, B> {
         let may_inherit = self.cluster.authority_secret.is_none() && self.archive().is_none();
         let retained = may_inherit.then(|| backend.retained_external_ca()).flatten();
         // Devices depend on a predecessor's CAs, so only a rotation may replace them.
-        let is_in_use = self.is_founded || retained.is_some();
+        let is_in_use = self.is_bootstrapped || retained.is_some();
         let (other, mut admin) = (self.other_authority().or(retained), None);
-        let (own, in_force) = if self.cluster.authority_secret.is_none() {
+        let (own, in_effect) = if self.cluster.authority_secret.is_none() {
             (archived.as_ref().or(found), other.as_ref())
         } else {
             if found.is_none() {
@@ -156,7 +156,7 @@ impl<B: Backend> Reconcile<'_, B> {
             let fitting = both.filter(|(archived, given)| have_one_source(archived, given));
             (other.as_ref(), fitting.map(|(archived, _)| archived).or(found))
         };
-        let stored = CaSecrets { own, in_force, admin: admin.as_ref() };
+        let stored = CaSecrets { own, in_effect, admin: admin.as_ref() };
         let remembered = self.remembered_authority();
         let wish = wish(self.cluster, given.as_ref(), is_in_use, remembered.in_use());
         keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
@@ -165,7 +165,7 @@ impl<B: Backend> Reconcile<'_, B> {
     /// The CA Secret left over from before the spec switched to or from an external CA.
     fn other_authority(&self) -> Option<SecretData> {
         self.backend.seen(&match self.cluster.authority_secret {
-            None => self.cluster.names.ca_in_force_secret(),
+            None => self.cluster.names.ca_in_effect_secret(),
             Some(_) => self.cluster.names.ca_secret(),
         })
     }

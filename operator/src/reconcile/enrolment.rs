@@ -49,7 +49,7 @@ impl<B: Backend> Reconcile<'_, B> {
             counter: counter(cluster.rotation.enrolment),
             lifetime: lifetime.unwrap_or_default(),
             retire: &cluster.rotation.retire,
-            is_founded: self.is_founded,
+            is_bootstrapped: self.is_bootstrapped,
             in_use: remembered.in_use(),
         };
         keep_enrolment_ca(found.as_ref(), &wish, self.now)

@@ -75,9 +75,9 @@ fn gather(cluster: &ValidatedCluster, holders: &CertificateSources<'_>) -> Inven
     let mut search = Search { inventory: Inventory::default(), owners_secret, own: holders.own };
     // Messages report the first location of a certificate.
     search.add(Role::Authority, &authority, |entry| Place::secret(&name, entry));
-    let in_force = names.ca_in_force_secret();
-    let kept = (holders.own)(&in_force).unwrap_or_default();
-    search.add(Role::Authority, &kept, |entry| Place::secret(&in_force, entry));
+    let in_effect = names.ca_in_effect_secret();
+    let kept = (holders.own)(&in_effect).unwrap_or_default();
+    search.add(Role::Authority, &kept, |entry| Place::secret(&in_effect, entry));
     search.add(Role::Authority, &holders.config_map, |entry| Place {
         kind: "ConfigMap",
         ..Place::secret(&names.config_map(), entry)

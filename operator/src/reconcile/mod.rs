@@ -139,7 +139,7 @@ pub(crate) struct Reconcile<'a, B> {
     pub(crate) object: Cow<'a, MqttCluster>,
     /// The effective spec.
     pub(crate) cluster: &'a ValidatedCluster,
-    pub(crate) is_founded: bool,
+    pub(crate) is_bootstrapped: bool,
     /// The identities from an archive, or their receipt.
     pub(crate) handover: Option<Arc<IdentityImport>>,
     pub(crate) now: Timestamp,
@@ -148,7 +148,7 @@ pub(crate) struct Reconcile<'a, B> {
 impl<B> Reconcile<'_, B> {
     /// The archive that the cluster is bootstrapping from. Its CAs replace any existing ones.
     fn archive(&self) -> Option<&IdentityImport> {
-        let is_awaited = self.cluster.awaits_backup && !self.is_founded;
+        let is_awaited = self.cluster.awaits_backup && !self.is_bootstrapped;
         self.handover.as_deref().filter(|handover| is_awaited && handover.is_open())
     }
 }

@@ -23,7 +23,7 @@ use super::{
 pub(super) fn wish<'a>(
     cluster: &'a ValidatedCluster,
     given: Option<&'a SecretData>,
-    is_founded: bool,
+    is_bootstrapped: bool,
     in_use: CasInUse<'a>,
 ) -> CaSpec<'a> {
     CaSpec {
@@ -37,7 +37,7 @@ pub(super) fn wish<'a>(
         },
         counters: counters(cluster),
         retire: &cluster.rotation.retire,
-        is_founded,
+        is_bootstrapped,
         in_use,
     }
 }
@@ -225,7 +225,7 @@ impl<B: Backend> Reconcile<'_, B> {
     ) -> Result<bool, B::Error> {
         // If the Secret changed while the brokers were queried, leave it to a later reconcile.
         let is_unchanged = |found: SecretData| holds(&found, from);
-        if !self.is_founded
+        if !self.is_bootstrapped
             || !self.backend.read(name, Freshness::Fresh).await?.is_some_and(is_unchanged)
         {
             return Ok(false);

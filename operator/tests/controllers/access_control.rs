@@ -115,7 +115,7 @@ async fn sent_records_are_counted_by_what_happens_to_them() {
 }
 
 #[tokio::test]
-async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_it_is_mended() {
+async fn events_say_that_objects_are_enforced_what_is_wrong_with_them_and_that_it_is_repaired() {
     let world = World::quickstart();
     let running = world.start();
     let is_said = |event: &str| world.events().iter().any(|said| said == event);

@@ -103,19 +103,19 @@ async fn site(test: &str, founded_from: Value) -> Option<World> {
 struct Broker {
     endpoint: Value,
     _up: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Drop for Broker {
     fn drop(&mut self) {
         let mut down = std::process::Command::new(OPERATOR);
-        let _ = down.args(["local", "down", "--state", "s"]).current_dir(&self.folder).output();
+        let _ = down.args(["local", "down", "--state", "s"]).current_dir(&self.dir).output();
     }
 }
 
 async fn broker(world: &World, founded_from: &str) -> Broker {
-    let folder = tempfile::tempdir().expect("a folder");
-    let at = |below: &str| folder.path().join(below);
+    let dir = tempfile::tempdir().expect("a folder");
+    let at = |below: &str| dir.path().join(below);
     let id = says(world, "MqttCluster", "fleet", "clusterID").await["clusterID"].take();
     let record = at("s/clusters/fleet/cluster.json");
     write(record.clone(), json!({"clusterID": id, "founded": false, "replicas": 1}).to_string());
@@ -125,7 +125,7 @@ async fn broker(world: &World, founded_from: &str) -> Broker {
     let spec = json!({"version": "0.1.0", "replicas": 1, "foundedFrom": founded_from});
     write(at("m/fleet.json"), manifest("MqttCluster", "fleet", &spec).to_string());
     let mut up = Command::new(OPERATOR);
-    up.args(["local", "up", "-f", "m", "--state", "s"]).current_dir(&folder).stdout(Stdio::null());
+    up.args(["local", "up", "-f", "m", "--state", "s"]).current_dir(&dir).stdout(Stdio::null());
     up.arg(format!("--listener-port-base={}", test_kit::free_port()));
     let up = up.kill_on_drop(true).spawn().expect("started");
     let port = until(async || {
@@ -136,7 +136,7 @@ async fn broker(world: &World, founded_from: &str) -> Broker {
     .await;
     let endpoint =
         json!({"name": "fleet-0", "host": "127.0.0.1", "port": port, "server_name": "localhost"});
-    Broker { endpoint, _up: up, folder }
+    Broker { endpoint, _up: up, dir }
 }
 
 /// The next pod of a Job that has not run.
@@ -153,14 +153,14 @@ async fn next_pod(world: &World) -> Pod {
 async fn mount(world: &World, pod: &Value, root: &Path, claim: &Path) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     for volume in pod["volumes"].as_array().expect("volumes") {
-        let folder = root.join(text(&volume["name"]));
+        let dir = root.join(text(&volume["name"]));
         if volume["persistentVolumeClaim"]["claimName"] == "b" {
-            std::os::unix::fs::symlink(claim, &folder).expect("linked");
+            std::os::unix::fs::symlink(claim, &dir).expect("linked");
         }
         let sources = volume["projected"]["sources"].as_array().into_iter().flatten();
         for source in sources.filter_map(|source| source.get("secret")) {
             for (key, content) in secret(world, &text(&source["name"])).await {
-                write(folder.join(source["items"][0]["path"].as_str().unwrap_or(&key)), content);
+                write(dir.join(source["items"][0]["path"].as_str().unwrap_or(&key)), content);
             }
         }
     }
@@ -240,8 +240,8 @@ async fn until_tidy(world: &World, keys: &str) {
     until(async || {
         let all = ListParams::default();
         let jobs = world.api::<Job>().list(&all).await.expect("listed").items.len();
-        let rights = world.api::<RoleBinding>().list(&all).await.expect("listed").items.len();
-        let left = [jobs, rights, secret(world, keys).await.len()];
+        let permissions = world.api::<RoleBinding>().list(&all).await.expect("listed").items.len();
+        let left = [jobs, permissions, secret(world, keys).await.len()];
         (left == [0; 3]).then_some(()).ok_or(format!("left: {left:?}"))
     })
     .await;

@@ -48,12 +48,12 @@ async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_the_users_word
     edit(clusters.clone(), "fleet", json!({"spec": {"enrolment": {}}})).await;
     let running = world.start();
     world.until_ready().await;
-    let in_force = async || {
+    let in_effect = async || {
         let names = ["fleet-ca-bundle", "fleet-server", "fleet-secret-copies", "pump-2-mqtt"];
         let secrets = futures::future::join_all(names.map(|name| world.secret(name))).await;
         secrets.into_iter().map(|mut secret| secret["data"].take()).collect::<Vec<_>>()
     };
-    let before = in_force().await;
+    let before = in_effect().await;
 
     for name in ["fleet-ca", "fleet-enrolment-ca"] {
         let mut copy = world.secret(name).await;
@@ -65,14 +65,14 @@ async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_the_users_word
         copy["metadata"]["resourceVersion"].take();
         create(secrets.clone(), copy).await;
         world.until_ready().await;
-        assert_eq!(in_force().await, before);
+        assert_eq!(in_effect().await, before);
     }
 
     running.stop().await;
     edit(secrets.clone(), "fleet-ca", json!({"data": null})).await;
     let running = world.start();
     let message = world.until_loss_is_told("fleet-ca", "it is missing or empty").await;
-    assert_eq!(in_force().await, before);
+    assert_eq!(in_effect().await, before);
     edit(clusters, "fleet", confirmation_in(&message)).await;
     let is_new = |bundle: &Value| bundle["data"] != before[0];
     until_object("there is a new root", secrets, "fleet-ca-bundle", is_new).await;

@@ -96,7 +96,7 @@ async fn the_autoscaler_of_the_manual_may_write_every_count_in_its_range_and_res
 }
 
 #[tokio::test]
-async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_until_it_is_mended() {
+async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_until_it_is_repaired() {
     let Some(accounts) = clients().await else { return };
     let world = World::new(accounts, "platform-limits").await;
     let limits = json!([{"type": "Container", "default": {"memory": "256Mi"}}]);

@@ -32,7 +32,7 @@ async fn clusters_work_while_backups_or_jobs_cannot_be_listed() {
 }
 
 #[tokio::test]
-async fn rights_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
+async fn permissions_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
     const ROLE: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/iot/roles/fleet.restore";
     let (world, running) = World::ready().await;
     running.stop().await;
@@ -54,7 +54,7 @@ async fn rights_are_enforced_while_a_leftover_of_a_restore_cannot_be_deleted() {
 }
 
 #[tokio::test]
-async fn a_failing_backup_is_a_metric_while_its_schedule_is_in_force() {
+async fn a_failing_backup_is_a_metric_while_its_schedule_is_in_effect() {
     let world = World::new();
     let running = world.start();
     let series = r#"failing_backups{mqtt_cluster="gone",mqtt_namespace="iot"}"#;

@@ -35,7 +35,7 @@ async fn everything_else_goes_on(world: &World) {
 }
 
 #[tokio::test]
-async fn a_damaged_authority_is_told_and_everything_else_goes_on_until_it_is_mended() {
+async fn a_damaged_authority_is_told_and_everything_else_goes_on_until_it_is_repaired() {
     for is_restarted in [false, true] {
         let before = std::sync::Mutex::new(Value::Null);
         let change = |world: &World| *before.lock().unwrap() = world.damage("fleet-ca", "peer.key");
@@ -114,7 +114,7 @@ async fn without_any_certificate_for_the_brokers_that_is_told_and_mending_it_end
 }
 
 #[tokio::test]
-async fn a_given_authority_that_goes_away_stays_in_force() {
+async fn a_given_authority_that_goes_away_stays_in_effect() {
     let (world, running) = World::ready().await;
     let path = "/api/v1/namespaces/iot/secrets/given";
     let data = world.secret("fleet-ca")["data"].clone();

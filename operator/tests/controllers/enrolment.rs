@@ -129,16 +129,16 @@ async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
         let entries = entries.chain([change]).map(|(key, value)| (key.to_owned(), value.to_vec()));
         world.give(name, &entries.collect());
     };
-    let mend = |name: &str| give(name, ("note", b"good"));
+    let repair = |name: &str| give(name, ("note", b"good"));
     give("mine", ("tls.key", &other["client.key"]));
-    ["works", "factory"].into_iter().for_each(mend);
+    ["works", "factory"].into_iter().for_each(repair);
     let source = json!({"caSecretRef": {"name": "works"}, "crlSecretRef": {"name": "works"}});
     world.apply_cluster(json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"},
         "enrolment": {"caSecretRef": {"name": "mine"}, "factoryCaSecretRef": {"name": "factory"}},
         "authentication": [{"name": "plant", "certificates": source}]}));
     world.until_cluster_says("Ready", "CertificateUnusable", "Secret mine: tls.key does not").await;
     assert!(!is_configured(&world));
-    mend("mine");
+    repair("mine");
     world.until("it is rolled out", |world| world.is_all_ready() && is_configured(world)).await;
 
     let copies = || world.secret("fleet-secret-copies")["data"].take();
@@ -156,7 +156,7 @@ async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
         let says = format!("Secret {name}: {says}");
         world.until_cluster_says("CertificatesValid", "CertificateProblem", &says).await;
         assert_eq!(copies(), before, "{says}");
-        mend(name);
+        repair(name);
         world.until("all is well again", World::is_all_ready).await;
     }
     give("works", ("ca.crt", &[ca, &other["client.crt"]].concat()));

@@ -108,7 +108,7 @@ fn pieces(world: &World) -> usize {
 }
 
 #[tokio::test]
-async fn a_module_from_a_url_stays_in_force_until_a_good_one_replaces_it() {
+async fn a_module_from_a_url_stays_in_effect_until_a_good_one_replaces_it() {
     let (server, (world, running)) = (Server::start(|_, _| None).await, start());
     let (large, next) = (module(&"a".repeat(600 << 10)), module("no unit is set"));
     let first = server.offer("/1", &large);

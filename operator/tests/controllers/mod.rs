@@ -255,7 +255,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
 }
 
 #[tokio::test]
-async fn a_cluster_that_awaits_a_backup_is_founded_by_whoever_restores_one() {
+async fn a_cluster_that_awaits_a_backup_is_bootstrapped_by_whoever_restores_one() {
     let world = World::quickstart();
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["foundedFrom"] = json!("Backup");

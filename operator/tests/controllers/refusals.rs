@@ -153,7 +153,7 @@ async fn a_pass_that_fails_says_so_on_the_cluster() {
 }
 
 #[tokio::test]
-async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_force_also_after_a_restart() {
+async fn while_a_spec_can_not_be_acted_upon_the_one_before_stays_in_effect_also_after_a_restart() {
     let (world, running) = World::ready().await;
     running.stop().await;
     world.server.put(&world.cluster_path(), |cluster| {

@@ -88,7 +88,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
 }
 
 #[tokio::test]
-async fn a_refused_skip_leaves_the_running_cluster_in_force() {
+async fn a_refused_skip_leaves_the_running_cluster_in_effect() {
     let (world, running) = World::ready().await;
     world.apply_cluster(spec("0.3.0", json!({})));
     until_reason(&world, "Ready", "VersionSkipRefused").await;

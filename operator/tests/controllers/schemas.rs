@@ -31,7 +31,7 @@ async fn ready() -> (World, Running) {
 }
 
 #[tokio::test]
-async fn a_refused_edit_says_why_and_leaves_the_schema_in_force() {
+async fn a_refused_edit_says_why_and_leaves_the_schema_in_effect() {
     let (world, running) = ready().await;
     let before = record(&world, KEY);
     assert_eq!(before["topics"], json!(["a/+"]));

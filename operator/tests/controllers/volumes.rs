@@ -208,7 +208,7 @@ async fn a_size_that_the_storage_class_refuses_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn a_hold_is_in_force_from_the_first_start_on_volumes_that_are_taken_up() {
+async fn a_hold_is_in_effect_from_the_first_start_on_volumes_that_are_taken_up() {
     let (world, running) = World::ready_at(5).await;
     world.until("volumes and authority are kept", is_kept).await;
     running.stop().await;

@@ -15,12 +15,12 @@ fn run(command: &mut Command) -> (bool, String) {
 }
 
 #[test]
-fn a_folder_of_policies_is_imported_only_with_consent_and_brokers_enforce_it() {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::create_dir(folder.path().join("policies")).unwrap();
-    std::fs::write(folder.path().join("policies/Pumps.json"), POLICY).unwrap();
+fn a_dir_of_policies_is_imported_only_with_consent_and_brokers_enforce_it() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("policies")).unwrap();
+    std::fs::write(dir.path().join("policies/Pumps.json"), POLICY).unwrap();
     let import = |line: &str| {
-        run(Command::new(OPERATOR).arg("import").args(line.split(' ')).current_dir(&folder))
+        run(Command::new(OPERATOR).arg("import").args(line.split(' ')).current_dir(&dir))
     };
     for (line, part) in [
         ("policies", "--name"),
@@ -30,22 +30,22 @@ fn a_folder_of_policies_is_imported_only_with_consent_and_brokers_enforce_it() {
     ] {
         let (is_done, said) = import(line);
         assert!(!is_done && said.contains(part), "{line}: {said}");
-        assert!(!folder.path().join("imported").exists());
+        assert!(!dir.path().join("imported").exists());
     }
     let (is_done, said) = import("policies --name fleet --accept-wider");
     assert!(is_done && said.contains("aws-pumps") && said.contains("also retain"), "{said}");
 
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
-    let acls = std::fs::read_to_string(folder.path().join("imported/acls.yaml")).unwrap();
-    desk.write("imported.yaml", &acls);
-    desk.write(
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    let acls = std::fs::read_to_string(dir.path().join("imported/acls.yaml")).unwrap();
+    env.write("imported.yaml", &acls);
+    env.write(
         "thing.yaml",
         "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: thing}, spec: \
          {clusterRef: {name: fleet}, authentication: {x509: {}}, groups: [aws-pumps]}}",
     );
-    desk.up_until_ready();
+    env.up_until_ready();
     for (topic, expected) in [("007/thing/a/b", true), ("007/thing", false), ("007/x/a", false)] {
-        let (is_yes, said) = run(&mut desk.ctl(&format!("can thing publish {topic}")));
+        let (is_yes, said) = run(&mut env.ctl(&format!("can thing publish {topic}")));
         assert_eq!(is_yes, expected, "{topic}: {said}");
     }
 }

@@ -102,12 +102,12 @@ fn bad_input_to_a_plan_gets_a_message() {
 
 #[test]
 fn a_plan_reads_the_figures_that_the_benchmark_writes() {
-    let Some(desk) = LocalFixture::with_brokers() else { return };
+    let Some(env) = LocalFixture::with_brokers() else { return };
     let bench = Path::new(OPERATOR).with_file_name("mqtt-bench");
     if !bench.is_file() {
         return test_kit::left_out("cargo build --workspace");
     }
-    let file = desk.manifest("figures.json");
+    let file = env.manifest("figures.json");
     let arguments = "capacity --devices 120 --clients 30 --rates 100 --seconds 1";
     let mut command = Command::new(bench);
     command.args(arguments.split(' ')).arg("--binaries").arg(broker().unwrap().parent().unwrap());
@@ -145,17 +145,17 @@ fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
 
 #[test]
 fn a_local_cluster_warns_of_its_queues_once_and_says_how_full_it_is() {
-    let Some(mut desk) = LocalFixture::with_brokers() else { return };
+    let Some(mut env) = LocalFixture::with_brokers() else { return };
     // An idle broker fills more than a tenth of this budget.
     let small = "replicas: 1\n  retained: {bytesMax: 1Gi}\n  \
                  brokerConfig: {limits: {memory_bytes_max: 134217728}}";
-    desk.edit("cluster.yaml", "replicas: 3", small);
-    desk.up_until_ready();
-    desk.until("the wide table shows the memory", || {
-        let table = String::from_utf8(desk.run("get", &["mqc", "-o", "wide"]).stdout).unwrap();
+    env.edit("cluster.yaml", "replicas: 3", small);
+    env.up_until_ready();
+    env.until("the wide table shows the memory", || {
+        let table = String::from_utf8(env.run("get", &["mqc", "-o", "wide"]).stdout).unwrap();
         table.contains("CAPACITY") && table.contains("memory ")
     });
-    let printed = desk.printed();
+    let printed = env.printed();
     assert_eq!(
         printed.matches("raise brokerConfig.limits.memory_bytes_max").count(),
         1,

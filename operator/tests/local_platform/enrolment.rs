@@ -12,32 +12,32 @@ const TOKENS: &str = "{apiVersion: v1, kind: Secret, metadata: {name: tokens, \
     labels: {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: '0123456789abcdef name=d-* #'}}";
 const SPEC: &str = "replicas: 1\n  enrolment: {tokensSecretRef: {name: tokens}, groups: [devices]}";
 
-fn desk(spec: &str) -> Option<LocalFixture> {
-    let mut desk = LocalFixture::with_brokers()?;
-    desk.write("tokens.yaml", TOKENS);
-    desk.write("devices.yaml", ACL);
-    desk.edit("cluster.yaml", "replicas: 3", spec);
-    desk.up();
-    Some(desk)
+fn env(spec: &str) -> Option<LocalFixture> {
+    let mut env = LocalFixture::with_brokers()?;
+    env.write("tokens.yaml", TOKENS);
+    env.write("devices.yaml", ACL);
+    env.edit("cluster.yaml", "replicas: 3", spec);
+    env.up();
+    Some(env)
 }
 
 /// Runs the shell blocks of the page that contain `part`, until they succeed.
-fn device_runs(desk: &LocalFixture, folder: &Path, part: &str) {
+fn device_runs(env: &LocalFixture, dir: &Path, part: &str) {
     let page = include_str!("../../../docs/guides/enrolment.md");
     let blocks = page.split("```sh\n").skip(1).filter_map(|block| block.split_once("```"));
     let script: String = blocks.map(|block| block.0).filter(|block| block.contains(part)).collect();
     assert!(!script.is_empty(), "{part}");
-    let cluster = desk.object("mqc", "fleet");
+    let cluster = env.object("mqc", "fleet");
     let address = |name: &str| {
         let mut endpoints = cluster["status"]["endpoints"].as_array().unwrap().iter();
         endpoints.find(|one| one["listener"] == name).unwrap()["address"].as_str().unwrap()
     };
     let (host, port) = address("tls").rsplit_once(':').unwrap();
-    std::fs::write(folder.join("ca.crt"), desk.read("secrets/fleet-ca-bundle/ca.crt")).unwrap();
-    desk.until(part, || {
+    std::fs::write(dir.join("ca.crt"), env.read("secrets/fleet-ca-bundle/ca.crt")).unwrap();
+    env.until(part, || {
         let output = Command::new("sh")
             .args(["-ec", &script])
-            .current_dir(folder)
+            .current_dir(dir)
             .env("EST", format!("https://{}/.well-known/est", address("enrolment")))
             .envs([
                 ("TOKEN", "0123456789abcdef"),
@@ -58,7 +58,7 @@ fn a_device_enrols_and_its_certificate_outlives_a_restore() {
     if !test_kit::has(&["openssl", "curl", "mosquitto_pub"]) {
         return;
     }
-    let Some(first) = desk(SPEC) else { return };
+    let Some(first) = env(SPEC) else { return };
     let device = tempfile::tempdir().unwrap();
     first.is_ready_within("120s");
     first.until_printed("enrolment (https)");
@@ -69,7 +69,7 @@ fn a_device_enrols_and_its_certificate_outlives_a_restore() {
     assert!(output.status.success(), "{output:?}");
     drop(first);
 
-    let second = desk(&format!("{SPEC}\n  foundedFrom: Backup")).unwrap();
+    let second = env(&format!("{SPEC}\n  foundedFrom: Backup")).unwrap();
     second.until("the backup is awaited", || {
         second.object("mqc", "fleet").to_string().contains("BackupAwaited")
     });
@@ -86,32 +86,32 @@ fn a_device_outlives_a_rotation_of_the_enrolment_ca_and_renews_with_the_new_one(
     if !test_kit::has(&["openssl", "curl", "mosquitto_pub"]) {
         return;
     }
-    let Some(desk) = desk(&format!("{SPEC}\n  tls: {{authority: {{rotation: {{enrolment: 0}}}}}}"))
+    let Some(env) = env(&format!("{SPEC}\n  tls: {{authority: {{rotation: {{enrolment: 0}}}}}}"))
     else {
         return;
     };
     let device = tempfile::tempdir().unwrap();
-    desk.is_ready_within("120s");
-    device_runs(&desk, device.path(), "/simpleenroll");
-    let status = || desk.object("mqc", "fleet")["status"]["authority"].take();
+    env.is_ready_within("120s");
+    device_runs(&env, device.path(), "/simpleenroll");
+    let status = || env.object("mqc", "fleet")["status"]["authority"].take();
     let until_phase = |phase: &str| {
-        desk.until(phase, || {
+        env.until(phase, || {
             let status = status();
             status["phase"] == phase && status["waitingFor"].is_null()
         });
     };
-    let (old, pids) = (status()["certificates"][5]["id"].take(), desk.broker_pids());
-    desk.edit("cluster.yaml", "enrolment: 0", "enrolment: 1");
+    let (old, pids) = (status()["certificates"][5]["id"].take(), env.broker_pids());
+    env.edit("cluster.yaml", "enrolment: 0", "enrolment: 1");
     until_phase("Retiring");
-    device_runs(&desk, device.path(), "mosquitto_pub");
-    device_runs(&desk, device.path(), "/simplereenroll");
+    device_runs(&env, device.path(), "mosquitto_pub");
+    device_runs(&env, device.path(), "/simplereenroll");
 
-    desk.edit("cluster.yaml", "enrolment: 1", &format!("enrolment: 1, retire: [{old}]"));
+    env.edit("cluster.yaml", "enrolment: 1", &format!("enrolment: 1, retire: [{old}]"));
     until_phase("Stable");
     assert!(
         old.as_str().unwrap().starts_with("enrolment-")
             && !status().to_string().contains(&old.to_string())
     );
-    device_runs(&desk, device.path(), "mosquitto_pub");
-    assert_eq!(desk.broker_pids(), pids);
+    device_runs(&env, device.path(), "mosquitto_pub");
+    assert_eq!(env.broker_pids(), pids);
 }

@@ -10,7 +10,7 @@ use super::support::LocalFixture;
 
 #[test]
 fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
-    let Some(mut desk) = LocalFixture::with_brokers() else { return };
+    let Some(mut env) = LocalFixture::with_brokers() else { return };
     // An intermediate lives for five years.
     let made = Timestamp::now() - Duration::from_hours(24 * (5 * 365 - 10));
     let wanted = AuthorityRequest { cluster_name: "factory".into() };
@@ -18,18 +18,18 @@ fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
     let secret = json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"name": "factory-ca", "labels": {"mqtt.dunlin.io/watch": "true"}},
         "stringData": {"ca.crt": authority.trust_anchor_pem(Purpose::Client)}});
-    desk.write("secret.yaml", &secret.to_string());
+    env.write("secret.yaml", &secret.to_string());
     let source = "{name: factory, certificates: {caSecretRef: {name: factory-ca}}}";
-    desk.edit("cluster.yaml", "replicas: 3", &format!("replicas: 1\n  authentication: [{source}]"));
-    desk.up_until_ready();
+    env.edit("cluster.yaml", "replicas: 3", &format!("replicas: 1\n  authentication: [{source}]"));
+    env.up_until_ready();
     let place = "in Secret factory-ca, entry ca.crt, expires";
-    desk.until_printed(&format!("{place} soon"));
-    desk.until("the plugin shows the budget", || {
-        let text = String::from_utf8(desk.ctl("status").output().unwrap().stdout).unwrap();
+    env.until_printed(&format!("{place} soon"));
+    env.until("the plugin shows the budget", || {
+        let text = String::from_utf8(env.ctl("status").output().unwrap().stdout).unwrap();
         text.lines().any(|line| line.contains("lasts until") && line.ends_with(place))
     });
-    let until = &desk.object("mqc", "fleet")["status"]["operatorDownBudget"]["until"];
+    let until = &env.object("mqc", "fleet")["status"]["operatorDownBudget"]["until"];
     let end = format!("are valid until {} or longer\n", until.as_str().unwrap());
-    desk.until(&end, || desk.run("status", &[]).stdout.ends_with(end.as_bytes()));
-    assert_eq!(desk.printed().matches(place).count(), 1, "{}", desk.printed());
+    env.until(&end, || env.run("status", &[]).stdout.ends_with(end.as_bytes()));
+    assert_eq!(env.printed().matches(place).count(), 1, "{}", env.printed());
 }

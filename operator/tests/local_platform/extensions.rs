@@ -22,64 +22,64 @@ pub(super) fn refusing(reason: &str, padding: usize) -> Vec<u8> {
     wat::parse_str(source).unwrap()
 }
 
-pub(super) fn until_refused(desk: &LocalFixture, reason: &str) {
-    desk.until(reason, || {
-        let sent = desk.ctl("publish -u pump-17 fleet/pump-17/telemetry/flow 1").output().unwrap();
+pub(super) fn until_refused(env: &LocalFixture, reason: &str) {
+    env.until(reason, || {
+        let sent = env.ctl("publish -u pump-17 fleet/pump-17/telemetry/flow 1").output().unwrap();
         String::from_utf8_lossy(&sent.stderr).contains(&format!("extension filter: {reason}"))
     });
 }
 
-fn said(desk: &LocalFixture, line: &str) -> String {
-    String::from_utf8_lossy(&desk.ctl(line).output().unwrap().stdout).into_owned()
+fn said(env: &LocalFixture, line: &str) -> String {
+    String::from_utf8_lossy(&env.ctl(line).output().unwrap().stdout).into_owned()
 }
 
 #[test]
 fn a_module_follows_its_source_and_outlives_a_broken_build_and_a_restore() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
     let map = format!(
         "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: code}}, binaryData: {{a: '{}'}}}}\n",
         BASE64_STANDARD.encode(refusing("from the map", 0))
     );
-    desk.write("map.yaml", &map);
+    env.write("map.yaml", &map);
     let from_map = format!("{FIELDS}, module: {{configMapRef: {{name: code}}}}");
-    apply(&desk, "MqttExtension", "filter", &from_map);
-    desk.up();
-    desk.until_printed("MqttExtension filter is Ready");
-    until_refused(&desk, "from the map");
+    apply(&env, "MqttExtension", "filter", &from_map);
+    env.up();
+    env.until_printed("MqttExtension filter is Ready");
+    until_refused(&env, "from the map");
 
-    std::fs::create_dir(desk.manifest("../build")).unwrap();
-    let build = |module: &[u8]| std::fs::write(desk.manifest("../build/a.wasm"), module).unwrap();
+    std::fs::create_dir(env.manifest("../build")).unwrap();
+    let build = |module: &[u8]| std::fs::write(env.manifest("../build/a.wasm"), module).unwrap();
     let from_file = format!("{FIELDS}, module: {{file: ../build/a.wasm}}");
     build(&refusing("from the file", 0));
-    apply(&desk, "MqttExtension", "filter", &from_file);
-    until_refused(&desk, "from the file");
+    apply(&env, "MqttExtension", "filter", &from_file);
+    until_refused(&env, "from the file");
     let rebuilt = refusing("in two pieces", 600 << 10);
     build(&rebuilt);
-    until_refused(&desk, "in two pieces");
+    until_refused(&env, "in two pieces");
     let digest = Digest::of(&rebuilt).to_string();
-    desk.until("the digest shows", || desk.object("mqe", "filter")["status"]["digest"] == digest);
+    env.until("the digest shows", || env.object("mqe", "filter")["status"]["digest"] == digest);
 
     build(b"\0asm\x01\0\0\0");
-    desk.until("why tells", || said(&desk, "why extension filter").contains("dunlin_abi_1"));
-    until_refused(&desk, "in two pieces");
-    assert!(!said(&desk, "rule list").contains("filter"));
+    env.until("why tells", || said(&env, "why extension filter").contains("dunlin_abi_1"));
+    until_refused(&env, "in two pieces");
+    assert!(!said(&env, "rule list").contains("filter"));
 
-    let folder = tempfile::tempdir().unwrap();
-    let archive = folder.path().join("fleet.backup").display().to_string();
-    let output = desk.ctl(&format!("backup -f {archive}")).output().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let archive = dir.path().join("fleet.backup").display().to_string();
+    let output = env.ctl(&format!("backup -f {archive}")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    drop(desk);
+    drop(env);
 
     // This desk has no such file, so only the archive has the module.
-    let mut desk = LocalFixture::with_one_broker().unwrap();
-    desk.edit("cluster.yaml", "replicas: 1", "replicas: 1\n  foundedFrom: Backup");
-    apply(&desk, "MqttExtension", "filter", &from_file);
-    desk.up();
-    desk.until("the backup is awaited", || {
-        desk.object("mqc", "fleet").to_string().contains("BackupAwaited")
+    let mut env = LocalFixture::with_one_broker().unwrap();
+    env.edit("cluster.yaml", "replicas: 1", "replicas: 1\n  foundedFrom: Backup");
+    apply(&env, "MqttExtension", "filter", &from_file);
+    env.up();
+    env.until("the backup is awaited", || {
+        env.object("mqc", "fleet").to_string().contains("BackupAwaited")
     });
-    let output = desk.ctl(&format!("restore -f {archive}")).output().unwrap();
+    let output = env.ctl(&format!("restore -f {archive}")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
-    desk.until("it runs", || desk.condition("mqe", "filter", "Running").0 == "True");
-    until_refused(&desk, "in two pieces");
+    env.until("it runs", || env.condition("mqe", "filter", "Running").0 == "True");
+    until_refused(&env, "in two pieces");
 }

@@ -22,18 +22,17 @@ const SPEC: &str = "replicas: 1\n  tls: {authority: {issuerRef: {name: company}}
 
 #[test]
 fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
-    let Some(mut desk) = LocalFixture::with_brokers() else { return };
+    let Some(mut env) = LocalFixture::with_brokers() else { return };
     if !test_kit::has(&["openssl", "mosquitto_pub"]) {
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let shell = |script: &str| {
-        let output =
-            Command::new("sh").args(["-ec", script]).current_dir(&folder).output().unwrap();
+        let output = Command::new("sh").args(["-ec", script]).current_dir(&dir).output().unwrap();
         assert!(output.status.success(), "{script}: {output:?}");
     };
     shell(FILES);
-    let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
+    let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let secret = |key: &str| {
         let data =
             json!({"tls.csr": read("tls.csr"), "tls.crt": read("tls.crt"), "tls.key": read(key)});
@@ -41,18 +40,18 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data})
             .to_string()
     };
-    desk.write("files.yaml", &secret("tls.key"));
-    desk.write("devices.yaml", USERS);
-    desk.edit("cluster.yaml", "replicas: 3", SPEC);
-    desk.up_until_ready();
-    desk.until_printed(
+    env.write("files.yaml", &secret("tls.key"));
+    env.write("devices.yaml", USERS);
+    env.edit("cluster.yaml", "replicas: 3", SPEC);
+    env.up_until_ready();
+    env.until_printed(
         "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef, \
          spec.authentication[].certificates.issuerRef: ignored",
     );
-    desk.until_printed("spec.authentication.x509.issuerRef: ignored");
-    assert!(!desk.state("secrets/valve-mqtt/tls.key").exists());
+    env.until_printed("spec.authentication.x509.issuerRef: ignored");
+    assert!(!env.state("secrets/valve-mqtt/tls.key").exists());
 
-    let (uri, own) = (desk.read("secrets/valve-mqtt/uri"), desk.state("secrets/valve-mqtt"));
+    let (uri, own) = (env.read("secrets/valve-mqtt/uri"), env.state("secrets/valve-mqtt"));
     let (port, own) = (uri.rsplit(':').next().unwrap(), own.display());
     let both_work = format!(
         "mosquitto_pub -h 127.0.0.1 -p {port} --cafile {own}/ca.crt --cert {own}/tls.crt --key device.key -t a -n
@@ -60,17 +59,17 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
             -verify_return_error </dev/null"
     );
     shell(&both_work);
-    desk.write("files.yaml", &secret("device.key"));
-    desk.until_printed("Secret files: tls.key does not belong to tls.crt");
+    env.write("files.yaml", &secret("device.key"));
+    env.until_printed("Secret files: tls.key does not belong to tls.crt");
     shell(&both_work);
     // Edits are told in their order.
-    desk.write("other.yaml", &secret("tls.key").replace("\"files\"", "\"other\""));
-    desk.until_printed("Secret other created (other.yaml): enforced");
-    assert!(!desk.printed().contains("Secret files changed"), "{}", desk.printed());
+    env.write("other.yaml", &secret("tls.key").replace("\"files\"", "\"other\""));
+    env.until_printed("Secret other created (other.yaml): enforced");
+    assert!(!env.printed().contains("Secret files changed"), "{}", env.printed());
 
     // A user whose request is broken still learns whom to trust.
-    std::fs::remove_file(desk.state("secrets/valve-mqtt/ca.crt")).unwrap();
-    desk.write("files.yaml", &secret("tls.key").replace("CERTIFICATE REQUEST", "BROKEN"));
-    desk.until_printed("x509.csrSecretRef: tls.csr of the Secret files");
+    std::fs::remove_file(env.state("secrets/valve-mqtt/ca.crt")).unwrap();
+    env.write("files.yaml", &secret("tls.key").replace("CERTIFICATE REQUEST", "BROKEN"));
+    env.until_printed("x509.csrSecretRef: tls.csr of the Secret files");
     shell(&both_work);
 }

@@ -10,7 +10,7 @@ const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata
 
 #[test]
 fn the_commands_find_the_source_and_the_groups() {
-    let (Some(mut desk), Some(postgres)) = (LocalFixture::with_brokers(), Postgres::start()) else {
+    let (Some(mut env), Some(postgres)) = (LocalFixture::with_brokers(), Postgres::start()) else {
         return;
     };
     let (hash, address) = (hash("secret"), postgres.server.address());
@@ -28,10 +28,10 @@ fn the_commands_find_the_source_and_the_groups() {
          database: {DATABASE}, credentialsSecretRef: {{name: db}}, tls: {{mode: Disable}}, \
          query: 'SELECT password_hash, groups, disabled FROM people WHERE name = $1'}}}}]"
     );
-    desk.write("secret.yaml", &secret);
-    desk.write("staff.yaml", ACL);
-    desk.edit("cluster.yaml", "replicas: 3", &spec);
-    desk.up_until_ready();
+    env.write("secret.yaml", &secret);
+    env.write("staff.yaml", ACL);
+    env.edit("cluster.yaml", "replicas: 3", &spec);
+    env.up_until_ready();
     for (line, is_yes, part) in [
         // No cache has ann yet.
         ("export ann", true, "\"topics\": [\n    \"desk/ann\""),
@@ -46,7 +46,7 @@ fn the_commands_find_the_source_and_the_groups() {
         ("why bob", false, "disabled in the identity provider"),
         ("why user/eve", false, "has no \"user/eve\""),
     ] {
-        let output = desk.ctl(line).output().unwrap();
+        let output = env.ctl(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.success() == is_yes && text.contains(part), "{line}: {text}");
     }

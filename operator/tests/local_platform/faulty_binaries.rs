@@ -5,23 +5,23 @@ use super::support::LocalFixture;
 #[test]
 fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown() {
     let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\necho no room for a broker here >&2\nexit 3\n";
-    let mut desk = LocalFixture::with_script(script);
-    desk.up();
-    desk.until_printed("fleet-0: exited with code 3; restarting in 500 ms");
-    desk.until_printed("no room for a broker here");
-    desk.until_printed("fleet-0: exited with code 3; restarting in 1.0 s");
-    desk.until("a condition", || {
-        desk.condition("mqc", "fleet", "Available").1.contains("exited with code 3, ")
+    let mut env = LocalFixture::with_script(script);
+    env.up();
+    env.until_printed("fleet-0: exited with code 3; restarting in 500 ms");
+    env.until_printed("no room for a broker here");
+    env.until_printed("fleet-0: exited with code 3; restarting in 1.0 s");
+    env.until("a condition", || {
+        env.condition("mqc", "fleet", "Available").1.contains("exited with code 3, ")
     });
-    desk.stop();
+    env.stop();
 }
 
 #[test]
 fn a_program_that_is_no_broker_is_named() {
-    let mut desk = LocalFixture::with_script("#!/bin/sh\necho something else\n");
-    desk.up();
-    assert_eq!(desk.ended(), Some(1));
-    let printed = desk.printed();
+    let mut env = LocalFixture::with_script("#!/bin/sh\necho something else\n");
+    env.up();
+    assert_eq!(env.ended(), Some(1));
+    let printed = env.printed();
     assert!(
         printed.contains("is not mqtt-broker: --version printed \"something else\""),
         "{printed}"
@@ -31,11 +31,11 @@ fn a_program_that_is_no_broker_is_named() {
 #[test]
 fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
     let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\ntrap '' TERM\nwhile true; do sleep 1; done\n";
-    let mut desk = LocalFixture::with_script(script);
-    desk.up();
-    desk.until_printed("fleet-2: started");
-    test_kit::signal("TERM", desk.operator_pid());
-    desk.until_printed("stopping the brokers");
-    test_kit::signal("TERM", desk.operator_pid());
-    assert_eq!(desk.ended(), Some(0));
+    let mut env = LocalFixture::with_script(script);
+    env.up();
+    env.until_printed("fleet-2: started");
+    test_kit::signal("TERM", env.operator_pid());
+    env.until_printed("stopping the brokers");
+    test_kit::signal("TERM", env.operator_pid());
+    assert_eq!(env.ended(), Some(0));
 }

@@ -13,59 +13,57 @@ fn manifest(kind: &str, spec: &str) -> String {
 }
 
 /// Writes an extension and its module to the subdirectory `sub`.
-fn add_extension(desk: &LocalFixture, more: &str) {
-    std::fs::create_dir(desk.manifest("sub")).unwrap();
-    std::fs::write(desk.manifest("sub/a.wasm"), refusing("from sub", 0)).unwrap();
+fn add_extension(env: &LocalFixture, more: &str) {
+    std::fs::create_dir(env.manifest("sub")).unwrap();
+    std::fs::write(env.manifest("sub/a.wasm"), refusing("from sub", 0)).unwrap();
     let spec = format!("{FIELDS}, module: {{file: a.wasm}}{more}");
-    desk.write("sub/filter.yaml", &manifest("MqttExtension", &spec));
+    env.write("sub/filter.yaml", &manifest("MqttExtension", &spec));
 }
 
 #[test]
 fn a_cluster_runs_from_files_a_directory_and_standard_input() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
-    add_extension(&desk, "");
-    desk.write("unrelated.yaml", "kind: [\n");
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    add_extension(&env, "");
+    env.write("unrelated.yaml", "kind: [\n");
     let script = "exec \"$0\" local up --state ../state -f - -f users.yaml,acl.yaml ./acl.yaml \
                   \"$@\" < cluster.yaml";
     let mut shell = Command::new("sh");
-    shell.args(["-c", script, OPERATOR]).current_dir(desk.manifest(""));
-    desk.start(shell, "sub".as_ref());
-    desk.is_ready_within("60s");
-    until_refused(&desk, "from sub");
+    shell.args(["-c", script, OPERATOR]).current_dir(env.manifest(""));
+    env.start(shell, "sub".as_ref());
+    env.is_ready_within("60s");
+    until_refused(&env, "from sub");
     for (from, to, generation) in [("telemetry", "first", 2), ("first", "second", 3)] {
-        desk.edit("acl.yaml", from, to);
-        desk.until(to, || {
-            desk.object("mqa", "pumps")["status"]["observedGeneration"] == generation
-        });
+        env.edit("acl.yaml", from, to);
+        env.until(to, || env.object("mqa", "pumps")["status"]["observedGeneration"] == generation);
     }
 }
 
 #[test]
 fn a_missing_path_or_an_empty_pipe_is_rejected_before_any_state_is_written() {
-    let desk = LocalFixture::with_script("#!/bin/sh\n");
+    let env = LocalFixture::with_script("#!/bin/sh\n");
     let [good, missing] =
-        ["acl.yaml", "typo.yaml"].map(|it| desk.manifest(it).display().to_string());
+        ["acl.yaml", "typo.yaml"].map(|it| env.manifest(it).display().to_string());
     for (value, cause) in [(&*missing, "No such file"), ("-", "empty"), ("/dev/null", "empty")] {
-        let output = desk.run("up", &["-f", &good, "-f", value]);
+        let output = env.run("up", &["-f", &good, "-f", value]);
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(text.contains(&format!("cannot read {value}")) && text.contains(cause), "{text}");
-        assert!(!output.status.success() && !desk.state("").exists());
+        assert!(!output.status.success() && !env.state("").exists());
     }
 }
 
 #[test]
 fn dry_runs_take_files_and_directories() {
-    let desk = LocalFixture::with_script("#!/bin/sh\n");
-    add_extension(&desk, ", secretRef: {name: key}");
-    desk.write(
+    let env = LocalFixture::with_script("#!/bin/sh\n");
+    add_extension(&env, ", secretRef: {name: key}");
+    env.write(
         "key.yaml",
         "{kind: Secret, apiVersion: v1, metadata: {name: key}, stringData: {a: b}}",
     );
     let rule = r#"sql: 'SELECT 6 * 7 AS n FROM "t"', actions: [{republish: {topic: out}}]"#;
-    desk.write("rule.yaml", &manifest("MqttRule", rule));
+    env.write("rule.yaml", &manifest("MqttRule", rule));
     for (kind, expected) in [("extension", "from sub"), ("rule", "42")] {
         let output =
-            desk.ctl(&format!("{kind} test -f m -f m/sub -f m/rule.yaml")).output().unwrap();
+            env.ctl(&format!("{kind} test -f m -f m/sub -f m/rule.yaml")).output().unwrap();
         assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
     }
 }

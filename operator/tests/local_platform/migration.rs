@@ -13,12 +13,12 @@ const DATABASE: &[u8] =
 /// YAML takes most of these for something else.
 const USERS: [&str; 7] = ["007", "1e3", "null", "on", "u", "y", "~"];
 
-struct Folder(tempfile::TempDir);
+struct Directory(tempfile::TempDir);
 
-impl Folder {
+impl Directory {
     /// A copy of a Docker volume, whose texts an editor on Windows has saved.
     fn with_volume() -> Self {
-        let folder = Self(tempfile::tempdir().unwrap());
+        let dir = Self(tempfile::tempdir().unwrap());
         for (name, text) in [
             (
                 "mosquitto.conf",
@@ -27,13 +27,13 @@ impl Folder {
             ("conf.d/a.conf", "listener 1883\npassword_file /mosquitto/config/passwd\n"),
             ("passwd", &passwords()),
         ] {
-            folder.write(
+            dir.write(
                 &format!("volume/config/{name}"),
                 format!("\u{FEFF}{}", text.replace('\n', "\r\n")),
             );
         }
-        folder.write("volume/data/mosquitto.db", DATABASE);
-        folder
+        dir.write("volume/data/mosquitto.db", DATABASE);
+        dir
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -69,81 +69,81 @@ fn passwords() -> String {
 
 #[test]
 fn a_copied_volume_is_imported_into_private_files_that_nothing_overwrites() {
-    let folder = Folder::with_volume();
-    let printed = folder.run("import volume").unwrap();
+    let dir = Directory::with_volume();
+    let printed = dir.run("import volume").unwrap();
     assert!(printed.contains("users: 7") && !printed.contains("$7$"), "{printed}");
     for name in ["secrets.yaml", "state.backup", "report.md"] {
-        let found = fs::metadata(folder.0.path().join("imported").join(name)).unwrap();
+        let found = fs::metadata(dir.0.path().join("imported").join(name)).unwrap();
         assert_eq!(found.permissions().mode() & 0o777, 0o600, "{name}");
     }
-    folder.run("import volume/config/mosquitto.conf -o again").unwrap();
+    dir.run("import volume/config/mosquitto.conf -o again").unwrap();
     for line in ["import volume --name other", "export again -o imported"] {
-        assert!(folder.run(line).unwrap_err().contains("choose another with --output"));
+        assert!(dir.run(line).unwrap_err().contains("choose another with --output"));
     }
-    assert_eq!(folder.read("imported/cluster.yaml"), folder.read("again/cluster.yaml"));
+    assert_eq!(dir.read("imported/cluster.yaml"), dir.read("again/cluster.yaml"));
 }
 
 #[test]
 fn files_outside_a_copy_are_read_only_on_request() {
-    let folder = Folder::with_volume();
-    let conf = format!(
-        "listener 1883\npassword_file {}/volume/config/passwd\n",
-        folder.0.path().display()
-    );
-    folder.write("copy/mosquitto.conf", conf);
-    folder.refuses("import copy", "add --in-place");
-    folder.write("copy/one/passwd", "");
-    folder.write("copy/two/passwd", "");
-    folder.refuses("import copy", "copy the correct file");
-    assert!(folder.run("import copy --in-place").unwrap().contains("users: 7"));
+    let dir = Directory::with_volume();
+    let conf =
+        format!("listener 1883\npassword_file {}/volume/config/passwd\n", dir.0.path().display());
+    dir.write("copy/mosquitto.conf", conf);
+    dir.refuses("import copy", "add --in-place");
+    dir.write("copy/one/passwd", "");
+    dir.write("copy/two/passwd", "");
+    dir.refuses("import copy", "copy the correct file");
+    assert!(dir.run("import copy --in-place").unwrap().contains("users: 7"));
 }
 
 #[test]
 fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
-    let folder = Folder::with_volume();
-    folder.refuses("import volume/data", "specify the configuration file");
-    folder.refuses("import volume --name Fleet", "lower-case");
-    folder.refuses("import volume --replicas 2", "1, or 3 to 15");
-    folder.refuses("import volume --database gone.db", "gone.db");
-    folder.refuses("import volume --ca-key volume/config/passwd", "--ca-certificate");
+    let dir = Directory::with_volume();
+    dir.refuses("import volume/data", "specify the configuration file");
+    dir.refuses("import volume --name Fleet", "lower-case");
+    dir.refuses("import volume --replicas 2", "1, or 3 to 15");
+    dir.refuses("import volume --database gone.db", "gone.db");
+    dir.refuses("import volume --ca-key volume/config/passwd", "--ca-certificate");
     let newer = [&DATABASE[..22], &[7], &DATABASE[23..]].concat();
     for (content, advice) in [
         (&newer[..], "has version 7"),
         (&DATABASE[..100], "copy the file again"),
         (b"SQLite format 3", "not a mosquitto.db"),
     ] {
-        folder.write("volume/data/mosquitto.db", content);
-        folder.refuses("import volume", advice);
-        assert_eq!(folder.read("volume/data/mosquitto.db"), content);
+        dir.write("volume/data/mosquitto.db", content);
+        dir.refuses("import volume", advice);
+        assert_eq!(dir.read("volume/data/mosquitto.db"), content);
     }
-    assert!(folder.run("import volume --without-database").unwrap().contains("was not read"));
+    assert!(dir.run("import volume --without-database").unwrap().contains("was not read"));
 }
 
 #[test]
 fn an_export_takes_one_cluster_from_a_list_and_refuses_a_cut_backup() {
-    let folder = Folder::with_volume();
-    folder.run("import volume -n iot").unwrap();
-    folder.run("import volume/data/mosquitto.db -n other -o other").unwrap();
+    let dir = Directory::with_volume();
+    dir.run("import volume -n iot").unwrap();
+    dir.run("import volume/data/mosquitto.db -n other -o other").unwrap();
     let files =
         ["imported/cluster", "imported/users", "imported/secrets", "other/cluster", "other/users"];
-    let text = files.map(|name| folder.read(&format!("{name}.yaml"))).concat();
+    let text = files.map(|name| dir.read(&format!("{name}.yaml"))).concat();
     let items: Vec<Value> =
         serde_saphyr::from_str_multiple(std::str::from_utf8(&text).unwrap()).unwrap();
-    folder
-        .write("all.json", json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
-    folder.refuses("export all.json", "--cluster: iot/mosquitto, other/mosquitto");
-    folder.refuses("export imported/users.yaml", "no MqttCluster");
-    folder.write("cut", &folder.read("imported/state.backup")[..400]);
-    folder.refuses("export imported --backup cut", "use another copy");
-    folder.run("export all.json --cluster iot/mosquitto --backup imported/state.backup --prefix /etc/m").unwrap();
-    assert_eq!(folder.read("exported/passwords"), passwords().as_bytes());
-    assert!(folder.read("exported/mosquitto.db").starts_with(&DATABASE[..23]));
-    let conf = String::from_utf8(folder.read("exported/mosquitto.conf")).unwrap();
+    dir.write("all.json", json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
+    dir.refuses("export all.json", "--cluster: iot/mosquitto, other/mosquitto");
+    dir.refuses("export imported/users.yaml", "no MqttCluster");
+    dir.write("cut", &dir.read("imported/state.backup")[..400]);
+    dir.refuses("export imported --backup cut", "use another copy");
+    dir.run(
+        "export all.json --cluster iot/mosquitto --backup imported/state.backup --prefix /etc/m",
+    )
+    .unwrap();
+    assert_eq!(dir.read("exported/passwords"), passwords().as_bytes());
+    assert!(dir.read("exported/mosquitto.db").starts_with(&DATABASE[..23]));
+    let conf = String::from_utf8(dir.read("exported/mosquitto.conf")).unwrap();
     assert!(conf.contains("password_file /etc/m/passwords\n"), "{conf}");
 }
 
 #[test]
-fn the_next_steps_quote_the_folder_for_a_shell() {
-    let printed = Folder::with_volume().run("import volume -o a;b").unwrap();
+fn the_next_steps_quote_the_dir_for_a_shell() {
+    let printed = Directory::with_volume().run("import volume -o a;b").unwrap();
     assert!(printed.contains("kubectl apply -f 'a;b'"), "{printed}");
 }

@@ -9,8 +9,8 @@ use super::support::LocalFixture;
 const CHOSEN: &str = "tea-at-five-with-lemon";
 
 /// Collects all files under a directory.
-fn files(folder: &Path, into: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).unwrap() {
+fn files(dir: &Path, into: &mut Vec<PathBuf>) {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             files(&path, into);
@@ -27,13 +27,13 @@ fn holds(content: &[u8], text: &str) -> bool {
 }
 
 /// Where the text is that doesn't belong there.
-fn places(desk: &LocalFixture, password: &str) -> Vec<String> {
+fn places(env: &LocalFixture, password: &str) -> Vec<String> {
     let mut all = Vec::new();
-    files(&desk.state(""), &mut all);
+    files(&env.state(""), &mut all);
     let is_credential = |path: &Path| {
         ["secrets/pump-17-mqtt", "secrets/chosen-mqtt", "secrets/chosen"]
             .iter()
-            .any(|folder| path.starts_with(desk.state(folder)))
+            .any(|dir| path.starts_with(env.state(dir)))
     };
     assert!(all.iter().any(|path| is_credential(path)), "{all:?}");
     let mut found: Vec<String> = all
@@ -42,12 +42,12 @@ fn places(desk: &LocalFixture, password: &str) -> Vec<String> {
         .filter(|path| holds(&std::fs::read(path).unwrap_or_default(), password))
         .map(|path| path.display().to_string())
         .collect();
-    if holds(desk.printed().as_bytes(), password) {
+    if holds(env.printed().as_bytes(), password) {
         found.push("what up prints".to_owned());
     }
     for command in [["get", "mqc,mqu,mqa"], ["status", "--wait=1s"]] {
-        let output = desk.run(command[0], &command[1..]);
-        let yaml = desk.run("get", &["mqc,mqu,mqa", "-o", "yaml"]);
+        let output = env.run(command[0], &command[1..]);
+        let yaml = env.run("get", &["mqc,mqu,mqa", "-o", "yaml"]);
         assert!(!output.stdout.is_empty() && !yaml.stdout.is_empty());
         if holds(&output.stdout, password) || holds(&yaml.stdout, password) {
             found.push(format!("what {} prints", command[0]));
@@ -58,8 +58,8 @@ fn places(desk: &LocalFixture, password: &str) -> Vec<String> {
 
 #[test]
 fn a_password_is_in_its_secret_and_nowhere_else() {
-    let Some(mut desk) = LocalFixture::with_brokers() else { return };
-    desk.write(
+    let Some(mut env) = LocalFixture::with_brokers() else { return };
+    env.write(
         "chosen.yaml",
         &format!(
             "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttUser\nmetadata: {{name: chosen}}\n\
@@ -67,29 +67,29 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
              ---\napiVersion: v1\nkind: Secret\nmetadata: {{name: chosen}}\nstringData: {{password: {CHOSEN}}}\n"
         ),
     );
-    desk.up_until_ready();
-    let generated = desk.read("secrets/pump-17-mqtt/password");
-    assert!(generated.len() >= 16 && desk.read("secrets/chosen-mqtt/password") == CHOSEN);
+    env.up_until_ready();
+    let generated = env.read("secrets/pump-17-mqtt/password");
+    assert!(generated.len() >= 16 && env.read("secrets/chosen-mqtt/password") == CHOSEN);
     // An edit, a refusal and a restart have been written about, too.
-    desk.edit("acl.yaml", "telemetry", "measurements");
-    desk.until_printed("MqttAcl pumps changed (acl.yaml): enforced");
-    desk.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
-    desk.until_printed("authentication requires exactly one of password and x509");
+    env.edit("acl.yaml", "telemetry", "measurements");
+    env.until_printed("MqttAcl pumps changed (acl.yaml): enforced");
+    env.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
+    env.until_printed("authentication requires exactly one of password and x509");
     for password in [generated.as_str(), CHOSEN] {
-        assert_eq!(places(&desk, password), Vec::<String>::new());
+        assert_eq!(places(&env, password), Vec::<String>::new());
     }
-    desk.edit("users.yaml", "password: {}\n    x509: {}", "password: {}");
-    desk.stop();
-    desk.up_until_ready();
+    env.edit("users.yaml", "password: {}\n    x509: {}", "password: {}");
+    env.stop();
+    env.up_until_ready();
     for password in [generated.as_str(), CHOSEN] {
-        assert_eq!(places(&desk, password), Vec::<String>::new());
+        assert_eq!(places(&env, password), Vec::<String>::new());
     }
 }
 
 #[test]
 fn a_secret_that_is_no_yaml_is_told_without_what_is_in_it() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
-    desk.up_until_ready();
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    env.up_until_ready();
     for (name, rest) in [
         ("open.yaml", format!("stringData: {{password: {CHOSEN}\n")),
         ("twice.yaml", format!("stringData: {{password: {CHOSEN}, password: {CHOSEN}}}\n")),
@@ -99,14 +99,14 @@ fn a_secret_that_is_no_yaml_is_told_without_what_is_in_it() {
         ("field.yaml", format!("stringData: {{}}\npassword: {CHOSEN}\n")),
     ] {
         let head = "apiVersion: v1\nkind: Secret\nmetadata: {name: chosen}\n";
-        desk.write(name, &format!("{head}{rest}"));
-        desk.until_printed(name);
-        desk.remove(name);
+        env.write(name, &format!("{head}{rest}"));
+        env.until_printed(name);
+        env.remove(name);
     }
-    let status = desk.run("status", &["--wait=10s"]);
-    for text in [desk.printed(), String::from_utf8_lossy(&status.stdout).into_owned()] {
+    let status = env.run("status", &["--wait=10s"]);
+    for text in [env.printed(), String::from_utf8_lossy(&status.stdout).into_owned()] {
         assert!(!holds(text.as_bytes(), CHOSEN), "{text}");
     }
-    let session = desk.read("session.json");
+    let session = env.read("session.json");
     assert!(!session.is_empty() && !holds(session.as_bytes(), CHOSEN), "{session}");
 }

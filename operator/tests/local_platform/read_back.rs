@@ -22,11 +22,11 @@ const DENY: &str = "- group: pumps
   rules:
     - {effect: Deny, actions: [Publish, Subscribe], topics: ['valves/%c']}";
 
-fn connect(desk: &LocalFixture) -> (HttpsAdmin, BrokerEndpoint) {
-    let entry = |key: &str| (key.into(), desk.read(&format!("secrets/fleet-admin/{key}")).into());
+fn connect(env: &LocalFixture) -> (HttpsAdmin, BrokerEndpoint) {
+    let entry = |key: &str| (key.into(), env.read(&format!("secrets/fleet-admin/{key}")).into());
     let identity =
         AdminIdentity::from_secret_data(&["ca.crt", "tls.crt", "tls.key"].map(entry).into());
-    let record: Value = serde_json::from_str(&desk.read("clusters/fleet/cluster.json")).unwrap();
+    let record: Value = serde_json::from_str(&env.read("clusters/fleet/cluster.json")).unwrap();
     let port = record["ports"]["fleet-0"]["admin"].as_u64().unwrap().try_into().unwrap();
     let [name, host, server_name] = ["fleet-0", "127.0.0.1", "localhost"].map(String::from);
     (HttpsAdmin::new(identity.unwrap()), BrokerEndpoint { name, host, port, server_name })
@@ -34,12 +34,12 @@ fn connect(desk: &LocalFixture) -> (HttpsAdmin, BrokerEndpoint) {
 
 #[tokio::test]
 async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_quotas() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
-    desk.edit("users.yaml", "password: {}", LIMITS);
-    desk.edit("acl.yaml", "pump}}\n  rules:", &format!("pump}}}}\n    {DENY}"));
-    desk.up_until_ready();
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    env.edit("users.yaml", "password: {}", LIMITS);
+    env.edit("acl.yaml", "pump}}\n  rules:", &format!("pump}}}}\n    {DENY}"));
+    env.up_until_ready();
     let facts = ClusterFacts { cluster_id: "01KABCDEF".into(), ..ClusterFacts::default() };
-    let cluster = validate(&decode(&desk.ready_cluster()).unwrap(), &facts).unwrap();
+    let cluster = validate(&decode(&env.ready_cluster()).unwrap(), &facts).unwrap();
     let compile = |driver: &mut Driver, user: &Value, acl: &Value| {
         let (user, acl): (MqttUser, MqttAcl) = (decode(user).unwrap(), decode(acl).unwrap());
         let user = UserInput { user: &user, credential: UserCredential::Certificate };
@@ -55,7 +55,7 @@ async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_q
             jitter: 0.0,
         })
     };
-    let (mut user, mut acl) = (desk.object("mqu", "pump-17"), desk.object("mqa", "pumps"));
+    let (mut user, mut acl) = (env.object("mqu", "pump-17"), env.object("mqa", "pumps"));
     let intact = compile(&mut start(), &user, &acl);
 
     for field in ["groups", "clientIDs", "quotas"] {
@@ -64,7 +64,7 @@ async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_q
     (acl["spec"]["rules"], acl["spec"]["priority"]) = (json!(7), json!(u64::MAX));
     let mut restarted = start();
     assert_ne!(compile(&mut restarted, &user, &acl), intact);
-    let (admin, broker) = connect(&desk);
+    let (admin, broker) = connect(&env);
     let brokers = [broker];
     let survey = survey(&admin, &brokers, |_| true).await;
     assert!(recall_access(&mut restarted, &admin, &brokers, &survey).await);

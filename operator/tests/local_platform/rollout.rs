@@ -5,46 +5,46 @@ use super::support::LocalFixture;
 #[test]
 fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them() {
     // The real broker, except that it doesn't know one setting.
-    let Some(mut desk) = LocalFixture::with_brokers_after(
+    let Some(mut env) = LocalFixture::with_brokers_after(
         "for word; do grep -qs '^workers = 3' -- \"$word\" && exit 3; done",
     ) else {
         return;
     };
-    desk.edit("cluster.yaml", "replicas: 3", "replicas: 1");
-    desk.up_until_ready();
+    env.edit("cluster.yaml", "replicas: 3", "replicas: 1");
+    env.up_until_ready();
     let says = |type_: &str, text: &str| {
-        desk.until(text, || desk.condition("mqc", "fleet", type_).1.contains(text));
+        env.until(text, || env.condition("mqc", "fleet", type_).1.contains(text));
     };
     let window = "maintenanceWindows: [{schedule: '0 0 29 2 *', duration: 1m}]";
     let edit = format!(
         "replicas: 1\n  brokerConfig: {{workers: 3}}\n  rollout: {{minimumStable: 0s, {window}}}"
     );
-    desk.edit("cluster.yaml", "replicas: 1", &edit);
+    env.edit("cluster.yaml", "replicas: 1", &edit);
     says("Upgrading", "1 broker to replace; the next maintenance window opens at");
-    desk.edit("cluster.yaml", window, "progressDeadline: 2s");
+    env.edit("cluster.yaml", window, "progressDeadline: 2s");
     says("Reverted", "the new settings failed");
     says("Available", "accept clients");
-    desk.stop();
-    assert!(desk.read("clusters/fleet/cluster.json").contains("BrokerNotReady"), "it is kept");
+    env.stop();
+    assert!(env.read("clusters/fleet/cluster.json").contains("BrokerNotReady"), "it is kept");
 }
 
 #[test]
 fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
-    let Some(mut desk) = LocalFixture::with_brokers() else { return };
+    let Some(mut env) = LocalFixture::with_brokers() else { return };
     // The cap stands in for an older program.
     let capped = "0s}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
     let spec = format!("replicas: 1\n  rollout: {{minimumStable: {capped}");
-    desk.edit("cluster.yaml", "replicas: 3", &spec);
-    desk.up();
-    let status = |field: &str| desk.object("mqc", "fleet")["status"][field].clone();
-    desk.until("the first level", || status("featureLevel") == 2);
-    desk.is_ready_within("60s");
-    desk.edit("cluster.yaml", capped, "0s, holdFeatureLevel: true}");
-    desk.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
-    let highest = desk.ready_cluster()["status"]["supportedFeatureLevel"].take();
-    let text = String::from_utf8(desk.ctl("status").output().unwrap().stdout).unwrap();
+    env.edit("cluster.yaml", "replicas: 3", &spec);
+    env.up();
+    let status = |field: &str| env.object("mqc", "fleet")["status"][field].clone();
+    env.until("the first level", || status("featureLevel") == 2);
+    env.is_ready_within("60s");
+    env.edit("cluster.yaml", capped, "0s, holdFeatureLevel: true}");
+    env.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
+    let highest = env.ready_cluster()["status"]["supportedFeatureLevel"].take();
+    let text = String::from_utf8(env.ctl("status").output().unwrap().stdout).unwrap();
     let line = format!("Feature level: 2, held (the brokers support {highest})");
     assert!(text.contains(&line), "{text}");
-    desk.edit("cluster.yaml", ", holdFeatureLevel: true", "");
-    desk.until("the level to rise", || status("featureLevel") == highest);
+    env.edit("cluster.yaml", ", holdFeatureLevel: true", "");
+    env.until("the level to rise", || status("featureLevel") == highest);
 }

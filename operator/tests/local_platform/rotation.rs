@@ -7,22 +7,22 @@ use serde_json::{Value, json};
 
 use super::support::LocalFixture;
 
-fn desk() -> Option<LocalFixture> {
+fn env() -> Option<LocalFixture> {
     if !test_kit::has(&["openssl", "mosquitto_pub"]) {
         return None;
     }
     LocalFixture::with_brokers()
 }
 
-fn set_authority(desk: &LocalFixture, authority: &Value) {
+fn set_authority(env: &LocalFixture, authority: &Value) {
     let cluster = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
         "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "tls": {"authority": authority}}});
-    desk.write("cluster.yaml", &cluster.to_string());
+    env.write("cluster.yaml", &cluster.to_string());
 }
 
-fn until_phase(desk: &LocalFixture, phase: &str) -> Value {
-    let status = || desk.object("mqttcluster", "fleet")["status"]["authority"].clone();
-    desk.until(phase, || {
+fn until_phase(env: &LocalFixture, phase: &str) -> Value {
+    let status = || env.object("mqttcluster", "fleet")["status"]["authority"].clone();
+    env.until(phase, || {
         let status = status();
         status["phase"] == phase && status["waitingFor"].is_null()
     });
@@ -31,27 +31,27 @@ fn until_phase(desk: &LocalFixture, phase: &str) -> Value {
 
 /// A device with a copy of what the control room's Secret holds now.
 struct Device {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     ports: Vec<String>,
 }
 
 impl Device {
-    fn new(desk: &LocalFixture) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+    fn new(env: &LocalFixture) -> Self {
+        let dir = tempfile::tempdir().unwrap();
         for entry in ["ca.crt", "tls.crt", "tls.key"] {
-            let content = desk.read(&format!("secrets/control-room-mqtt/{entry}"));
-            std::fs::write(folder.path().join(entry), content).unwrap();
+            let content = env.read(&format!("secrets/control-room-mqtt/{entry}"));
+            std::fs::write(dir.path().join(entry), content).unwrap();
         }
-        let cluster = desk.object("mqttcluster", "fleet");
+        let cluster = env.object("mqttcluster", "fleet");
         let endpoints = cluster["status"]["endpoints"].as_array().unwrap().iter();
         let port = |at: &Value| Some(at["address"].as_str()?.rsplit_once(':')?.1.to_owned());
-        Self { folder, ports: endpoints.filter_map(port).collect() }
+        Self { dir, ports: endpoints.filter_map(port).collect() }
     }
 
     fn command(&self, port: &str) -> Command {
         let mut command = Command::new("mosquitto_pub");
         let line = "-V 5 -h localhost --cafile ca.crt --cert tls.crt --key tls.key -p";
-        command.args(line.split(' ')).arg(port).current_dir(self.folder.path());
+        command.args(line.split(' ')).arg(port).current_dir(self.dir.path());
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command
     }
@@ -68,30 +68,29 @@ impl Device {
 
 #[test]
 fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_them() {
-    let Some(mut desk) = desk() else { return };
-    desk.up_until_ready();
-    let (old, pids) = (Device::new(&desk), desk.broker_pids());
+    let Some(mut env) = env() else { return };
+    env.up_until_ready();
+    let (old, pids) = (Device::new(&env), env.broker_pids());
     assert_eq!(old.admitted(), 3);
 
-    set_authority(&desk, &json!({"rotation": {"root": 1}}));
-    desk.until("every broker serves new certificates", || {
-        assert_eq!(old.admitted(), 3, "{}", desk.printed());
-        desk.printed().contains("every broker serves certificates from the new CAs")
+    set_authority(&env, &json!({"rotation": {"root": 1}}));
+    env.until("every broker serves new certificates", || {
+        assert_eq!(old.admitted(), 3, "{}", env.printed());
+        env.printed().contains("every broker serves certificates from the new CAs")
     });
-    let status = until_phase(&desk, "Retiring");
-    let new = Device::new(&desk);
+    let status = until_phase(&env, "Retiring");
+    let new = Device::new(&env);
     // It holds the new root alone, and is shown the cross-certificate all the same.
-    std::fs::copy(desk.state("secrets/fleet-ca/root.crt"), new.folder.path().join("ca.crt"))
-        .unwrap();
+    std::fs::copy(env.state("secrets/fleet-ca/root.crt"), new.dir.path().join("ca.crt")).unwrap();
     assert_eq!((old.admitted(), new.admitted()), (3, 3));
 
     let root = &status["certificates"][5]["id"];
-    set_authority(&desk, &json!({"rotation": {"root": 1, "retire": [root]}}));
-    until_phase(&desk, "Stable");
-    desk.until("the old device is refused", || old.admitted() == 0);
+    set_authority(&env, &json!({"rotation": {"root": 1, "retire": [root]}}));
+    until_phase(&env, "Stable");
+    env.until("the old device is refused", || old.admitted() == 0);
     assert_eq!(new.admitted(), 3);
-    desk.is_ready_within("60s");
-    assert_eq!(desk.broker_pids(), pids);
+    env.is_ready_within("60s");
+    assert_eq!(env.broker_pids(), pids);
 }
 
 /// Makes a root with a name as Active Directory has it, and below it a CA with an RSA key (PKCS#1)
@@ -107,39 +106,39 @@ const COMPANY: &str = "set -e
             -extfile extensions -out $ca.crt
     done";
 
-fn give(desk: &LocalFixture, company: &Path, certificate: &str, key: &str) {
+fn give(env: &LocalFixture, company: &Path, certificate: &str, key: &str) {
     let read = |file: &str| std::fs::read_to_string(company.join(file)).unwrap();
     let secret = json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"name": "plant", "labels": {"mqtt.dunlin.io/watch": "true"}},
         "stringData": {"tls.crt": read(certificate), "tls.key": read(key), "ca.crt": read("root.crt")}});
-    desk.write("plant.yaml", &secret.to_string());
+    env.write("plant.yaml", &secret.to_string());
 }
 
 #[test]
 fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing() {
-    let Some(mut desk) = desk() else { return };
+    let Some(mut env) = env() else { return };
     let company = tempfile::tempdir().unwrap();
     let made =
         Command::new("sh").args(["-c", COMPANY]).current_dir(company.path()).output().unwrap();
     assert!(made.status.success(), "{made:?}");
-    give(&desk, company.path(), "rsa.crt", "rsa.key");
-    set_authority(&desk, &json!({"secretName": "plant"}));
-    desk.up_until_ready();
-    let old = Device::new(&desk);
+    give(&env, company.path(), "rsa.crt", "rsa.key");
+    set_authority(&env, &json!({"secretName": "plant"}));
+    env.up_until_ready();
+    let old = Device::new(&env);
     assert_eq!(old.admitted(), 3);
 
-    give(&desk, company.path(), "ec.crt", "rsa.key");
-    desk.until_printed("Secret plant: tls.key of the external CA can't be used");
+    give(&env, company.path(), "ec.crt", "rsa.key");
+    env.until_printed("Secret plant: tls.key of the external CA can't be used");
     assert_eq!(old.admitted(), 3);
 
-    give(&desk, company.path(), "ec.crt", "ec.key");
-    until_phase(&desk, "Retiring");
-    assert_eq!((old.admitted(), Device::new(&desk).admitted()), (3, 3));
-    desk.is_ready_within("60s");
+    give(&env, company.path(), "ec.crt", "ec.key");
+    until_phase(&env, "Retiring");
+    assert_eq!((old.admitted(), Device::new(&env).admitted()), (3, 3));
+    env.is_ready_within("60s");
 
-    set_authority(&desk, &json!({}));
-    desk.until("the status says what holds the way back to an own root", || {
-        let output = desk.ctl("status").output().unwrap();
+    set_authority(&env, &json!({}));
+    env.until("the status says what holds the way back to an own root", || {
+        let output = env.ctl("status").output().unwrap();
         String::from_utf8_lossy(&output.stdout).lines().any(|line| {
             line.starts_with("Rotation:") && line.contains("Trusting: devices need the next root")
         })
@@ -148,23 +147,19 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
 
 #[test]
 fn a_write_of_the_authority_that_was_interrupted_is_finished_at_the_next_start() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
-    desk.up_until_ready();
-    desk.stop();
-    let files = std::fs::read_dir(desk.state("secrets/fleet-ca")).unwrap();
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    env.up_until_ready();
+    env.stop();
+    let files = std::fs::read_dir(env.state("secrets/fleet-ca")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let entry =
-        |name: String| (name.clone(), json!(desk.read(&format!("secrets/fleet-ca/{name}"))));
+    let entry = |name: String| (name.clone(), json!(env.read(&format!("secrets/fleet-ca/{name}"))));
     let whole: serde_json::Map<_, _> = names.map(entry).collect();
     let journal = json!(["fleet-ca", whole]);
-    std::fs::write(desk.state("clusters/fleet/authority.json"), journal.to_string()).unwrap();
-    std::fs::write(
-        desk.state("secrets/fleet-ca/peer.key"),
-        desk.read("secrets/fleet-ca/admin.key"),
-    )
-    .unwrap();
-    desk.up();
-    desk.until("the write is finished", || !desk.state("clusters/fleet/authority.json").exists());
-    desk.is_ready_within("60s");
-    assert_eq!(whole["peer.key"], desk.read("secrets/fleet-ca/peer.key"));
+    std::fs::write(env.state("clusters/fleet/authority.json"), journal.to_string()).unwrap();
+    std::fs::write(env.state("secrets/fleet-ca/peer.key"), env.read("secrets/fleet-ca/admin.key"))
+        .unwrap();
+    env.up();
+    env.until("the write is finished", || !env.state("clusters/fleet/authority.json").exists());
+    env.is_ready_within("60s");
+    assert_eq!(whole["peer.key"], env.read("secrets/fleet-ca/peer.key"));
 }

@@ -3,9 +3,9 @@
 use super::integrations::apply;
 use super::support::LocalFixture;
 
-fn passes(desk: &LocalFixture, payload: &str) -> bool {
+fn passes(env: &LocalFixture, payload: &str) -> bool {
     let line = format!("publish -u pump-17 fleet/pump-17/telemetry/flow {payload}");
-    let sent = desk.ctl(&line).output().unwrap();
+    let sent = env.ctl(&line).output().unwrap();
     assert!(
         sent.status.success() || String::from_utf8_lossy(&sent.stderr).contains("0x99"),
         "{sent:?}"
@@ -15,30 +15,30 @@ fn passes(desk: &LocalFixture, payload: &str) -> bool {
 
 #[test]
 fn a_schema_follows_its_config_map_and_outlives_an_incompatible_edit_during_a_restart() {
-    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
     let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: flow}, \
                data: {flow.yaml: '{type: number, maximum: 200}'}}\n";
-    desk.write("map.yaml", map);
+    env.write("map.yaml", map);
     let versions = "versions: [{version: 1, jsonSchema: {configMapRef: {name: flow}}}]";
-    apply(&desk, "MqttSchema", "flow", &format!("topics: [fleet/+/telemetry/flow], {versions}"));
-    desk.up();
-    desk.until_printed("MqttSchema flow is Ready");
-    desk.is_ready_within("60s");
-    assert!(passes(&desk, "42") && !passes(&desk, "250"));
-    let status = || desk.object("mqsc", "flow")["status"].take();
-    desk.until("both are counted", || status()["failed"] == 1 && status()["passed"] == 1);
+    apply(&env, "MqttSchema", "flow", &format!("topics: [fleet/+/telemetry/flow], {versions}"));
+    env.up();
+    env.until_printed("MqttSchema flow is Ready");
+    env.is_ready_within("60s");
+    assert!(passes(&env, "42") && !passes(&env, "250"));
+    let status = || env.object("mqsc", "flow")["status"].take();
+    env.until("both are counted", || status()["failed"] == 1 && status()["passed"] == 1);
     assert!(status()["lastFailure"]["reason"].to_string().contains("200"), "{}", status());
 
-    desk.edit("map.yaml", "200", "300");
-    desk.until("the new maximum holds", || passes(&desk, "250"));
+    env.edit("map.yaml", "200", "300");
+    env.until("the new maximum holds", || passes(&env, "250"));
 
-    desk.stop();
-    desk.edit("map.yaml", "type: number, maximum: 300", "type: string");
-    desk.edit("flow.yaml", "version: 1", "version: 2");
-    desk.up();
-    desk.until_printed("MqttSchema flow: Incompatible");
-    desk.until("the first version runs", || desk.condition("mqsc", "flow", "Running").0 == "True");
-    assert!(passes(&desk, "250") && !passes(&desk, "350"));
-    let why = desk.ctl("why schema flow").output().unwrap();
+    env.stop();
+    env.edit("map.yaml", "type: number, maximum: 300", "type: string");
+    env.edit("flow.yaml", "version: 1", "version: 2");
+    env.up();
+    env.until_printed("MqttSchema flow: Incompatible");
+    env.until("the first version runs", || env.condition("mqsc", "flow", "Running").0 == "True");
+    assert!(passes(&env, "250") && !passes(&env, "350"));
+    let why = env.ctl("why schema flow").output().unwrap();
     assert!(String::from_utf8_lossy(&why.stdout).contains("not backward compatible"), "{why:?}");
 }

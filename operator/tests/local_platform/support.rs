@@ -34,9 +34,9 @@ impl LocalFixture {
 
     /// The same with a cluster of one, which costs less and holds no elections.
     pub(crate) fn with_one_broker() -> Option<Self> {
-        let desk = Self::with_brokers()?;
-        desk.edit("cluster.yaml", "replicas: 3", "replicas: 1");
-        Some(desk)
+        let env = Self::with_brokers()?;
+        env.edit("cluster.yaml", "replicas: 3", "replicas: 1");
+        Some(env)
     }
 
     /// With real brokers, each started after a line of shell.
@@ -48,24 +48,24 @@ impl LocalFixture {
     /// With a script in the broker's place.
     pub(crate) fn with_script(script: &str) -> Self {
         use std::os::unix::fs::PermissionsExt as _;
-        let mut desk = Self::with_program(PathBuf::new());
-        let path = desk.dir.path().join("mqtt-broker");
+        let mut env = Self::with_program(PathBuf::new());
+        let path = env.dir.path().join("mqtt-broker");
         std::fs::write(&path, script).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
-        desk.broker = path;
-        desk
+        env.broker = path;
+        env
     }
 
     fn with_program(broker: PathBuf) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("m")).unwrap();
-        let desk = Self { dir, up: None, broker };
+        let env = Self { dir, up: None, broker };
         let quickstart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/quickstart");
         for name in ["cluster.yaml", "users.yaml", "acl.yaml"] {
             let text = std::fs::read_to_string(quickstart.join(name)).unwrap();
-            desk.write(name, &text);
+            env.write(name, &text);
         }
-        desk
+        env
     }
 
     /// Where a manifest is.
@@ -154,9 +154,9 @@ impl LocalFixture {
     }
 
     /// Runs a command in another directory, without specifying the state directory.
-    pub(crate) fn run_in(&self, folder: &Path, what: &str) -> Output {
+    pub(crate) fn run_in(&self, dir: &Path, what: &str) -> Output {
         let mut command = Command::new(OPERATOR);
-        command.args(["local", what]).current_dir(folder).env_remove("DUNLIN_STATE");
+        command.args(["local", what]).current_dir(dir).env_remove("DUNLIN_STATE");
         command.output().unwrap()
     }
 

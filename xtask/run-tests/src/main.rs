@@ -25,14 +25,14 @@ const POLL: Duration = Duration::from_millis(20);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (folder, words) = arguments.split_first().context("usage: run-tests DIR [WORD...]")?;
-    let folder = Path::new(folder);
-    let build = fs::read_to_string(folder.join("build.json")).context("read build.json")?;
+    let (dir, words) = arguments.split_first().context("usage: run-tests DIR [WORD...]")?;
+    let dir = Path::new(dir);
+    let build = fs::read_to_string(dir.join("build.json")).context("read build.json")?;
     let programs = Program::all_of(&build, words)?;
     ensure!(!programs.is_empty(), "no test has one of {words:?} in its name");
 
-    let summary = run(programs, folder)?;
-    let list = folder.join("left-out.txt");
+    let summary = run(programs, dir)?;
+    let list = dir.join("left-out.txt");
     fs::write(&list, summary.left_out_list())?;
     print!("{}", summary.text(&list));
     Ok(if summary.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -40,7 +40,7 @@ fn main() -> Result<ExitCode> {
 
 /// Runs the programs in their order, and prints a line for each that ends. Four run at once,
 /// of which at most three are programs that wait.
-fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
+fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let total: usize = programs.iter().map(|program| program.tests).sum();
     println!("== running {total} tests in {} binaries", programs.len());
@@ -51,7 +51,7 @@ fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
             let waiting = running.iter().filter(|one| one.program.waits).count();
             let room = (4 - running.len()).min(if waits { 3 - waiting } else { 4 });
             for program in programs.extract_if(.., |program| program.waits == waits).take(room) {
-                running.push(program.start(folder, cores)?);
+                running.push(program.start(dir, cores)?);
             }
         }
         let progress = |ended: usize, running: &[Running]| {

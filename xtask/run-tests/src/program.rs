@@ -79,8 +79,8 @@ impl Program {
     }
 
     /// Starts it. Its output goes to a file, since a process that it leaves would hold a pipe open.
-    pub(crate) fn start(self, folder: &Path, cores: usize) -> Result<Running> {
-        let log = folder.join(self.name.replace('/', "-")).with_extension("log");
+    pub(crate) fn start(self, dir: &Path, cores: usize) -> Result<Running> {
+        let log = dir.join(self.name.replace('/', "-")).with_extension("log");
         File::create(log.with_extension("left-out"))?;
         let file = File::create(&log)?;
         let mut command = self.command();

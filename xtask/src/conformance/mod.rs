@@ -141,9 +141,9 @@ fn has_test(text: &str, name: &str) -> bool {
 /// Whether Cargo compiles a source file: it is the root of a crate or of its tests, or a file that is
 /// says `mod` of it.
 fn is_compiled(path: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
-    let Some((folder, file)) = path.rsplit_once('/') else { return false };
-    let (above, last) = folder.rsplit_once('/').unwrap_or(("", folder));
-    let is_crate = |folder: &str| read(&format!("{folder}/Cargo.toml")).is_some();
+    let Some((dir, file)) = path.rsplit_once('/') else { return false };
+    let (above, last) = dir.rsplit_once('/').unwrap_or(("", dir));
+    let is_crate = |dir: &str| read(&format!("{dir}/Cargo.toml")).is_some();
     match (last, file) {
         ("src", "lib.rs" | "main.rs") | ("tests", _) if is_crate(above) => return true,
         // A test in a directory of its own.
@@ -162,7 +162,7 @@ fn is_compiled(path: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
         )
     } else {
         let sibling = stem.strip_suffix("_test").unwrap_or(stem);
-        let siblings = ["mod", "lib", "main", sibling].map(|name| format!("{folder}/{name}.rs"));
+        let siblings = ["mod", "lib", "main", sibling].map(|name| format!("{dir}/{name}.rs"));
         let parents = siblings.into_iter().chain([format!("{above}/{last}.rs")]);
         (stem, parents.filter(|parent| parent != path).collect())
     };

@@ -6,17 +6,17 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 /// The help of all binaries in this directory.
-pub(super) fn all(folder: &Path) -> Result<String> {
+pub(super) fn all(dir: &Path) -> Result<String> {
     let mut text = String::new();
     for program in ["kubectl-mqtt", "mqtt-operator", "mqtt-broker"] {
-        add(folder, &[program], "", &mut text)?;
+        add(dir, &[program], "", &mut text)?;
     }
     Ok(text)
 }
 
 /// The output of a binary in this directory. The first of `words` is its name.
-pub(super) fn printed(folder: &Path, words: &[&str]) -> Result<String> {
-    let program = folder.join(words[0]);
+pub(super) fn printed(dir: &Path, words: &[&str]) -> Result<String> {
+    let program = dir.join(words[0]);
     // The help shows the values of variables.
     let output = Command::new(&program).args(&words[1..]).env_clear().output();
     let output =
@@ -26,8 +26,8 @@ pub(super) fn printed(folder: &Path, words: &[&str]) -> Result<String> {
 }
 
 /// Appends the help of a command and its subcommands, without the global options of `parent`.
-fn add(folder: &Path, words: &[&str], parent: &str, text: &mut String) -> Result<()> {
-    let (help, name) = (printed(folder, &[words, &["--help"]].concat())?, words.join(" "));
+fn add(dir: &Path, words: &[&str], parent: &str, text: &mut String) -> Result<()> {
+    let (help, name) = (printed(dir, &[words, &["--help"]].concat())?, words.join(" "));
     let own = match global_options(parent) {
         "" => help.clone(),
         _ => help.replace(global_options(&help), ""),
@@ -40,7 +40,7 @@ fn add(folder: &Path, words: &[&str], parent: &str, text: &mut String) -> Result
     // `mqtt-operator ctl` has the commands of the plugin.
     if words != ["mqtt-operator", "ctl"] {
         for command in commands(&help) {
-            add(folder, &[words, &[command]].concat(), &help, text)?;
+            add(dir, &[words, &[command]].concat(), &help, text)?;
         }
     }
     Ok(())

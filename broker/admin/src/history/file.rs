@@ -23,8 +23,8 @@ enum Place {
 }
 
 impl HistoryFile {
-    pub(super) fn open(folder: &Path, size: usize) -> Self {
-        let path = folder.join(FILE_NAME);
+    pub(super) fn open(dir: &Path, size: usize) -> Self {
+        let path = dir.join(FILE_NAME);
         let place = match allocate(&path, size) {
             Ok(file) => Place::Disk(file),
             Err(error) => in_memory(&path, size, &error),

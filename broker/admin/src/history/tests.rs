@@ -34,15 +34,15 @@ fn connections(file: &HistoryFile, tick: u32, range: u32) -> Vec<Option<f64>> {
     history(file, tick, range).series.connections
 }
 
-fn open(folder: &Path) -> HistoryFile {
-    HistoryFile::open(folder, BYTES)
+fn open(dir: &Path) -> HistoryFile {
+    HistoryFile::open(dir, BYTES)
 }
 
 #[test]
 fn samples_outlive_the_process_with_gaps_and_coarse_steps_hold_their_mean() {
-    let folder = tempfile::tempdir().unwrap();
-    add(&mut open(folder.path()), START + 1, &connected(10.0));
-    let mut file = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    add(&mut open(dir.path()), START + 1, &connected(10.0));
+    let mut file = open(dir.path());
     add(&mut file, START + 3, &connected(20.0));
     let fine = history(&file, START + 3, 20);
     assert_eq!(fine.series.connections, [None, Some(10.0), None, Some(20.0)]);
@@ -53,13 +53,13 @@ fn samples_outlive_the_process_with_gaps_and_coarse_steps_hold_their_mean() {
         assert_eq!(all.series.connections[points - 1], Some(if step == 5 { 20.0 } else { 15.0 }));
     }
     assert_eq!(connections(&file, START + WEEK / 5, WEEK)[0], Some(15.0));
-    assert_eq!(fs::metadata(folder.path().join(FILE_NAME)).unwrap().len(), 282_624);
+    assert_eq!(fs::metadata(dir.path().join(FILE_NAME)).unwrap().len(), 282_624);
 }
 
 #[test]
 fn after_a_jump_of_the_clock_no_sample_shows_at_another_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut file = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut file = open(dir.path());
     add(&mut file, START + 9, &connected(90.0));
     for later in [736, 736 * 24, 736 * 180] {
         for range in [20, 86_400, WEEK].into_iter().filter(|range| range / 5 < later) {
@@ -75,17 +75,17 @@ fn after_a_jump_of_the_clock_no_sample_shows_at_another_time() {
 
 #[test]
 fn damage_costs_only_the_samples_that_it_hits() {
-    let folder = tempfile::tempdir().unwrap();
-    let (mut file, path) = (open(folder.path()), folder.path().join(FILE_NAME));
+    let dir = tempfile::tempdir().unwrap();
+    let (mut file, path) = (open(dir.path()), dir.path().join(FILE_NAME));
     add(&mut file, START + 1, &connected(1.0));
     add(&mut file, START + 2, &connected(2.0));
     let mut bytes = fs::read(&path).unwrap();
     let first = bytes.iter().position(|byte| *byte != 0).unwrap();
     bytes[first + 10] ^= 1;
     fs::write(&path, &bytes[..first + 1_000]).unwrap();
-    assert_eq!(connections(&open(folder.path()), START + 2, 10), [None, Some(2.0)]);
+    assert_eq!(connections(&open(dir.path()), START + 2, 10), [None, Some(2.0)]);
     fs::write(&path, vec![0xa5; BYTES + 7]).unwrap();
-    let mut file = open(folder.path());
+    let mut file = open(dir.path());
     add(&mut file, START + 2, &connected(3.0));
     assert_eq!(connections(&file, START + 2, 10), [None, Some(3.0)]);
     assert_eq!(fs::metadata(&path).unwrap().len(), BYTES as u64);
@@ -93,15 +93,15 @@ fn damage_costs_only_the_samples_that_it_hits() {
 
 #[test]
 fn samples_wait_in_memory_until_the_disk_takes_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let obstacle = folder.path().join(FILE_NAME);
+    let dir = tempfile::tempdir().unwrap();
+    let obstacle = dir.path().join(FILE_NAME);
     fs::create_dir(&obstacle).unwrap();
-    let mut file = open(folder.path());
+    let mut file = open(dir.path());
     add(&mut file, START, &connected(7.0));
     assert_eq!(connections(&file, START, 10), [None, Some(7.0)]);
     fs::remove_dir(&obstacle).unwrap();
     (1..WRITES_BEFORE_RETRY / 3).for_each(|more| add(&mut file, START + more, &connected(0.0)));
-    assert_eq!(connections(&open(folder.path()), START, 10), [None, Some(7.0)]);
+    assert_eq!(connections(&open(dir.path()), START, 10), [None, Some(7.0)]);
 }
 
 #[test]

@@ -134,7 +134,7 @@ async fn at_gate(
     way: &mut MessageWay,
 ) -> Result<Option<Message>, ApiError> {
     let (client_id, has_payload) = (request.client_id.clone(), request.payload_base64.is_some());
-    let judged = command(any_worker(context)?, move |engine, now, _| {
+    let evaluated = command(any_worker(context)?, move |engine, now, _| {
         let author =
             Author { client_id: &client_id, username: username.as_ref().map(AsRef::as_ref) };
         let Some(publish) = message.publish().filter(|it| engine.inspect().is_checked(it.topic))
@@ -158,7 +158,7 @@ async fn at_gate(
             }
         }
     });
-    let (words, message) = judged.await?;
+    let (words, message) = evaluated.await?;
     way.drop_reason = words.clone().filter(|_| message.is_none());
     way.schemas = words;
     Ok(message)

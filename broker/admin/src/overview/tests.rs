@@ -46,10 +46,10 @@ fn silence(reports: &mut Vec<Report>, is_down: bool) -> SilentBroker {
     SilentBroker { broker, reason: "it is silent".to_owned() }
 }
 
-fn judge(reports: &[Report], silent: &[SilentBroker]) -> (Health, Vec<String>) {
+fn evaluate(reports: &[Report], silent: &[SilentBroker]) -> (Health, Vec<String>) {
     let is_alone = reports.len() + silent.len() == 1;
     let facts = facts(reports, silent, is_alone, NOW);
-    let (health, problems) = facts.judge(problems(&facts));
+    let (health, problems) = facts.evaluate(problems(&facts));
     assert!(problems.iter().all(|problem| problem.next_step.ends_with('.')));
     (health, problems.into_iter().map(|problem| problem.title).collect())
 }
@@ -65,7 +65,7 @@ fn a_well_cluster_and_a_well_stand_alone_broker_have_no_problem() {
         let mut reports = cluster(size);
         let disk = Fill { used: 950 << 30, max: 1_000 << 30 };
         reports[0].status.usage = Some(Usage { disk, ..Usage::default() });
-        assert_eq!(judge(&reports, &[]), (Health::Well, Vec::new()));
+        assert_eq!(evaluate(&reports, &[]), (Health::Well, Vec::new()));
     }
 }
 
@@ -93,7 +93,7 @@ fn causes_come_before_their_effects_and_what_does_no_harm_yet_comes_last() {
         "Clients are losing messages",
         "The memory limit is almost reached",
     ];
-    assert_eq!(judge(&reports, &silent), (Health::Down, titles.map(String::from).into()));
+    assert_eq!(evaluate(&reports, &silent), (Health::Down, titles.map(String::from).into()));
 }
 
 #[test]
@@ -104,13 +104,13 @@ fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
         let mut reports = cluster(3);
         let silent = [silence(&mut reports, is_down)];
         assert_eq!(
-            judge(&reports, &silent),
+            evaluate(&reports, &silent),
             (Health::Degraded, vec![format!("Broker b3 {title}")])
         );
     }
     let mut reports = cluster(3);
     reports[0].status.peers[0].outbound = false;
-    assert_eq!(judge(&reports, &[]).1, ["Links to broker b2 are down or unstable"]);
+    assert_eq!(evaluate(&reports, &[]).1, ["Links to broker b2 are down or unstable"]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_stand_alone_broker_hears_nothing_of_quorums_and_early_of_its_certificate() 
         let mut reports = cluster(size);
         let served = ServedCertificate { fingerprint: String::new(), not_after };
         reports[0].status.certificates.server = Some(served);
-        judge(&reports, &[]).1
+        evaluate(&reports, &[]).1
     };
     assert_eq!(ending(1, NOW + 86_400), ["The server certificate of b1 expires within a week"]);
     assert_eq!(ending(3, NOW + 86_400), [""; 0]);
@@ -127,7 +127,7 @@ fn a_stand_alone_broker_hears_nothing_of_quorums_and_early_of_its_certificate() 
     let mut reports = cluster(1);
     (reports[0].hears_leader, reports[0].status.ready) = (false, false);
     assert_eq!(
-        judge(&reports, &[]),
+        evaluate(&reports, &[]),
         (Health::Down, vec!["Broker b1 is not accepting clients".to_owned()])
     );
 }
@@ -154,7 +154,7 @@ fn only_the_operators_latest_report_counts_and_only_while_it_is_fresh() {
             let finding = OperatorFinding { object: age_seconds.to_string(), ..Default::default() };
             report.diagnosis = Some(ReceivedDiagnosis { age_seconds, findings: vec![finding] });
         }
-        judge(&reports, &[]).1
+        evaluate(&reports, &[]).1
     };
     assert_eq!(titles([60, 5]), ["The operator reports a problem with 5"]);
     assert_eq!(titles([901, 5_000]), [""; 0]);
@@ -167,7 +167,7 @@ fn a_schemas_failure_is_a_problem_for_five_minutes() {
         let status = json!({"kind": "schema", "name": "t", "state": "Running", "schema": tally});
         let mut reports = cluster(3);
         reports[1].status.integrations = vec![serde_json::from_value(status).unwrap()];
-        assert_eq!(judge(&reports, &[]).1, titles);
+        assert_eq!(evaluate(&reports, &[]).1, titles);
     }
 }
 
@@ -186,7 +186,7 @@ fn an_extension_that_one_broker_has_paused_or_cannot_load_is_a_problem() {
         let mut reports = cluster(3);
         reports[0].status.integrations = status("Running", false);
         reports[1].status.integrations = status(state, is_paused);
-        assert_eq!(judge(&reports, &[]).1, titles);
+        assert_eq!(evaluate(&reports, &[]).1, titles);
     }
 }
 
@@ -200,7 +200,7 @@ fn a_stream_is_a_problem_while_it_refuses_or_retention_is_close_behind_a_group()
         }});
         let mut reports = cluster(1);
         reports[0].status.integrations = vec![serde_json::from_value(status).unwrap()];
-        judge(&reports, &[]).1.join(", ")
+        evaluate(&reports, &[]).1.join(", ")
     };
     let behind = "A consumer group of stream plant is far behind";
     assert_eq!(

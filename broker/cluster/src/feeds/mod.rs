@@ -155,13 +155,13 @@ impl<E: Environment> Feeds<E> {
             return Box::pin(std::future::ready(Err(FeedError::DiskFull)));
         }
         let entering = |it: &'a Publication| it.feed.is_none().then_some((&it.stamp, &it.message));
-        let judged = match self.judge(publications.clone().map(entering)) {
-            Ok(judged) => judged,
+        let evaluated = match self.evaluate(publications.clone().map(entering)) {
+            Ok(evaluated) => evaluated,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
         let (mut operations, mut answers) = (Vec::new(), Vec::new());
-        for (publication, judged) in publications.clone().zip(&judged) {
-            answers.push(PendingResult::prepare(publication, judged.as_ref(), &mut operations));
+        for (publication, evaluated) in publications.clone().zip(&evaluated) {
+            answers.push(PendingResult::prepare(publication, evaluated.as_ref(), &mut operations));
         }
         let proposed = self.propose_operations(operations, CommitLevel::AppliedHere);
         let is_routed = publications.any(|publication| publication.feed.is_none());

@@ -76,17 +76,17 @@ impl PendingResult {
     /// Adds the operations of a publication.
     pub(super) fn prepare<'a>(
         Publication { feed, stamp, message }: &'a Publication,
-        judged: Option<&'a Validated>,
+        evaluated: Option<&'a Validated>,
         operations: &mut Vec<Operation<'a>>,
     ) -> Self {
         let place = operations.len();
-        if judged.is_none_or(Validated::is_passed) {
+        if evaluated.is_none_or(Validated::is_passed) {
             operations.push(published(feed.as_deref(), stamp, message));
         }
-        let Some(judged) = judged else { return Self::At(place, None) };
-        operations.extend(judged.others().map(|other| published(None, stamp, other)));
-        operations.extend(judged.notes());
-        match &judged.decision {
+        let Some(evaluated) = evaluated else { return Self::At(place, None) };
+        operations.extend(evaluated.others().map(|other| published(None, stamp, other)));
+        operations.extend(evaluated.notes());
+        match &evaluated.decision {
             decision if decision.is_refusal() => Self::Given(match decision.code().is_error() {
                 true => PublishOutcome::Refused(decision.reason()),
                 false => PublishOutcome::Yes,
@@ -118,17 +118,17 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Returns one result per message; `None` if it is accepted unchanged or exempt.
-    pub(super) fn judge<'a>(
+    pub(super) fn evaluate<'a>(
         &self,
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
     ) -> Result<Vec<Option<Validated>>, FeedError> {
         let gates = self.gates.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
         let (mut gate, now) = (gates.map_or(Ok(None), |gates| gates())?, self.clock.now());
-        let judge = |message: Option<_>| self.judge_one(gate.as_mut()?, now, message?);
-        Ok(messages.map(judge).collect())
+        let evaluate = |message: Option<_>| self.evaluate_one(gate.as_mut()?, now, message?);
+        Ok(messages.map(evaluate).collect())
     }
 
-    fn judge_one(
+    fn evaluate_one(
         &self,
         gate: &mut Validator,
         now: Millis,
@@ -160,7 +160,7 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
-    pub async fn judge_due(self) {
+    pub async fn evaluate_due(self) {
         let mut leadership = self.meta.leadership();
         loop {
             let due = poll_fn(|context| self.poll_due(context)).await;
@@ -185,15 +185,17 @@ impl<E: Environment> Feeds<E> {
 
     async fn settle(&self, due: Vec<Unvalidated>) -> Result<(), FeedError> {
         let (feeds, numbers) = (self.clone(), due.iter().map(|it| it.number).collect::<Vec<_>>());
-        let judge = move || Ok(feeds.judge(due.iter().map(|it| Some((&it.stamp, &*it.message)))));
-        let judged = E::blocking(judge).await.map_err(|_| FeedError::Unavailable)??;
+        let evaluate =
+            move || Ok(feeds.evaluate(due.iter().map(|it| Some((&it.stamp, &*it.message)))));
+        let evaluated = E::blocking(evaluate).await.map_err(|_| FeedError::Unavailable)??;
         let (mut operations, mut places) = (Vec::new(), Vec::new());
-        for (&number, judged) in numbers.iter().zip(&judged) {
-            let is_passed = judged.as_ref().is_none_or(Validated::is_passed);
-            let others = judged.iter().flat_map(Validated::others).map(MessageForm::of).collect();
+        for (&number, evaluated) in numbers.iter().zip(&evaluated) {
+            let is_passed = evaluated.as_ref().is_none_or(Validated::is_passed);
+            let others =
+                evaluated.iter().flat_map(Validated::others).map(MessageForm::of).collect();
             places.push(operations.len());
             operations.push(Operation::Judged { number, is_passed, others });
-            operations.extend(judged.iter().flat_map(Validated::notes));
+            operations.extend(evaluated.iter().flat_map(Validated::notes));
         }
         let outcomes = self.propose_operations(operations, CommitLevel::AppliedHere).await?;
         for (number, place) in numbers.into_iter().zip(places) {

@@ -66,7 +66,7 @@ pub(super) struct Readiness {
     is_open: bool,
     /// When the last decision expires.
     lease_end: Millis,
-    judged_at: Millis,
+    evaluated_at: Millis,
     /// The process was frozen, so its access policy may be stale.
     is_waking: bool,
 }
@@ -82,12 +82,12 @@ impl Readiness {
             waits_since: None,
             is_open: false,
             lease_end: Millis::NEVER,
-            judged_at: Millis::NEVER,
+            evaluated_at: Millis::NEVER,
             is_waking: false,
         }
     }
 
-    pub(super) fn judge(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
+    pub(super) fn evaluate(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
         let verdict = self.verdict(now, facts);
         self.is_open = verdict.gate == GateState::Open;
         self.lease_end = match (verdict.is_fenced, self.can_be_left_behind(facts)) {
@@ -95,7 +95,7 @@ impl Readiness {
             (_, true) => self.lost_since.unwrap_or(now).plus(LEADERLESS_MILLIS_MAX),
             (_, false) => Millis::NEVER,
         };
-        self.judged_at = if self.can_be_left_behind(facts) { now } else { Millis::NEVER };
+        self.evaluated_at = if self.can_be_left_behind(facts) { now } else { Millis::NEVER };
         verdict
     }
 
@@ -107,7 +107,7 @@ impl Readiness {
     /// Detects a freeze long enough for the access policy to have changed without this node. It is
     /// then fenced until it [has caught up](ReadinessInputs::has_made_up). Call before each decision.
     pub(super) fn wakes(&mut self, now: Millis) -> bool {
-        let was_frozen = now.since(self.judged_at) >= LEADERLESS_MILLIS_MAX;
+        let was_frozen = now.since(self.evaluated_at) >= LEADERLESS_MILLIS_MAX;
         self.is_waking |= was_frozen;
         was_frozen
     }
@@ -241,9 +241,9 @@ mod tests {
     fn a_policy_on_its_way_to_the_workers_delays_the_opening_and_closes_nothing() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let on_its_way = ReadinessInputs { is_policy_enforced: false, ..SERVING };
-        assert_ne!(readiness.judge(Millis(0), on_its_way).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(2), on_its_way).gate, GateState::Open);
+        assert_ne!(readiness.evaluate(Millis(0), on_its_way).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(2), on_its_way).gate, GateState::Open);
     }
 
     fn reason(verdict: &ReadinessDecision) -> &str {
@@ -256,33 +256,33 @@ mod tests {
     #[test]
     fn an_election_closes_nothing_and_a_partition_fences() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        assert!(reason(&readiness.judge(Millis(0), LOST)).contains("caught up"));
-        assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(1_000), LOST).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(5_999), LOST).gate, GateState::Open);
-        let fenced = readiness.judge(Millis(6_000), LOST);
+        assert!(reason(&readiness.evaluate(Millis(0), LOST)).contains("caught up"));
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1_000), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(5_999), LOST).gate, GateState::Open);
+        let fenced = readiness.evaluate(Millis(6_000), LOST);
         assert!(fenced.is_fenced && reason(&fenced).contains("partition_policy"));
-        assert_eq!(readiness.judge(Millis(7_000), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(7_001), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(7_000), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(7_001), LOST).gate, GateState::Open);
     }
 
     #[test]
     fn one_that_hears_a_leader_is_fenced_for_being_behind_only_when_that_lasts() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        assert_eq!(readiness.judge(Millis(1_000), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1_000), SERVING).gate, GateState::Open);
         for second in 2..31 {
-            assert_eq!(readiness.judge(Millis(second * 1_000), BEHIND).gate, GateState::Open);
+            assert_eq!(readiness.evaluate(Millis(second * 1_000), BEHIND).gate, GateState::Open);
         }
-        let slow = readiness.judge(Millis(31_000), BEHIND);
+        let slow = readiness.evaluate(Millis(31_000), BEHIND);
         assert!(slow.is_fenced && reason(&slow).contains("keep up"), "{slow:?}");
-        assert_eq!(readiness.judge(Millis(31_001), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(31_001), SERVING).gate, GateState::Open);
         // Silence counts from when the leader was heard last.
-        assert_eq!(readiness.judge(Millis(32_000), LOST).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(36_000), BEHIND).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(37_500), LOST).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(42_499), LOST).gate, GateState::Open);
-        assert!(readiness.judge(Millis(42_500), LOST).is_fenced);
-        let catching_up = readiness.judge(Millis(43_000), BEHIND);
+        assert_eq!(readiness.evaluate(Millis(32_000), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(36_000), BEHIND).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(37_500), LOST).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(42_499), LOST).gate, GateState::Open);
+        assert!(readiness.evaluate(Millis(42_500), LOST).is_fenced);
+        let catching_up = readiness.evaluate(Millis(43_000), BEHIND);
         assert!(catching_up.is_fenced && reason(&catching_up).contains("catching up"));
     }
 
@@ -290,34 +290,34 @@ mod tests {
     fn nobody_is_let_in_before_there_is_a_way_to_the_leader() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let apart = ReadinessInputs { has_arbiter: false, ..SERVING };
-        assert!(reason(&readiness.judge(Millis(0), apart)).contains("no link to the leader"));
-        assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(2), apart).gate, GateState::Open, "an election");
+        assert!(reason(&readiness.evaluate(Millis(0), apart)).contains("no link to the leader"));
+        assert_eq!(readiness.evaluate(Millis(1), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(2), apart).gate, GateState::Open, "an election");
     }
 
     #[test]
     fn a_node_told_to_serve_stays_open_in_a_partition() {
         let mut readiness = Readiness::new(PartitionPolicy::Serve);
-        readiness.judge(Millis(0), SERVING);
-        readiness.judge(Millis(1), LOST);
-        let verdict = readiness.judge(Millis(1_000_000), LOST);
+        readiness.evaluate(Millis(0), SERVING);
+        readiness.evaluate(Millis(1), LOST);
+        let verdict = readiness.evaluate(Millis(1_000_000), LOST);
         assert_eq!(
             verdict,
             ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone: true }
         );
-        assert!(!readiness.judge(Millis(1_000_001), SERVING).is_alone);
+        assert!(!readiness.evaluate(Millis(1_000_001), SERVING).is_alone);
     }
 
     #[test]
     fn one_that_was_removed_serves_nobody() {
         let mut readiness = Readiness::new(PartitionPolicy::Serve);
-        readiness.judge(Millis(0), SERVING);
+        readiness.evaluate(Millis(0), SERVING);
         let removed = ReadinessInputs { role: RaftRole::None, ..LOST };
-        let verdict = readiness.judge(Millis(1), removed);
+        let verdict = readiness.evaluate(Millis(1), removed);
         assert!(verdict.is_fenced && reason(&verdict).contains("not a member"));
-        assert!(readiness.judge(Millis(2), removed).is_fenced);
-        assert!(readiness.judge(Millis(3), LOST).is_fenced, "added again, but behind");
-        assert_eq!(readiness.judge(Millis(4), SERVING).gate, GateState::Open);
+        assert!(readiness.evaluate(Millis(2), removed).is_fenced);
+        assert!(readiness.evaluate(Millis(3), LOST).is_fenced, "added again, but behind");
+        assert_eq!(readiness.evaluate(Millis(4), SERVING).gate, GateState::Open);
     }
 
     #[test]
@@ -325,17 +325,18 @@ mod tests {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let empty =
             ReadinessInputs { phase: RaftPhase::Uninitialised, role: RaftRole::None, ..LOST };
-        let verdict = readiness.judge(Millis(0), empty);
+        let verdict = readiness.evaluate(Millis(0), empty);
         assert!(!verdict.is_fenced && reason(&verdict).contains("bootstrap"));
     }
 
     #[test]
     fn drain_and_a_policy_that_is_not_enforced_close_the_gate_only() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let draining = readiness.judge(Millis(0), ReadinessInputs { is_draining: true, ..SERVING });
+        let draining =
+            readiness.evaluate(Millis(0), ReadinessInputs { is_draining: true, ..SERVING });
         assert!(!draining.is_fenced && reason(&draining).contains("drained"));
         let late = ReadinessInputs { is_policy_enforced: false, ..SERVING };
-        let verdict = readiness.judge(Millis(0), late);
+        let verdict = readiness.evaluate(Millis(0), late);
         assert!(!verdict.is_fenced && reason(&verdict).contains("policy"));
     }
 
@@ -343,13 +344,13 @@ mod tests {
     fn the_others_interest_is_waited_for_once_and_not_for_ever() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
         let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
-        assert!(reason(&readiness.judge(Millis(0), deaf)).contains("subscribe"));
-        assert!(reason(&readiness.judge(Millis(2_999), deaf)).contains("subscribe"));
-        assert_eq!(readiness.judge(Millis(3_000), deaf).gate, GateState::Open);
+        assert!(reason(&readiness.evaluate(Millis(0), deaf)).contains("subscribe"));
+        assert!(reason(&readiness.evaluate(Millis(2_999), deaf)).contains("subscribe"));
+        assert_eq!(readiness.evaluate(Millis(3_000), deaf).gate, GateState::Open);
 
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        assert_eq!(readiness.judge(Millis(0), SERVING).gate, GateState::Open);
-        assert_eq!(readiness.judge(Millis(1), deaf).gate, GateState::Open, "a new member");
+        assert_eq!(readiness.evaluate(Millis(0), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(1), deaf).gate, GateState::Open, "a new member");
     }
 
     #[test]
@@ -361,29 +362,29 @@ mod tests {
         ] {
             let mut readiness = Readiness::new(PartitionPolicy::Fence);
             for now in [0, 60_000] {
-                let verdict = readiness.judge(Millis(now), facts);
+                let verdict = readiness.evaluate(Millis(now), facts);
                 assert!(!verdict.is_fenced && reason(&verdict).contains("subscribe"));
             }
-            assert_eq!(readiness.judge(Millis(60_001), SERVING).gate, GateState::Open);
+            assert_eq!(readiness.evaluate(Millis(60_001), SERVING).gate, GateState::Open);
         }
     }
 
     #[test]
     fn one_that_was_frozen_is_fenced_until_it_enforces_what_it_has_missed() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        readiness.judge(Millis(1_000), SERVING);
+        readiness.evaluate(Millis(1_000), SERVING);
         assert_eq!(readiness.lease_end(), Millis(6_000));
         assert!(!readiness.wakes(Millis(5_999)) && readiness.wakes(Millis(6_000)));
         for facts in [
             ReadinessInputs { has_made_up: false, ..SERVING },
             ReadinessInputs { is_policy_enforced: false, ..SERVING },
         ] {
-            assert!(readiness.judge(Millis(6_000), facts).is_fenced);
+            assert!(readiness.evaluate(Millis(6_000), facts).is_fenced);
             assert_eq!(readiness.lease_end(), Millis(6_000));
         }
-        assert_eq!(readiness.judge(Millis(6_100), SERVING).gate, GateState::Open);
+        assert_eq!(readiness.evaluate(Millis(6_100), SERVING).gate, GateState::Open);
 
-        readiness.judge(Millis(6_200), ReadinessInputs { has_others: false, ..SERVING });
+        readiness.evaluate(Millis(6_200), ReadinessInputs { has_others: false, ..SERVING });
         assert!(!readiness.wakes(Millis(99_000)) && readiness.lease_end() == Millis::NEVER);
     }
 }

@@ -147,11 +147,11 @@ impl<E: Environment> HubTask<E> {
                     let policy = policy.borrow_and_update().policy.clone();
                     lock(&self.core).set_policy(&policy);
                 }
-                Ok(()) = self.enforced.changed() => self.judge(),
-                Ok(()) = self.drain.changed() => self.judge(),
-                () = self.currency.changed() => self.judge(),
+                Ok(()) = self.enforced.changed() => self.evaluate(),
+                Ok(()) = self.drain.changed() => self.evaluate(),
+                () = self.currency.changed() => self.evaluate(),
                 () = look.as_mut() => {
-                    self.judge();
+                    self.evaluate();
                     look = Box::pin(E::Runtime::sleep(self.look_interval));
                     lock(&self.core).publish_counters();
                     counters.looked(self.clock.now());
@@ -217,7 +217,7 @@ impl<E: Environment> HubTask<E> {
     }
 
     /// Decides whether to accept clients.
-    fn judge(&mut self) {
+    fn evaluate(&mut self) {
         self.look();
         if self.readiness.wakes(self.clock.now()) {
             self.making_up = Some(make_up(Arc::clone(&self.meta)));
@@ -252,7 +252,7 @@ impl<E: Environment> HubTask<E> {
             has_arbiter,
             is_state_current: self.currency.is_current(),
         };
-        let verdict = self.readiness.judge(self.clock.now(), facts);
+        let verdict = self.readiness.evaluate(self.clock.now(), facts);
         self.workers.iter().for_each(|worker| worker.lease.set_end(self.readiness.lease_end()));
         let is_settled = status.phase == RaftPhase::Serving && verdict.gate == GateState::Open;
         self.look_interval =

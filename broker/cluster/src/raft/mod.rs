@@ -185,9 +185,9 @@ impl<E: Environment> RaftGroup<E> {
     pub async fn verdicts_applied(&self) {
         let state = self.state();
         let Some((_, last)) = state.unjudged_numbers() else { return };
-        let are_judged = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
+        let are_evaluated = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
         let _ =
-            E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_judged)).await;
+            E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_evaluated)).await;
     }
 
     /// This node's identity.

@@ -160,7 +160,7 @@ impl DataDirectory {
     ///
     /// # Errors
     /// `Io`: it can't be read or written.
-    pub fn mend_starts(&self, above: u64) -> Result<Option<PathBuf>, DataDirectoryError> {
+    pub fn repair_starts(&self, above: u64) -> Result<Option<PathBuf>, DataDirectoryError> {
         let path = self.path.join(STARTS);
         match self.starts() {
             Ok(_) => Ok(None),
@@ -304,12 +304,12 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("data");
         let directory = DataDirectory::open(&path).unwrap();
-        assert_eq!(directory.mend_starts(1_000).unwrap(), None);
+        assert_eq!(directory.repair_starts(1_000).unwrap(), None);
         directory.count_start().unwrap();
-        assert_eq!(directory.mend_starts(1_000).unwrap(), None);
+        assert_eq!(directory.repair_starts(1_000).unwrap(), None);
         for damage in [&b"\xFF\xFE"[..], b"?", b""] {
             fs::write(path.join("starts"), damage).unwrap();
-            let aside = directory.mend_starts(1_000).unwrap().unwrap();
+            let aside = directory.repair_starts(1_000).unwrap().unwrap();
             assert_eq!(fs::read(aside).unwrap(), damage);
             assert_eq!(directory.count_start().unwrap(), 1_001);
         }

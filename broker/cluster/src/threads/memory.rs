@@ -64,8 +64,8 @@ impl MemoryCounters {
     }
 
     /// Sets the number of quarantine directories.
-    pub fn set_damaged_set_aside(&self, folders: u64) {
-        self.damaged_set_aside.store(folders, Ordering::Relaxed);
+    pub fn set_damaged_set_aside(&self, dirs: u64) {
+        self.damaged_set_aside.store(dirs, Ordering::Relaxed);
     }
 
     /// Sets the open file limit.

@@ -26,7 +26,7 @@ pub(super) struct Draft<'a> {
     kicked: BTreeSet<RecordKey>,
     context: Context<'a>,
     /// The sender's permissions before the batch.
-    rights: [bool; 3],
+    permissions: [bool; 3],
     /// The snapshot taken for the latest read.
     last_read: Option<Policy>,
     /// Roles with buffered ACL changes, written to `policy` when the run of ACL commands ends.
@@ -38,7 +38,7 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(policy: &Policy, context: Context<'a>) -> Self {
-        let rights = context.sender.rights(policy);
+        let permissions = context.sender.permissions(policy);
         let (kicks, deleted, kicked, last_read, kept_bytes) = Default::default();
         let (open_roles, open_changes) = Default::default();
         Self {
@@ -47,7 +47,7 @@ impl<'a> Draft<'a> {
             deleted,
             kicked,
             context,
-            rights,
+            permissions,
             last_read,
             open_roles,
             open_changes,
@@ -99,8 +99,8 @@ impl<'a> Draft<'a> {
         }
         let edited =
             self.policy.edited(&edit).map_err(|error| Failure::Store(error.to_string()))?;
-        let rights = self.context.sender.rights(&edited);
-        if self.rights.into_iter().zip(rights).any(|(had, has)| had && !has) {
+        let permissions = self.context.sender.permissions(&edited);
+        if self.permissions.into_iter().zip(permissions).any(|(had, has)| had && !has) {
             return Err(Failure::LockOut);
         }
         self.policy = edited;

@@ -62,11 +62,11 @@ pub struct Sender<'a> {
 impl Sender<'_> {
     /// Whether the policy allows this client to send commands.
     pub fn may_command(self, policy: &Policy) -> bool {
-        self.rights(policy)[0]
+        self.permissions(policy)[0]
     }
 
     /// Whether it may publish commands, subscribe to responses, and receive them.
-    fn rights(self, policy: &Policy) -> [bool; 3] {
+    fn permissions(self, policy: &Policy) -> [bool; 3] {
         let is_admitted = policy.admits(self.username, self.client_id).is_ok();
         let authorizer = policy.authorizer(self.username, self.client_id);
         let answers = response_topic(DYNAMIC_SECURITY_TOPIC);

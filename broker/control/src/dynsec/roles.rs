@@ -44,15 +44,15 @@ pub(super) fn delete(draft: &mut Draft<'_>, command: &Command) -> Result<(), Fai
 pub(super) fn modify(draft: &mut Draft<'_>, command: &Command) -> Result<(), Failure> {
     let mut role = draft.role(command.rolename()?).map_err(|_| "Role does not exist")?.clone();
     command.modify_texts(&mut role.text_name, &mut role.text_description);
-    let mut changes_rights = command.has_list("acls");
-    if changes_rights {
+    let mut changes_permissions = command.has_list("acls");
+    if changes_permissions {
         role.acls = listed_acls(command)?;
     }
     if let Some(allow) = flag(&command.fields, "allowwildcardsubs") {
-        changes_rights |= allow != role.allow_wildcard_subscriptions;
+        changes_permissions |= allow != role.allow_wildcard_subscriptions;
         role.allow_wildcard_subscriptions = allow;
     }
-    match changes_rights {
+    match changes_permissions {
         true => draft.put_shared(Record::Role(role), holders),
         false => draft.apply([Record::Role(role)], None, Vec::new()),
     }

@@ -29,7 +29,7 @@ enum Step {
     /// The same, but what one node sent to another arrives in order.
     DeliverInOrder(usize),
     Break(u64, u64),
-    Mend(u64, u64),
+    Repair(u64, u64),
     Elect(u64),
     /// A node hears who leads.
     Learn(u64),
@@ -243,7 +243,7 @@ impl World {
         }
     }
 
-    fn mend_link(&mut self, a: NodeId, b: NodeId) {
+    fn repair_link(&mut self, a: NodeId, b: NodeId) {
         if !self.broken.remove(&link(a, b)) {
             return;
         }
@@ -315,7 +315,7 @@ impl World {
     fn heal(&mut self) {
         for a in self.ids() {
             for b in self.ids() {
-                self.mend_link(a, b);
+                self.repair_link(a, b);
             }
         }
         self.ids().into_iter().for_each(|id| self.learn(id));
@@ -358,7 +358,7 @@ impl World {
             Step::Deliver(choice) => self.go_on(choice, false),
             Step::DeliverInOrder(choice) => self.go_on(choice, true),
             Step::Break(a, b) => self.break_link(NodeId(a), NodeId(b)),
-            Step::Mend(a, b) => self.mend_link(NodeId(a), NodeId(b)),
+            Step::Repair(a, b) => self.repair_link(NodeId(a), NodeId(b)),
             Step::Elect(node) => self.elect(NodeId(node)),
             Step::Learn(node) => self.learn(NodeId(node)),
             Step::Advance(millis) => self.advance(millis),
@@ -384,7 +384,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         2 => disconnect,
         16 => any::<usize>().prop_map(Step::Deliver),
         1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Break(a, b)),
-        1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Mend(a, b)),
+        1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Repair(a, b)),
         1 => (0..NODES).prop_map(Step::Elect),
         2 => (0..NODES).prop_map(Step::Learn),
         1 => (0..1_500u64).prop_map(Step::Advance),

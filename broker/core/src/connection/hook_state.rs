@@ -34,7 +34,7 @@ pub(crate) struct HookState {
 #[derive(Debug, Default)]
 pub(crate) struct ClientHooks {
     /// Hook results for the blocked packet so far: one per message or filter.
-    pub(crate) rulings: Vec<HookResult>,
+    pub(crate) hook_results: Vec<HookResult>,
     /// The schema validation result of the blocked packet.
     pub(crate) decision: Option<Box<Decision>>,
     /// Outgoing messages, in order. They already occupy the client's in-flight window.

@@ -169,7 +169,7 @@ pub(crate) struct Connection {
     pub(crate) outbound_aliases: Option<Box<OutboundAliases>>,
     pub(crate) pending_acks: Option<Box<PendingAcks>>,
     /// Stamps of routes that the client may publish to, latest first.
-    pub(crate) publish_rights: [u64; 2],
+    pub(crate) publish_permissions: [u64; 2],
     pub(crate) rate_limit: Option<Box<RateLimit>>,
     /// When a pause for [`PauseReason::RateLimit`] ends.
     pub(crate) rate_limited_until: Millis,
@@ -216,7 +216,7 @@ impl Connection {
             topic_aliases: None,
             outbound_aliases: None,
             pending_acks: None,
-            publish_rights: [0; 2],
+            publish_permissions: [0; 2],
             rate_limit: None,
             rate_limited_until: now,
             pressed_bytes: 0,

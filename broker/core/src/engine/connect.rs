@@ -169,15 +169,20 @@ impl Engine {
         }
         if !self.connections.wants(|hooks| hooks.connect) {
             self.claim_identifier(now, connection);
-        } else if let Some(ruling) =
+        } else if let Some(hook_result) =
             self.ask_hooks(now, slot_of(connection), Ticket::Connect, subject)
         {
-            self.connect_ruled(now, connection, &ruling);
+            self.connect_ruled(now, connection, &hook_result);
         }
     }
 
-    pub(super) fn connect_ruled(&mut self, now: Millis, id: ConnectionId, ruling: &HookResult) {
-        match ruling.refusal() {
+    pub(super) fn connect_ruled(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        hook_result: &HookResult,
+    ) {
+        match hook_result.refusal() {
             Some((code, text)) => self.refuse_saying(now, id, code, text),
             None => self.claim_identifier(now, id),
         }

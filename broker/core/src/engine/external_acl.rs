@@ -83,11 +83,11 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
-        rulings: &[HookResult],
+        hook_results: &[HookResult],
     ) -> Handled {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let topics: Vec<Box<str>> = ruled_subscriptions(subscribe, rulings)
+        let topics: Vec<Box<str>> = ruled_subscriptions(subscribe, hook_results)
             .take(self.config.sessions.subscriptions_max as usize)
             .flatten()
             .map(|one| {

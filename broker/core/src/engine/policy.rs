@@ -140,7 +140,7 @@ impl Engine {
         if !std::mem::take(&mut session.has_unchecked_filters) {
             return;
         }
-        self.readers.rights_changed(slot);
+        self.readers.permissions_changed(slot);
         for at in (0..session.subscriptions.len()).rev() {
             let held = self.sessions.get(slot).map(|session| &session.subscriptions[at]);
             if held.is_some_and(|it| !self.sessions.may_subscribe(slot, &it.filter, it.options.qos))

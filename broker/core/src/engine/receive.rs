@@ -105,7 +105,7 @@ impl Engine {
                 self.interrupt(now, id, interrupt);
             } else {
                 input.drain(..consumed);
-                self.forget_rulings(id);
+                self.forget_hook_results(id);
             }
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|state| state.is_open()) {

@@ -69,33 +69,34 @@ impl Engine {
         let inner = self.inner_filters(id, session, sent)?;
         let filters = inner.as_deref().map_or(sent.filters, SubscribeFilters::from_slice);
         let subscribe = &Subscribe { filters, ..*sent };
-        let mut rulings = Vec::new();
+        let mut hook_results = Vec::new();
         if self.connections.wants(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
             let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
-            rulings = self.rule_filters(now, slot_of(id), subjects)?;
+            hook_results = self.rule_filters(now, slot_of(id), subjects)?;
         }
         let asked = match self.connections.get(id).is_some_and(|it| it.asked.is_some()) {
-            true => self.ask_about_filters(now, id, session, subscribe, &rulings),
+            true => self.ask_about_filters(now, id, session, subscribe, &hook_results),
             false => Ok(()),
         };
-        let served =
-            asked.and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &rulings));
-        if served.is_err() && !rulings.is_empty() {
-            self.connections.hooked_client(slot_of(id)).rulings = std::mem::take(&mut rulings);
+        let served = asked
+            .and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &hook_results));
+        if served.is_err() && !hook_results.is_empty() {
+            self.connections.hooked_client(slot_of(id)).hook_results =
+                std::mem::take(&mut hook_results);
         }
         let served = served?;
-        self.connections.explain(slot_of(id), subscribe.packet_id, &rulings);
+        self.connections.explain(slot_of(id), subscribe.packet_id, &hook_results);
         if self.sessions.get(session).is_some_and(|session| session.durable.is_some())
             && (served.is_empty() || served.len() < filters.iter().count())
         {
-            self.propose_subscribe(now, id, session, subscribe, (&rulings, &served));
+            self.propose_subscribe(now, id, session, subscribe, (&hook_results, &served));
             return Ok(());
         }
         let mut reason_codes = Vec::new();
         let mut cursors = Vec::new();
         let mut seq = InterestSeq::default();
-        for (position, filter) in ruled_subscriptions(subscribe, &rulings).enumerate() {
+        for (position, filter) in ruled_subscriptions(subscribe, &hook_results).enumerate() {
             if let Some(reason_code) = served.get(&position) {
                 reason_codes.push(*reason_code);
                 continue;
@@ -220,15 +221,21 @@ impl Engine {
         let Some(slot) = self.connections.get(id).and_then(|state| state.session) else {
             return Ok(());
         };
-        let mut rulings = Vec::new();
+        let mut hook_results = Vec::new();
         if self.connections.wants(|hooks| hooks.unsubscribe) {
             let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
-            rulings = self.rule_filters(now, slot_of(id), subjects)?;
-            self.connections.explain(slot_of(id), unsubscribe.packet_id, &rulings);
+            hook_results = self.rule_filters(now, slot_of(id), subjects)?;
+            self.connections.explain(slot_of(id), unsubscribe.packet_id, &hook_results);
         }
-        let served = self.unsubscribe_readers(now, slot, unsubscribe, &rulings);
+        let served = self.unsubscribe_readers(now, slot, unsubscribe, &hook_results);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.proposals().propose_client_unsubscribe(id, slot, unsubscribe, &rulings, &served);
+            self.proposals().propose_client_unsubscribe(
+                id,
+                slot,
+                unsubscribe,
+                &hook_results,
+                &served,
+            );
             return Ok(());
         }
         let mut reason_codes = Vec::new();
@@ -236,7 +243,7 @@ impl Engine {
             // Filters beyond the session's limit are not checked.
             reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
                 true if served.contains_key(&position) => served[&position],
-                true => ruled_filter(filter, rulings.get(position))
+                true => ruled_filter(filter, hook_results.get(position))
                     .map_or_else(|code| code, |filter| self.unsubscribe_one(now, slot, filter)),
                 false => ReasonCode::ImplementationSpecificError,
             });

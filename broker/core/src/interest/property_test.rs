@@ -30,7 +30,7 @@ enum Step {
     /// A node tells or sweeps its next slice.
     Slice(u64),
     Break(u64, u64),
-    Mend(u64, u64),
+    Repair(u64, u64),
     Advance(u64),
 }
 
@@ -52,7 +52,7 @@ impl World {
             Step::Work(node, worker) => drop(self.work(NodeId(node), worker)),
             Step::Slice(node) => drop(self.step(NodeId(node))),
             Step::Break(a, b) => self.break_link(NodeId(a), NodeId(b)),
-            Step::Mend(a, b) => self.mend_link(NodeId(a), NodeId(b)),
+            Step::Repair(a, b) => self.repair_link(NodeId(a), NodeId(b)),
             Step::Advance(millis) => self.advance(millis),
         }
     }
@@ -78,7 +78,7 @@ fn step() -> impl Strategy<Value = Step> {
         8 => (0..NODES, 0..WORKERS).prop_map(|(node, worker)| Step::Work(node, worker)),
         4 => (0..NODES).prop_map(Step::Slice),
         1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Break(a, b)),
-        1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Mend(a, b)),
+        1 => (0..NODES, 0..NODES).prop_map(|(a, b)| Step::Repair(a, b)),
     ]
 }
 
@@ -99,7 +99,7 @@ proptest! {
             world.apply(step);
             world.may_give_up = true;
         }
-        world.mend_all();
+        world.repair_all();
         world.settle();
         for at in world.ids() {
             for of in world.ids().into_iter().filter(|of| *of != at) {
@@ -128,7 +128,7 @@ proptest! {
         for step in &steps {
             world.apply(step);
         }
-        world.mend_all();
+        world.repair_all();
         world.settle();
     }
 }

@@ -143,7 +143,7 @@ impl World {
                 world.broken.insert(link(a, b));
             }
         }
-        world.mend_all();
+        world.repair_all();
         world
     }
 
@@ -294,7 +294,7 @@ impl World {
         }
     }
 
-    pub(super) fn mend_link(&mut self, a: NodeId, b: NodeId) {
+    pub(super) fn repair_link(&mut self, a: NodeId, b: NodeId) {
         if a == b || !self.broken.remove(&link(a, b)) {
             return;
         }
@@ -304,10 +304,10 @@ impl World {
         }
     }
 
-    pub(super) fn mend_all(&mut self) {
+    pub(super) fn repair_all(&mut self) {
         for a in self.ids() {
             for b in self.ids() {
-                self.mend_link(a, b);
+                self.repair_link(a, b);
             }
         }
     }

@@ -110,9 +110,10 @@ impl Message {
         else {
             return false;
         };
-        let rights = policy.authorizer(username, client_id);
+        let permissions = policy.authorizer(username, client_id);
         policy.admits(username, client_id).is_err()
-            || !(rights.allows(Action::Publish, topic) || rights.is_asked(Action::Publish, topic))
+            || !(permissions.allows(Action::Publish, topic)
+                || permissions.is_asked(Action::Publish, topic))
     }
 
     /// Replaces the expiry time.

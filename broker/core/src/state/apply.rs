@@ -76,7 +76,7 @@ impl<'a> Applier<'a> {
             control,
             origin,
             now,
-            limits: store.in_force(limits),
+            limits: store.in_effect(limits),
             context,
             knows_coverage: false,
             applied: SessionBatchResult {
@@ -202,7 +202,7 @@ impl<'a> Applier<'a> {
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
             Operation::Judged { number, is_passed, others } => {
-                self.judged(number, is_passed, &others)
+                self.evaluated(number, is_passed, &others)
             }
             Operation::Expire { sessions_max } => self.expire(sessions_max),
             Operation::NodeGone { node, start } => {

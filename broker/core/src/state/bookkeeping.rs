@@ -98,7 +98,7 @@ pub(super) struct Bookkeeping {
     /// Members of feeds that are woken at the end of the batch.
     pub(super) woken: Vec<std::task::Waker>,
     /// Wakes this node's task that validates wills and delayed messages.
-    pub(super) judge: Option<std::task::Waker>,
+    pub(super) evaluate: Option<std::task::Waker>,
     /// Wakes this node's task that proposes the next batch of incremental work.
     pub(super) keeper: Option<std::task::Waker>,
     pub(super) work: Meter,

@@ -148,7 +148,7 @@ impl ReplicatedState {
     }
 
     /// The limits adjusted for the cluster's feature level.
-    pub(super) fn in_force(&self, limits: SessionLimits) -> SessionLimits {
+    pub(super) fn in_effect(&self, limits: SessionLimits) -> SessionLimits {
         SessionLimits {
             has_long_queues: self.has_feature(Feature::LongQueues),
             has_bounded_searches: self.has_feature(Feature::BoundedSearches),

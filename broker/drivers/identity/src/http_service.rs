@@ -70,7 +70,7 @@ impl Service {
     }
 
     /// Runs the superuser check. Other users are authorised per topic.
-    pub(crate) async fn add_rights(
+    pub(crate) async fn add_permissions(
         &self,
         user: Subject<'_>,
         identity: &mut Identity,
@@ -180,7 +180,7 @@ impl ProviderClient for Service {
             let fields = vec![("password", password.into()), ("clientid", client_id.into())];
             let mut answer = self.log_in(user, fields).await?;
             if let ProviderResponse::Accepted(identity) = &mut answer {
-                self.add_rights(user, identity).await?;
+                self.add_permissions(user, identity).await?;
             }
             Ok(answer)
         })

@@ -73,7 +73,7 @@ impl ProviderClient for PasswordFile {
             };
             let mut identity = Identity::named(&question.username);
             if let Some(service) = &self.service {
-                service.add_rights(user, &mut identity).await?;
+                service.add_permissions(user, &mut identity).await?;
             }
             hash_answer(&hash, self.config.salt_encoding, identity)
         })

@@ -76,7 +76,7 @@ impl Redis {
         allow_list(self.decode(reply)?)
     }
 
-    async fn add_rights(&self, key: &str, identity: &mut Identity) -> Result<()> {
+    async fn add_permissions(&self, key: &str, identity: &mut Identity) -> Result<()> {
         if self.config.superusers {
             let flag: Option<String> = self.send(cmd("GET").arg(format!("{key}:su"))).await?;
             identity.is_superuser = flag.as_deref() == Some("true");
@@ -147,7 +147,7 @@ impl ProviderClient for Redis {
             }
             let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
-                self.add_rights(&key, identity).await?;
+                self.add_permissions(&key, identity).await?;
                 if self.config.layout == RedisLayout::Hash && pattern.contains("mqtt_user:") {
                     let pattern = pattern.replace("mqtt_user:", "mqtt_acl:");
                     let acl = self.acl(&pattern.replace("{username}", &question.username)).await?;

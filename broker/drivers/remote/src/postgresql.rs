@@ -31,7 +31,7 @@ impl Connection {
         let Login { address, username, password, tls } = login;
         let is_socket = address.starts_with('/');
         let (host, port) = match address.rsplit_once("/.s.PGSQL.") {
-            Some((folder, port)) => (folder, port.parse()?),
+            Some((dir, port)) => (dir, port.parse()?),
             None if is_socket => (address, PORT),
             None => host_and_port(address, PORT)?,
         };

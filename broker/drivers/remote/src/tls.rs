@@ -38,15 +38,15 @@ pub async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
     }
 }
 
-/// Reads the certificates in `ca_file` and `folder`. The directory may also contain other files.
-async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
-    let located = |error| Failure::from(error).at(folder.display());
+/// Reads the certificates in `ca_file` and `dir`. The directory may also contain other files.
+async fn anchors_with(tls: &RemoteTls, dir: &Path) -> Result<Certificates> {
+    let located = |error| Failure::from(error).at(dir.display());
     let mut found = if tls.ca_file.is_some() { anchors(tls).await? } else { Vec::new() };
-    let mut entries = tokio::fs::read_dir(folder).await.map_err(located)?;
+    let mut entries = tokio::fs::read_dir(dir).await.map_err(located)?;
     while let Some(entry) = entries.next_entry().await.map_err(located)? {
         found.extend(authorities(&entry.path()).await.unwrap_or_default());
     }
-    let none = || Failure::Source(format!("{} must contain PEM certificates", folder.display()));
+    let none = || Failure::Source(format!("{} must contain PEM certificates", dir.display()));
     if found.is_empty() { Err(none()) } else { Ok(found) }
 }
 
@@ -73,7 +73,7 @@ async fn identity(tls: &RemoteTls) -> Result<Option<Identity>> {
 
 async fn trust(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<Arc<Trust>> {
     let anchors = match (ca_dir, &tls.ca_file) {
-        (Some(folder), _) => anchors_with(tls, folder).await?,
+        (Some(dir), _) => anchors_with(tls, dir).await?,
         (None, Some(file)) => authorities(file).await?,
         (None, None) => return Ok(Arc::clone(&PUBLIC)),
     };

@@ -67,7 +67,7 @@ impl Driver for Redis {
             }
             let mut replies = self.servers.run(&commands, ordered).await;
             self.blame_nodes(items[0].action, &commands, &mut replies).await;
-            let mut outcomes: Vec<_> = replies.into_iter().map(judge).collect();
+            let mut outcomes: Vec<_> = replies.into_iter().map(evaluate).collect();
             // Redis runs commands in order, so a success shows that it was healthy for earlier
             // ones.
             let last_pass = outcomes.iter().rposition(|o| *o == Outcome::Delivered);
@@ -81,7 +81,7 @@ impl Driver for Redis {
     }
 }
 
-fn judge(reply: Result<Value>) -> Outcome {
+fn evaluate(reply: Result<Value>) -> Outcome {
     match reply.and_then(|reply| redis_refusal(&reply)) {
         Ok(None) => Outcome::Delivered,
         Ok(Some(reason)) => Outcome::doubted(reason, true),

@@ -79,7 +79,7 @@ impl Webhook {
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, headers) {
-                Ok(request) => judge(self.send(request).await?, calls[0].is_path_fixed),
+                Ok(request) => evaluate(self.send(request).await?, calls[0].is_path_fixed),
                 Err(failure) => Ok(Outcome::refused(failure.text())),
             }
         });
@@ -198,7 +198,7 @@ fn asked_pause(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     Some(pause?.min(PAUSE_MAX))
 }
 
-fn judge(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
+fn evaluate(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
     let text = || format!("the service returned {status}");
     match status.as_u16() {
         200..300 => Ok(Outcome::Delivered),

@@ -87,14 +87,14 @@ impl Runner {
     }
 
     /// Runs short calls inline, and adds their work to `steps`. Runs none if the validation budget
-    /// is spent (`is_pressed`).
+    /// is spent (`is_over_budget`).
     ///
     /// # Errors
     /// The unfinished job, which owns the event.
     #[inline]
     pub(super) fn begin(
         &mut self,
-        is_pressed: bool,
+        is_over_budget: bool,
         steps: &mut u64,
     ) -> Result<Conclusion, Box<Job>> {
         for (at, extension) in self.chain.extensions.iter().enumerate() {
@@ -106,10 +106,10 @@ impl Runner {
                 None => Outcome::Unavailable,
                 Some(mut begun) => {
                     let kept = &mut self.leases[at];
-                    if kept.is_none() && !is_pressed {
+                    if kept.is_none() && !is_over_budget {
                         *kept = extension.try_lease();
                     }
-                    let run = kept.as_mut().filter(|_| !is_pressed);
+                    let run = kept.as_mut().filter(|_| !is_over_budget);
                     let run = run.map(|it| (it.advance(&mut self.event, SLICE_FUEL), it.fuel()));
                     *steps += run.as_ref().map_or(0, |(_, fuel)| *fuel);
                     match run {

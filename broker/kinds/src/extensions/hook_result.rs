@@ -11,7 +11,7 @@ use super::chain::Conclusion;
 use super::extension::Outcome;
 
 #[inline]
-pub(super) fn ruling(event: &Event, conclusion: Conclusion, now: Millis) -> HookResult {
+pub(super) fn hook_result(event: &Event, conclusion: Conclusion, now: Millis) -> HookResult {
     match (conclusion, &event.editor) {
         (None, None) => HookResult::Pass,
         (None, Some(editor)) => changed(event, editor, now),
@@ -22,7 +22,7 @@ pub(super) fn ruling(event: &Event, conclusion: Conclusion, now: Millis) -> Hook
 }
 
 fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
-    let ruling = match event.hook().has_message() {
+    let hook_result = match event.hook().has_message() {
         true => message_of(event, now).map(|message| {
             let text = format!("modified by extension {editor}; the topic is {}", message.topic());
             HookResult::Message(Box::new((message, text)))
@@ -31,7 +31,7 @@ fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
             HookResult::Filter(filter.into(), event.qos().unwrap_or(QoS::AtMostOnce))
         }),
     };
-    ruling.unwrap_or_else(|| {
+    hook_result.unwrap_or_else(|| {
         HookResult::Refused(Box::new(refusal(editor, event.hook(), Outcome::Failed)))
     })
 }

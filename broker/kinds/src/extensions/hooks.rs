@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use super::Loaded;
 use super::chain::{Chain, Runner};
 use super::extension::{Outcome, PREFIX};
-use super::hook_result::{refusal, ruling};
+use super::hook_result::{hook_result, refusal};
 
 /// The delay before a delivery is retried on an unavailable extension.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -27,14 +27,14 @@ type HookResultSender = mpsc::Sender<(Ticket, HookResult)>;
 
 struct WorkerHooks {
     runner: Runner,
-    rulings: HookResultSender,
+    hook_results: HookResultSender,
 }
 
 impl Loaded {
     /// The hooks of the worker with this number; `None` without extensions.
-    pub fn hooks(&self, worker: usize, rulings: &HookResultSender) -> Option<Box<dyn Hooks>> {
+    pub fn hooks(&self, worker: usize, hook_results: &HookResultSender) -> Option<Box<dyn Hooks>> {
         let runner = Runner::new(self.chain.clone()?, worker + 1);
-        Some(Box::new(WorkerHooks { runner, rulings: rulings.clone() }))
+        Some(Box::new(WorkerHooks { runner, hook_results: hook_results.clone() }))
     }
 
     /// Whether any extension, or the one selected by `only`, implements the hook.
@@ -147,30 +147,33 @@ impl Hooks for WorkerHooks {
         // The engine retries such a delivery as soon as it gets the result, so delay that.
         let is_paced =
             matches!(question.subject, HookEvent::Deliver(it) if it.qos != QoS::AtMostOnce);
-        let rest = match self.runner.begin(question.is_pressed, &mut steps) {
+        let rest = match self.runner.begin(question.is_over_budget, &mut steps) {
             Ok(Some((extension, Outcome::Unavailable))) if is_paced => Ok(extension),
             Ok(conclusion) => {
-                return (Some(ruling(&self.runner.event, conclusion, question.now)), steps);
+                return (Some(hook_result(&self.runner.event, conclusion, question.now)), steps);
             }
             Err(job) => Err(job),
         };
-        let (rulings, ticket, now) = (self.rulings.clone(), question.ticket, question.now);
+        let (hook_results, ticket, now) =
+            (self.hook_results.clone(), question.ticket, question.now);
         self.runner.chain.platform.threads.spawn(async move {
-            let ruling = match rest {
+            let hook_result = match rest {
                 Ok(it) => HookResult::Refused(
                     refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into(),
                 ),
                 Err(job) => {
                     let (event, conclusion) = job.finish().await;
-                    ruling(&event, conclusion, now)
+                    hook_result(&event, conclusion, now)
                 }
             };
-            if is_paced && matches!(&ruling, HookResult::Refused(remark) if remark.is_transient) {
+            if is_paced
+                && matches!(&hook_result, HookResult::Refused(remark) if remark.is_transient)
+            {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             if ticket != Ticket::Nobody {
                 // The worker may have ended.
-                let _ = rulings.send((ticket, ruling)).await;
+                let _ = hook_results.send((ticket, hook_result)).await;
             }
         });
         (None, steps)
@@ -190,7 +193,7 @@ impl Chain {
 }
 
 /// Builds a validator that runs schemas and then extensions, for threads that may block.
-pub(super) fn judge(mut schemas: Option<Validator>, chain: Chain) -> Validator {
+pub(super) fn evaluate(mut schemas: Option<Validator>, chain: Chain) -> Validator {
     let mut runner = Runner::new(chain, 0);
     Box::new(move |arrival, stamp| {
         let decision = schemas.as_mut().and_then(|schemas| schemas(arrival, stamp));
@@ -208,20 +211,20 @@ pub(super) fn judge(mut schemas: Option<Validator>, chain: Chain) -> Validator {
             // Any number of threads run this, so cached instances could make them block each other.
             runner.release();
             let (job, now) = match begun {
-                Ok(conclusion) => return ruling(&runner.event, conclusion, arrival.now),
+                Ok(conclusion) => return hook_result(&runner.event, conclusion, arrival.now),
                 Err(job) => (job, arrival.now),
             };
             let (sender, ruled) = sync_channel(1);
             runner.chain.platform.threads.spawn(async move {
                 let (event, conclusion) = job.finish().await;
-                let _ = sender.send(ruling(&event, conclusion, now));
+                let _ = sender.send(hook_result(&event, conclusion, now));
             });
             let lost =
                 |_| HookResult::Refused(refusal("", Hook::Publish, Outcome::Unavailable).into());
             ruled.recv().unwrap_or_else(lost)
         };
         match Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask) {
-            Some(ruling) => Decision::ruled(decision, ruling),
+            Some(hook_result) => Decision::ruled(decision, hook_result),
             None => decision,
         }
     })

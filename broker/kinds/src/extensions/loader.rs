@@ -52,7 +52,7 @@ pub(super) struct Entry {
 #[derive(Clone)]
 pub(super) struct Running {
     pub(super) extension: Arc<Extension>,
-    _chores: Arc<JoinSet<()>>,
+    _background: Arc<JoinSet<()>>,
 }
 
 /// Why a version does not run.
@@ -277,7 +277,7 @@ impl Loader {
 
 fn running(extension: Arc<Extension>) -> Running {
     // If it failed to load, its events stay queued or go to another broker.
-    let chores =
+    let background =
         extension.program.as_ref().map(|_| background::start(&extension)).unwrap_or_default();
-    Running { extension, _chores: Arc::new(chores) }
+    Running { extension, _background: Arc::new(background) }
 }

@@ -100,7 +100,7 @@ impl ActiveExtensions {
             }
             let schemas: Option<Validator> = schemas()?;
             Ok(match current.chain.clone().filter(|chain| chain.has(Hook::Publish)) {
-                Some(chain) => Some(hooks::judge(schemas, chain)),
+                Some(chain) => Some(hooks::evaluate(schemas, chain)),
                 None => schemas,
             })
         })

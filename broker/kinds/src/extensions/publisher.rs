@@ -95,8 +95,8 @@ async fn publish(
     loop {
         let (feeds, all) = (feeds.clone(), Arc::clone(all));
         // Validation may block on other extensions.
-        let judging = spawn_blocking(move || feeds.publish(all.iter()));
-        match judging.await.map_err(|_| FeedError::Unavailable)?.await {
+        let evaluating = spawn_blocking(move || feeds.publish(all.iter()));
+        match evaluating.await.map_err(|_| FeedError::Unavailable)?.await {
             Err(FeedError::Compiling) => tokio::time::sleep(RETRY_PAUSE).await,
             result => return result,
         }

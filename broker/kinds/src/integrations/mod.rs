@@ -102,8 +102,8 @@ impl Integrations {
     /// Publishes a message as a rule does. Schema validation runs on another thread.
     pub async fn publish(&self, message: Publication) -> Result<Vec<PublishOutcome>, FeedError> {
         let feeds = self.site.feeds.clone();
-        let judging = spawn_blocking(move || feeds.publish([&message]));
-        judging.await.map_err(|_| FeedError::Unavailable)?.await
+        let evaluating = spawn_blocking(move || feeds.publish([&message]));
+        evaluating.await.map_err(|_| FeedError::Unavailable)?.await
     }
 
     /// Waits until there is an integration.

@@ -150,8 +150,8 @@ impl Supervisor {
         self.is_declared = streams.is_ok() && feeds.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
             match (&unit.planned.definition, &streams, feeds) {
-                (Definition::Stream(spec), Ok(in_force), _) => {
-                    unit.is_declared = in_force.contains(spec);
+                (Definition::Stream(spec), Ok(in_effect), _) => {
+                    unit.is_declared = in_effect.contains(spec);
                     if unit.is_declared {
                         unit.health.enter(IntegrationState::Running);
                     }

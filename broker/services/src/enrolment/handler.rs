@@ -55,9 +55,9 @@ impl Handler {
         records: Option<Records>,
     ) -> Self {
         let registrar = Registrar::new(config.names.clone(), &config.limits);
-        let desk = Self { config, files, registrar, tls, gate, records };
-        desk.publish();
-        desk
+        let handler = Self { config, files, registrar, tls, gate, records };
+        handler.publish();
+        handler
     }
 
     /// Reads the files that have changed.

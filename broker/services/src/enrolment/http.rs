@@ -25,28 +25,28 @@ const CERTIFICATES: &str = "application/pkcs7-mime";
 const ISSUED: &str = "application/pkcs7-mime; smime-type=certs-only";
 
 pub(super) async fn answer(
-    desk: &Mutex<Handler>,
+    handler: &Mutex<Handler>,
     peer: &Peer,
     request: Request<Incoming>,
 ) -> Response<String> {
     let (head, body) = request.into_parts();
     let body = read(body).await;
     let path = head.uri.path().strip_prefix("/.well-known/est/").unwrap_or_default();
-    let breaks_lines = lock(desk).breaks_lines(head.headers.contains_key(header::USER_AGENT));
+    let breaks_lines = lock(handler).breaks_lines(head.headers.contains_key(header::USER_AGENT));
     let certificates = |content_type, body: String| {
         certificates(content_type, if breaks_lines { body } else { body.replace('\n', "") })
     };
     let token = head.headers.get(header::AUTHORIZATION).map(token_of);
     let token = token.as_ref().map(|token| token.as_slice());
     let enrol = |operation| async move {
-        let issued = issue(desk, operation, peer, token, body).await;
+        let issued = issue(handler, operation, peer, token, body).await;
         let issued = issued.inspect_err(|refusal| note_refusal(peer, refusal));
         issued.map(|body| certificates(ISSUED, body))
     };
     let (is_get, is_post) = (head.method == Method::GET, head.method == Method::POST);
     let answer = match path {
         "cacerts" if is_get => {
-            lock(desk).ca_certificates().map(|body| certificates(CERTIFICATES, body))
+            lock(handler).ca_certificates().map(|body| certificates(CERTIFICATES, body))
         }
         // The CA requires no attributes.
         "csrattrs" if is_get => Ok(response(StatusCode::NO_CONTENT, String::new())),
@@ -60,13 +60,13 @@ pub(super) async fn answer(
 }
 
 async fn issue(
-    desk: &Mutex<Handler>,
+    handler: &Mutex<Handler>,
     operation: Operation,
     peer: &Peer,
     token: Option<&[u8]>,
     body: Result<Vec<u8>, Refusal>,
 ) -> Result<String, Refusal> {
-    let signed = lock(desk).enrol(operation, peer, token, &body?)?;
+    let signed = lock(handler).enrol(operation, peer, token, &body?)?;
     signed.hand_out(peer).await
 }
 

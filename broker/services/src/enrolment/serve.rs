@@ -80,14 +80,14 @@ impl Endpoint {
         records: Option<Records>,
     ) -> io::Result<SocketAddr> {
         let connections_max = self.config.limits.connections as usize;
-        let desk = Handler::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
-        let desk = Mutex::new(desk);
-        let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
+        let handler = Handler::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
+        let handler = Mutex::new(handler);
+        let shared = Shared { handler, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
         let shared = Arc::new(shared);
         let serve = move |listener| async move {
             tokio::select! {
                 () = accept(listener, &shared, connections_max) => {}
-                () = watch(&shared.desk) => {}
+                () = watch(&shared.handler) => {}
             }
         };
         let address = side_thread::start(tasks, "enrolment", self.socket, serve)?;
@@ -98,15 +98,15 @@ impl Endpoint {
 
 /// The state shared by all connections.
 struct Shared {
-    desk: Mutex<Handler>,
+    handler: Mutex<Handler>,
     tls: Arc<TlsStore>,
     is_tls13_only: bool,
 }
 
-async fn watch(desk: &Mutex<Handler>) {
+async fn watch(handler: &Mutex<Handler>) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
-        lock(desk).reload();
+        lock(handler).reload();
     }
 }
 
@@ -133,7 +133,7 @@ async fn connection(socket: TcpStream, address: IpAddr, shared: Arc<Shared>) -> 
     let peer = Arc::new(Peer { address, chain });
     let service = service_fn(move |request| {
         let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
-        async move { Ok::<_, Infallible>(answer(&shared.desk, &peer, request).await) }
+        async move { Ok::<_, Infallible>(answer(&shared.handler, &peer, request).await) }
     });
     // Some embedded clients treat header names as case-sensitive.
     let served = http1::Builder::new()

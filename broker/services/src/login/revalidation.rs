@@ -48,14 +48,14 @@ impl Login {
     }
 
     /// How the identity provider supplies this user's permissions.
-    pub const fn rights(&self) -> &Permissions {
-        &self.lease.user().rights
+    pub const fn permissions(&self) -> &Permissions {
+        &self.lease.user().permissions
     }
 
     /// The per-topic authoriser, if the identity provider authorises this user's topics.
     pub fn topic_checks(&self, client_id: &str) -> Option<TopicChecks> {
         let (Evidence::Answer { remote, again, .. }, Permissions::Remote) =
-            (&self.evidence, self.rights())
+            (&self.evidence, self.permissions())
         else {
             return None;
         };

@@ -66,7 +66,7 @@ fn pages_are_named_as_browsers_name_them_and_where_they_connect() {
 }
 
 #[test]
-fn only_a_listener_of_the_http_api_has_a_folder_and_it_has_no_proxy_header() {
+fn only_a_listener_of_the_http_api_has_a_dir_and_it_has_no_proxy_header() {
     let mut raw = RawConfig::parse(ALONE).unwrap();
     raw.listeners[0].http_dir = Some("/srv".into());
     let refusal = |raw: &RawConfig| Config::try_from(raw.clone()).err().map(|e| e.to_string());

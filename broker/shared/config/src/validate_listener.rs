@@ -211,8 +211,8 @@ fn client_certificates(
     let client_ca = match &raw.tls {
         Some(own) => own.client_ca.as_ref().or(own.client_ca_folder.as_ref()),
         None => config.tls.as_ref().and_then(|tls| {
-            let folder = tls.client_ca_folder.as_ref();
-            tls.client_ca.as_ref().or(folder)
+            let dir = tls.client_ca_folder.as_ref();
+            tls.client_ca.as_ref().or(dir)
         }),
     };
     let has_source = x509

@@ -63,7 +63,7 @@ impl HostEnv for StubEnv {
 ///
 /// # Errors
 /// The module would fail to start on every broker.
-pub fn rehearse(
+pub fn run_dry(
     program: &dyn Program,
     spec: &ExtensionSpec,
     secrets: BTreeMap<String, Vec<u8>>,

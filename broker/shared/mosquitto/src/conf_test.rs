@@ -19,8 +19,8 @@ impl ConfSource for Files {
         self.0.get(path).cloned().ok_or_else(|| "no such file".to_owned())
     }
 
-    fn list(&mut self, folder: &str) -> Result<Vec<String>, String> {
-        let prefix = format!("{folder}/");
+    fn list(&mut self, dir: &str) -> Result<Vec<String>, String> {
+        let prefix = format!("{dir}/");
         let names: Vec<_> = self
             .0
             .keys()
@@ -53,7 +53,7 @@ fn comments_and_blank_lines_say_nothing_and_the_value_is_the_rest_of_the_line() 
 }
 
 #[test]
-fn a_folder_is_read_in_mosquittos_order_where_its_line_stands() {
+fn a_dir_is_read_in_mosquittos_order_where_its_line_stands() {
     let mut files = Files::of([
         ("m.conf", "a 1\ninclude_dir d\nz 1\n"),
         ("d/b.conf", "b 1"),

@@ -97,7 +97,7 @@ fn files_without_any_acl_file_get_a_warning() {
 }
 
 #[test]
-fn only_registered_checks_give_rights() {
+fn only_registered_checks_give_permissions() {
     for (lines, has_superusers, acl_file) in [
         ("", true, None),
         ("@pg_aclquery select $1", true, Some("go")),

@@ -52,4 +52,4 @@ pub use password_file::{PasswordEntry, PasswordFile, StoredPassword, read_passwo
 pub use policy::{
     EVERYTHING_ROLE, NamedText, PATTERN_ROLE, ParsedPolicy, PolicyTexts, policy_records,
 };
-pub use translate::{ConfAnalysis, DATA_FOLDER, Options, Translation, Warning, survey, translate};
+pub use translate::{ConfAnalysis, DATA_DIR, Options, Translation, Warning, survey, translate};

@@ -45,10 +45,11 @@ fn the_files_decide_what_the_plugin_leaves_open() {
         (true, None, Some("new"), all),
         (true, None, Some("old"), ""),
     ] {
-        let rights = policy(default, acl).authorizer(user, "c");
+        let permissions = policy(default, acl).authorizer(user, "c");
         let topics = "level denied file never anon pat/new $other $CONTROL/x".split(' ');
-        let mut allowed: Vec<_> = topics.filter(|it| rights.allows(Action::Publish, it)).collect();
-        allowed.extend(rights.allows(Action::Subscribe, "q/#").then_some("subscribe"));
+        let mut allowed: Vec<_> =
+            topics.filter(|it| permissions.allows(Action::Publish, it)).collect();
+        allowed.extend(permissions.allows(Action::Subscribe, "q/#").then_some("subscribe"));
         assert_eq!(allowed.join(" "), expected, "{default} {} {user:?}", acl.is_some());
     }
 }

@@ -11,9 +11,9 @@ fn file(text: &str) -> Option<NamedText<'_>> {
 /// The topics on which `ann` may do this.
 fn allowed(texts: PolicyTexts<'_>, action: Action) -> String {
     let read = policy_records(&PolicyTexts { admits_guests: true, ..texts }).unwrap();
-    let rights = Policy::from_records(read.records).unwrap().authorizer(Some("ann"), "c");
+    let permissions = Policy::from_records(read.records).unwrap().authorizer(Some("ann"), "c");
     let mut topics = vec!["ann/+", "live", "past"];
-    topics.retain(|topic| rights.allows(action, topic));
+    topics.retain(|topic| permissions.allows(action, topic));
     topics.join(" ")
 }
 
@@ -39,7 +39,7 @@ fn a_document_gives_replay_by_an_acl_of_that_type() {
 }
 
 #[test]
-fn a_broker_without_rights_allows_replay_only_by_its_setting() {
+fn a_broker_without_permissions_allows_replay_only_by_its_setting() {
     assert_eq!(allowed(PolicyTexts::default(), Action::Replay), "");
     let open = PolicyTexts { allows_replay: true, ..PolicyTexts::default() };
     assert_eq!(allowed(open, Action::Replay), "ann/+ live past");

@@ -5,10 +5,10 @@ use std::path::Path;
 use broker_mosquitto::{NamedText, PolicyTexts, policy_records};
 use broker_policy::{Action, Policy};
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acl");
+const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acl");
 
 fn policy(file: &str) -> Policy {
-    let text = std::fs::read_to_string(Path::new(FOLDER).join(file)).unwrap();
+    let text = std::fs::read_to_string(Path::new(DIR).join(file)).unwrap();
     let records = policy_records(&PolicyTexts {
         acl_file: Some(NamedText { path: file, text: &text }),
         admits_anonymous: true,
@@ -37,7 +37,7 @@ fn is_named(topic: &str, name: &str, id: &str) -> bool {
 
 #[test]
 fn every_observed_decision_is_the_same_here() {
-    let observed = std::fs::read_to_string(Path::new(FOLDER).join("observed.tsv")).unwrap();
+    let observed = std::fs::read_to_string(Path::new(DIR).join("observed.tsv")).unwrap();
     let (mut count, mut wrong, mut differences) = (0, Vec::new(), 0);
     let mut current: Option<(String, Policy)> = None;
     for line in observed.lines().filter(|line| !line.starts_with('#')) {

@@ -14,8 +14,8 @@ impl ConfSource for Directory {
         std::fs::read_to_string(self.0.join(path)).map_err(|error| error.to_string())
     }
 
-    fn list(&mut self, folder: &str) -> Result<Vec<String>, String> {
-        let entries = std::fs::read_dir(self.0.join(folder)).map_err(|error| error.to_string())?;
+    fn list(&mut self, dir: &str) -> Result<Vec<String>, String> {
+        let entries = std::fs::read_dir(self.0.join(dir)).map_err(|error| error.to_string())?;
         let name = |entry: std::io::Result<std::fs::DirEntry>| entry.unwrap().file_name();
         Ok(entries.map(|entry| name(entry).to_string_lossy().into_owned()).collect())
     }
@@ -29,8 +29,8 @@ impl ConfSource for Directory {
 }
 
 fn shown(name: &str, options: Options<'_>) -> String {
-    let mut folder = Directory(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conf"));
-    let translation = translate(Some(name), &mut folder, options).unwrap();
+    let mut dir = Directory(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conf"));
+    let translation = translate(Some(name), &mut dir, options).unwrap();
     let text = translation.config.render();
     assert_eq!(RawConfig::parse(&text).unwrap(), translation.config);
     Config::parse(&text).unwrap();
@@ -350,12 +350,12 @@ fn each_limit_is_the_one_that_is_written_and_what_is_not_limited_has_none_that_a
 }
 
 #[test]
-fn brokers_that_share_a_folder_differ_by_their_persistence_file() {
+fn brokers_that_share_a_dir_differ_by_their_persistence_file() {
     let of = |text: &str| {
         let text = format!("persistence true\n{text}");
         translate(Some("m"), &mut One(&text), options()).unwrap().config.data_dir
     };
-    for (text, folder) in [
+    for (text, dir) in [
         ("", "dunlin"),
         ("persistence_location /d/", "/d/dunlin"),
         ("persistence_location /d\npersistence_file mosquitto.db", "/d/dunlin"),
@@ -364,7 +364,7 @@ fn brokers_that_share_a_folder_differ_by_their_persistence_file() {
         ("persistence_location /d/\npersistence_file /a/b.db", "/d/a/dunlin-b.db"),
         ("persistence_location /d/\npersistence_file a/mosquitto.db", "/d/a/dunlin-mosquitto.db"),
     ] {
-        assert_eq!(of(text), Path::new(folder), "{text}");
+        assert_eq!(of(text), Path::new(dir), "{text}");
     }
 }
 
@@ -417,7 +417,7 @@ fn the_sqlite_plugin_turns_persistence_on_where_it_has_a_file() {
         let text = format!("plugin /lib/mosquitto_persist_sqlite.so\n{lines}");
         let read = translate(Some("m"), &mut One(&text), options()).unwrap();
         let found = read.database.map(|file| (file.path, read.config.data_dir));
-        assert_eq!(found, expected.map(|(file, folder)| (file.into(), folder.into())));
+        assert_eq!(found, expected.map(|(file, dir)| (file.into(), dir.into())));
         assert_eq!(read.warnings.len(), 1, "{:?}", read.warnings);
     }
 }

@@ -143,8 +143,9 @@ impl ExternalUser {
     pub(crate) fn superuser_role(&self) -> Option<Role> {
         let types =
             AclType::ALL.into_iter().filter(|kind| !kind.is_literal() && *kind != AclType::Replay);
-        let rights = types.flat_map(|kind| ["#", "$SYS/#", "$share/#"].map(|topic| (kind, topic)));
-        self.is_superuser.then(|| self.role("superuser", rights))
+        let permissions =
+            types.flat_map(|kind| ["#", "$SYS/#", "$share/#"].map(|topic| (kind, topic)));
+        self.is_superuser.then(|| self.role("superuser", permissions))
     }
 
     /// The grants as one role, or several if they exceed a role's ACL limit.
@@ -154,8 +155,8 @@ impl ExternalUser {
         })
     }
 
-    fn role<'a>(&self, what: &str, rights: impl Iterator<Item = (AclType, &'a str)>) -> Role {
-        let acls = rights.map(|(acl_type, topic)| Acl {
+    fn role<'a>(&self, what: &str, permissions: impl Iterator<Item = (AclType, &'a str)>) -> Role {
+        let acls = permissions.map(|(acl_type, topic)| Acl {
             acl_type,
             topic: topic.to_owned(),
             priority: 0,

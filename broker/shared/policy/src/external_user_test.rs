@@ -138,9 +138,9 @@ fn the_last_plus_of_a_grant_covers_a_hash_in_its_place_and_nothing_deeper() {
     let grant = |topic: &str| Grant { acl_type: AclType::SubscribePattern, topic: topic.into() };
     let grants = vec![grant("a/+/b/+"), grant("c/+/#")];
     let ann = ExternalUser { grants, ..said(&[]) }.stored_name("ann");
-    let rights = Policy::default().authorizer(Some(&ann), "c");
+    let permissions = Policy::default().authorizer(Some(&ann), "c");
     let allowed = ["a/7/b/#", "c/#", "a/#", "a/7/b", "a/7/b/x/y", "a/7/b/x/#"]
-        .map(|filter| rights.allows(Action::Subscribe, filter));
+        .map(|filter| permissions.allows(Action::Subscribe, filter));
     assert_eq!(allowed, [true, true, false, false, false, false]);
 }
 
@@ -159,7 +159,7 @@ fn a_stored_name_holds_a_thousand_topics() {
 fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will() {
     let policy = Policy::default();
     let ann = ExternalUser { is_asked: true, ..said(&[]) }.stored_name("ann");
-    let rights =
+    let permissions =
         policy.authorizer(Some(&crate::external_user::with_will(&ann, "gone").unwrap()), "c");
     for (action, topic, is_asked, is_allowed) in [
         (Action::Publish, "a", true, false),
@@ -169,10 +169,10 @@ fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will()
         (Action::Publish, "$SYS/a", false, false),
         (Action::Subscribe, "$CONTROL/a", false, false),
     ] {
-        let found = (rights.is_asked(action, topic), rights.allows(action, topic));
+        let found = (permissions.is_asked(action, topic), permissions.allows(action, topic));
         assert_eq!(found, (is_asked, is_allowed), "{action:?} {topic}");
     }
-    assert!(!rights.explain(Action::Receive, "a").is_allowed);
+    assert!(!permissions.explain(Action::Receive, "a").is_allowed);
     assert_eq!(crate::external_user::with_will(&ann, "gone/%u"), None);
 }
 
@@ -189,8 +189,10 @@ fn neither_the_default_access_nor_a_missing_acl_file_overrules_a_source() {
     for records in [vec![Record::Settings(open)], vec![Record::Role(role), Record::Group(group)]] {
         let policy = Policy::from_records(records).unwrap();
         assert!(may(&policy, &said(&[]).stored_name("bob"), "a"));
-        let rights = policy.authorizer(Some(&ann), "c");
-        assert!(rights.is_asked(Action::Publish, "a") && !rights.allows(Action::Publish, "a"));
+        let permissions = policy.authorizer(Some(&ann), "c");
+        assert!(
+            permissions.is_asked(Action::Publish, "a") && !permissions.allows(Action::Publish, "a")
+        );
     }
 }
 

@@ -113,14 +113,14 @@ impl Policy {
             (None, None) => of_group(strangers.guest_group, RuleSource::UnknownUser),
             (Some(_), Some(_)) => RuleSource::UnknownUser,
             (None, Some(_)) => ExternalUser::of(username).map_or(RuleSource::UnknownUser, |said| {
-                let roles = self.ordered_roles_of_outsider(user, &said);
+                let roles = self.ordered_roles_of_external_user(user, &said);
                 if said.is_asked { RuleSource::Asked(roles) } else { RuleSource::Roles(roles) }
             }),
         }
     }
 
     /// A provider's groups are unordered, so their roles are merged by priority.
-    fn ordered_roles_of_outsider(
+    fn ordered_roles_of_external_user(
         &self,
         user: RealmUser<'_>,
         said: &ExternalUser,

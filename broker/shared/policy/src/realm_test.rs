@@ -54,7 +54,7 @@ fn a_name_is_taken_apart_as_it_was_put_together() {
 }
 
 #[test]
-fn a_user_has_the_rights_of_the_realm_that_it_came_in_by() {
+fn a_user_has_the_permissions_of_the_realm_that_it_came_in_by() {
     let policy = policy();
     let allows = |username: Option<&str>, topic| {
         policy.authorizer(username, "c").allows(Action::Publish, topic)

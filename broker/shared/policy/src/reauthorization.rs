@@ -111,13 +111,13 @@ impl Reauthorization<'_> {
             self.scope == Scope::Rules && !self.singles_out(username.map(AsRef::as_ref));
         if is_shared && let Some(renewed) = self.renewed.get(before.rules_key()) {
             let renewed = before.under_rules_of(renewed);
-            return (!renewed.has_same_rights(before)).then_some(renewed);
+            return (!renewed.has_same_permissions(before)).then_some(renewed);
         }
         let renewed = self.policy.authorizer_of(username.cloned(), client_id());
         if is_shared {
             self.renewed.insert(*before.rules_key(), renewed.clone());
         }
-        (!renewed.has_same_rights(before)).then_some(renewed)
+        (!renewed.has_same_permissions(before)).then_some(renewed)
     }
 }
 
@@ -176,12 +176,13 @@ mod tests {
                 let before = earlier.authorizer(Some(name), "c");
                 let now = renewal.renew(&before, Some(&username), || "c".into());
                 let expected = later.authorizer(Some(name), "c");
-                assert_eq!(now.is_none(), expected.has_same_rights(&before), "{name}");
+                assert_eq!(now.is_none(), expected.has_same_permissions(&before), "{name}");
                 assert!(renewal.concerns(Some(name)) || now.is_none(), "{name}");
                 if let Some(now) = now {
-                    assert!(now.has_same_rights(&expected), "{name}");
+                    assert!(now.has_same_permissions(&expected), "{name}");
                     let topic = format!("b/{name}");
-                    let may = |rights: &Authorizer| rights.allows(Action::Publish, &topic);
+                    let may =
+                        |permissions: &Authorizer| permissions.allows(Action::Publish, &topic);
                     assert_eq!(may(&now), may(&expected), "{name}");
                     renewed.push(name);
                 }

@@ -40,10 +40,12 @@ fn no_default_other_right_or_source_allows_replay() {
     let others = AclType::ALL.into_iter().filter(|kind| *kind != AclType::Replay);
     let policy = policy(others.map(|kind| (kind, "#", true)));
     for user in users() {
-        let rights = policy.authorizer(Some(&user), "c");
-        assert!(rights.allows(Action::Subscribe, "a") && rights.allows(Action::Receive, "a"));
-        assert!(!rights.allows(Action::Replay, "a"), "{user:?}");
-        assert_eq!(rights.explain(Action::Replay, "a").because, Because::NoReplayRule);
+        let permissions = policy.authorizer(Some(&user), "c");
+        assert!(
+            permissions.allows(Action::Subscribe, "a") && permissions.allows(Action::Receive, "a")
+        );
+        assert!(!permissions.allows(Action::Replay, "a"), "{user:?}");
+        assert_eq!(permissions.explain(Action::Replay, "a").because, Because::NoReplayRule);
     }
 }
 
@@ -51,9 +53,9 @@ fn no_default_other_right_or_source_allows_replay() {
 fn a_rule_about_replay_covers_filters_and_matches_names() {
     let policy = policy([(AclType::Replay, "+/key", false), (AclType::Replay, "%c/+", true)]);
     for user in users() {
-        let rights = policy.authorizer(Some(&user), "c");
+        let permissions = policy.authorizer(Some(&user), "c");
         let mut topics = vec!["c/+", "c/rpm", "c/key", "c/#", "+/rpm", "d/rpm"];
-        topics.retain(|topic| rights.allows(Action::Replay, topic));
+        topics.retain(|topic| permissions.allows(Action::Replay, topic));
         assert_eq!(topics, ["c/+", "c/rpm"], "{user:?}");
     }
 }

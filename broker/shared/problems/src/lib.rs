@@ -80,7 +80,7 @@ pub fn cause(words: &str) -> String {
 impl HealthInputs<'_> {
     /// Returns the health and the problems, with causes before effects and early warnings last.
     /// `failures` and `warnings` come from the declared kinds.
-    pub fn judge(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
+    pub fn evaluate(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
         let groups = [

@@ -23,8 +23,8 @@ pub(crate) fn wrong_type(value: &Value, wanted: &str) -> ValidationError {
 
 /// Prepends a field name to an error's path.
 #[cold]
-pub(crate) fn in_field(name: &str, mut misfit: ValidationError) -> ValidationError {
-    misfit.field = misfit.field.map(|field| {
+pub(crate) fn in_field(name: &str, mut violation: ValidationError) -> ValidationError {
+    violation.field = violation.field.map(|field| {
         let dot = if field.is_empty() || field.starts_with('[') { "" } else { "." };
         let mut path = format!("{name}{dot}{field}");
         if path.len() > PATH_BYTES_MAX {
@@ -33,13 +33,13 @@ pub(crate) fn in_field(name: &str, mut misfit: ValidationError) -> ValidationErr
         }
         path
     });
-    misfit
+    violation
 }
 
 /// Prepends an array index to an error's path.
 #[cold]
-pub(crate) fn in_element(index: usize, misfit: ValidationError) -> ValidationError {
-    in_field(&format!("[{index}]"), misfit)
+pub(crate) fn in_element(index: usize, violation: ValidationError) -> ValidationError {
+    in_field(&format!("[{index}]"), violation)
 }
 
 /// Increments `depth`, and enforces the nesting limit.
@@ -55,11 +55,11 @@ fn too_deep() -> ValidationError {
 
 /// Replaces the error if the payload looks like JSON, which is the most common cause.
 #[cold]
-pub(crate) fn or_json(payload: &[u8], format: &str, misfit: ValidationError) -> ValidationError {
+pub(crate) fn or_json(payload: &[u8], format: &str, violation: ValidationError) -> ValidationError {
     let rest = payload.strip_prefix(b"{").map(|rest| &rest[..rest.len().min(64)]);
     match rest.map(<[u8]>::trim_ascii_start) {
         Some([b'"' | b'}', ..]) => fault(format!("looks like JSON, but must be {format}")),
-        _ => misfit,
+        _ => violation,
     }
 }
 

@@ -64,7 +64,7 @@ impl Checks {
     }
 
     /// Runs [`Self::examine`], then [`CheckResults::conclude`].
-    pub fn judge(
+    pub fn evaluate(
         &self,
         message: &Message,
         context: &Context,
@@ -188,7 +188,7 @@ impl CheckResults<'_> {
                     self.kept_at.push(topic);
                 }
             }
-            Err(misfit) => self.fail(position, topic, misfit.reason()),
+            Err(violation) => self.fail(position, topic, violation.reason()),
         }
     }
 
@@ -292,7 +292,7 @@ impl CheckResults<'_> {
         {
             // An earlier transformation may have converted the payload to JSON.
             Some(Err(_)) if made.payload != original.payload && !meter.has_refused() => Ok(None),
-            decoded => decoded.transpose().map_err(|misfit| EvalError::new(misfit.reason())),
+            decoded => decoded.transpose().map_err(|violation| EvalError::new(violation.reason())),
         };
         let context = Context { rule: schema.name(), schemas: Some(self.schemas), ..*context };
         let change =
@@ -322,11 +322,13 @@ impl CheckResults<'_> {
         }
         let kept = self.kept_at.len();
         let covering = self.schemas.covering(&made.topic);
-        let mut is_judged = vec![false; self.schemas.all().len()];
-        let judged = self.passed.iter().map(|passed| passed.schema);
-        judged.chain(self.failures.iter().map(|it| it.schema)).for_each(|at| is_judged[at] = true);
+        let mut is_evaluated = vec![false; self.schemas.all().len()];
+        let evaluated = self.passed.iter().map(|passed| passed.schema);
+        evaluated
+            .chain(self.failures.iter().map(|it| it.schema))
+            .for_each(|at| is_evaluated[at] = true);
         if !(made.retain && made.payload.is_empty()) {
-            for &position in covering.iter().filter(|position| !is_judged[**position]) {
+            for &position in covering.iter().filter(|position| !is_evaluated[**position]) {
                 self.check(position, &made.topic, &made.payload);
             }
         }

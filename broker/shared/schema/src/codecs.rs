@@ -47,9 +47,9 @@ impl Schemas {
                     return Ok(DecodedPayload { schema, version: version.number, format, value });
                 }
                 Ok(None) => {}
-                Err(misfit) => {
+                Err(violation) => {
                     first_reason.get_or_insert_with(|| {
-                        format!("schema {}: {}", schema.name(), misfit.reason().reveal())
+                        format!("schema {}: {}", schema.name(), violation.reason().reveal())
                     });
                 }
             }
@@ -86,7 +86,7 @@ impl Schemas {
         if schema.problem().is_some() {
             return Err(error(" can't be compiled on this broker"));
         }
-        let unfit = |misfit: ValidationError| EvalError::new(misfit.reason().at(error("")));
+        let unfit = |violation: ValidationError| EvalError::new(violation.reason().at(error("")));
         let is_declared = std::cell::Cell::new(false);
         let attempt = |version: &Version| {
             let is_protobuf = schema.spec().versions[version.index].protobuf.is_some();
@@ -105,8 +105,8 @@ impl Schemas {
             Ok(Some((_, result))) => Ok(Ok(result)),
             Ok(None) => Err(error(" has no version")),
             Err(_) if !is_declared.get() => Err(error(" declares no message of that name")),
-            Err(misfit) if coding.meter.has_refused() => Err(unfit(misfit)),
-            Err(misfit) => Ok(Err(unfit(misfit))),
+            Err(violation) if coding.meter.has_refused() => Err(unfit(violation)),
+            Err(violation) => Ok(Err(unfit(violation))),
         }
     }
 }

@@ -8,11 +8,11 @@ use crate::schema::{Schema, SchemaError, Version, path_of};
 impl Schema {
     /// Checks each version against the compatibility mode. Returns warnings about changes that may
     /// break a reader, followed by [`Self::doubts`]. A new version is also compared with the
-    /// applied schema, `in_force`.
+    /// applied schema, `in_effect`.
     ///
     /// # Errors
     /// The first incompatible version, with the breaking change.
-    pub fn compatibility(&self, in_force: Option<&Self>) -> Result<Vec<String>, SchemaError> {
+    pub fn compatibility(&self, in_effect: Option<&Self>) -> Result<Vec<String>, SchemaError> {
         use Compatibility as C;
         let (is_backward, is_forward, is_transitive) = match self.spec().compatibility {
             C::None => return Ok(self.doubts()),
@@ -27,7 +27,7 @@ impl Schema {
         for (at, new) in self.versions.iter().enumerate().rev() {
             let count = if is_transitive { usize::MAX } else { 1 };
             let own = self.versions[at + 1..].iter().take(count);
-            let former = in_force.map(|in_force| self.former(new, in_force, count));
+            let former = in_effect.map(|in_effect| self.former(new, in_effect, count));
             for old in own.chain(former.into_iter().flatten()) {
                 let ways = [(is_backward, "backward", new, old), (is_forward, "forward", old, new)];
                 for (_, way, reader, writer) in ways.into_iter().filter(|(is_due, ..)| *is_due) {
@@ -55,16 +55,18 @@ impl Schema {
     }
 
     /// The applied versions that this edit removes or changes, among the `count` before `new`.
-    fn former<'a>(&self, new: &Version, in_force: &'a Self, count: usize) -> Vec<&'a Version> {
-        let is_new = |version: &Version| in_force.version(version.number).is_none();
+    fn former<'a>(&self, new: &Version, in_effect: &'a Self, count: usize) -> Vec<&'a Version> {
+        let is_new = |version: &Version| in_effect.version(version.number).is_none();
         if !is_new(new) {
             return Vec::new();
         }
         let is_earlier = |version: &&Version| version.number < new.number;
-        let mut earlier: Vec<_> = in_force.versions.iter().filter(is_earlier).take(count).collect();
+        let mut earlier: Vec<_> =
+            in_effect.versions.iter().filter(is_earlier).take(count).collect();
         if earlier.is_empty() {
             // Choosing a lower version number must not bypass the check.
-            let removed = in_force.versions.iter().filter(|old| self.version(old.number).is_none());
+            let removed =
+                in_effect.versions.iter().filter(|old| self.version(old.number).is_none());
             earlier.extend(removed.take(count));
         }
         let mut other_new = self.versions.iter().filter(is_earlier).filter(|it| is_new(it));
@@ -72,7 +74,7 @@ impl Schema {
         earlier.retain(|old| {
             let is_kept = self
                 .version(old.number)
-                .is_some_and(|own| self.definition(own) == in_force.definition(old));
+                .is_some_and(|own| self.definition(own) == in_effect.definition(old));
             let has_one_between = nearest_new
                 .is_some_and(|between| old.number < between.number || old.number > new.number);
             !is_kept && !has_one_between

@@ -35,9 +35,11 @@ pub fn try_draft(
     let (name, topics) = (spec.name.clone(), spec.topics.clone());
     let alone = SchemaSpec { name, topics, versions, ..SchemaSpec::default() };
     let draft = Schema::compile(&alone).map_err(|error| error.mistake)?;
-    let misfit = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
-    let misfits =
-        samples.iter().map(|sample| Some(misfit(sample)?.reason().reveal().to_owned())).collect();
+    let violation = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
+    let misfits = samples
+        .iter()
+        .map(|sample| Some(violation(sample)?.reason().reveal().to_owned()))
+        .collect();
     let mut result = SchemaTestResult { misfits, warnings: draft.doubts(), ..Default::default() };
     let Some(before) = before else { return Ok(result) };
     match Schema::compile(spec).and_then(|whole| whole.compatibility(Some(before))) {

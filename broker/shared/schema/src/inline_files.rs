@@ -39,7 +39,7 @@ pub fn fill(
 /// Adds the imported files under the directory. The compiler reports missing imports.
 fn add_imports(
     schema: &mut ProtobufSchema,
-    folder: &Path,
+    dir: &Path,
     is_file: &dyn Fn(&Path) -> bool,
     read: Read,
 ) -> Result<(), String> {
@@ -47,7 +47,7 @@ fn add_imports(
     let mut wanted: Vec<_> = texts.flat_map(|text| imports_of(text)).collect();
     while let Some(name) = wanted.pop() {
         let is_below = Path::new(&name).components().all(|it| matches!(it, Component::Normal(_)));
-        let path = folder.join(&name);
+        let path = dir.join(&name);
         if is_below && !schema.imports.contains_key(&name) && is_file(&path) {
             let text = decode(read(&path)?);
             wanted.extend(imports_of(&text));

@@ -176,13 +176,13 @@ pub(crate) fn first_fit<'v, T>(
 ) -> Result<Option<(&'v Version, T)>, ValidationError> {
     let mut closest: Option<ValidationError> = None;
     for version in versions {
-        let misfit = match attempt(version) {
+        let violation = match attempt(version) {
             Ok(result) => return Ok(Some((version, result))),
-            Err(misfit) if meter.has_refused() => return Err(misfit),
-            Err(misfit) => misfit,
+            Err(violation) if meter.has_refused() => return Err(violation),
+            Err(violation) => violation,
         };
-        if closest.as_ref().is_none_or(|it| it.progress() < misfit.progress()) {
-            closest = Some(misfit);
+        if closest.as_ref().is_none_or(|it| it.progress() < violation.progress()) {
+            closest = Some(violation);
         }
     }
     closest.map_or(Ok(None), Err)

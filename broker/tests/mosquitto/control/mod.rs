@@ -26,7 +26,7 @@ fn document(form: DocumentForm) -> String {
 }
 
 /// The files of a stand-alone broker with the plugin and these further lines.
-fn folder(lines: &str) -> Mosquitto {
+fn dir(lines: &str) -> Mosquitto {
     let broker = Mosquitto::new();
     broker.write("m.conf", &format!("user root\nlistener PORT 127.0.0.1\n{PLUGIN}{lines}"));
     broker

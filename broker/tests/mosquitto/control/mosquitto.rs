@@ -48,13 +48,13 @@ impl Reference {
 
 fn plugin() -> Option<PathBuf> {
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
-    let folders = [&debian, "/usr/lib", "/usr/lib64", "/usr/local/lib"].into_iter();
-    folders.map(|at| Path::new(at).join("mosquitto_dynamic_security.so")).find(|at| at.exists())
+    let dirs = [&debian, "/usr/lib", "/usr/lib64", "/usr/local/lib"].into_iter();
+    dirs.map(|at| Path::new(at).join("mosquitto_dynamic_security.so")).find(|at| at.exists())
 }
 
 /// A stand-alone broker on the file of `mosquitto_ctrl dynsec init`.
 fn initialised() -> Option<Mosquitto> {
-    let mut broker = folder("");
+    let mut broker = dir("");
     let mut init = Command::new("mosquitto_ctrl");
     init.args(["dynsec", "init", "rights.json", "admin", "secret"]).current_dir(&broker.directory);
     if plugin().is_none() || init.output().is_err() {

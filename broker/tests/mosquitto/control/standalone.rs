@@ -11,7 +11,7 @@ use super::*;
 use crate::support::client::{PUBACK, connect_with_will, publish_qos1};
 
 fn started(lines: &str) -> (Mosquitto, Client) {
-    let mut broker = folder(lines);
+    let mut broker = dir(lines);
     broker.write("rights.json", &document(DocumentForm::V2_1));
     broker.start(&["-c", "m.conf"]);
     let admin = administrator(broker.address);
@@ -74,12 +74,12 @@ fn an_unusable_entry_survives_a_change_in_a_copy_that_the_log_names() {
 
 #[test]
 fn a_missing_file_is_created_with_a_given_password_or_with_random_ones() {
-    let mut broker = folder("plugin_opt_password_init_file first\n");
+    let mut broker = dir("plugin_opt_password_init_file first\n");
     broker.write("first", "secret \r\nignored\n");
     broker.start(&["-c", "m.conf"]);
     assert_eq!(administrator(broker.address).ok("listClients")["clients"], json!(["admin"]));
 
-    let mut broker = folder("");
+    let mut broker = dir("");
     assert!(broker.command(&["-c", "m.conf", "--test-config"]).output().unwrap().status.success());
     let short = broker.command(&["-c", "m.conf"]).env("MOSQUITTO_DYNSEC_PASSWORD", "a").output();
     assert!(String::from_utf8(short.unwrap().stderr).unwrap().contains("needs 12 characters"));
@@ -234,7 +234,7 @@ fn a_client_that_is_deleted_and_created_in_one_message_loses_its_session() {
 
 #[test]
 fn commands_work_beside_a_password_file_and_an_acl_file() {
-    let mut broker = folder("password_file passwords\nacl_file acl\n");
+    let mut broker = dir("password_file passwords\nacl_file acl\n");
     broker.write("rights.json", &document(DocumentForm::V2_1));
     let hash = format!("$7$101${}${}==", "A".repeat(16), "A".repeat(86));
     broker.write("passwords", &format!("bob:{hash}\n"));

@@ -42,8 +42,8 @@ fn encoded(json: &str) -> Vec<u8> {
 #[test]
 fn python_writes_the_same_sparkplug_payloads_as_these_tests() {
     let Some(python) = test_kit::tool("python/bin/python") else { return };
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rules/sparkplug");
-    let output = Command::new(python).current_dir(folder).arg("encode.py").args(PAYLOADS).output();
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/rules/sparkplug");
+    let output = Command::new(python).current_dir(dir).arg("encode.py").args(PAYLOADS).output();
     let output = output.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let ours = PAYLOADS.map(|json| STANDARD.encode(encoded(json)));

@@ -9,7 +9,7 @@ fn post(site: &Site, options: &str) -> super::Answer {
 #[test]
 fn a_request_is_read_in_every_usual_form_and_for_every_usual_key() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "request d d-1; sed 's/$/\\r/' d.b64 > crlf.b64; sed 's/$/\\r/' d.pem > crlf.pem; \
          tr -d '\\n' < d.b64 > line.b64; openssl req -in d.pem -text > text.pem",
     );
@@ -19,7 +19,7 @@ fn a_request_is_read_in_every_usual_form_and_for_every_usual_key() {
     post(&site, "-d @d.pem").is(200, "");
     post(&site, "-H 'Transfer-Encoding: chunked' --data-binary @d.b64").is(200, "");
     for key in ["rsa:2048", "ed25519", "ec -pkeyopt ec_paramgen_curve:P-384"] {
-        site.folder.run(&format!("request d d-1 -newkey {key}"));
+        site.dir.run(&format!("request d d-1 -newkey {key}"));
         site.enrol("d", WITH_TOKEN).is(200, "");
         site.log_in("d").unwrap().ping();
     }
@@ -28,7 +28,7 @@ fn a_request_is_read_in_every_usual_form_and_for_every_usual_key() {
 #[test]
 fn a_bad_request_is_told_what_to_change() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "request d d-1; request weak d-1 -newkey rsa:1024; request two d-1/CN=d-2; \
          request level 'a\\/b'; request wild 'd#'; request system '$SYS'; \
          openssl req -new -key d.key -subj /O=works -out nameless.pem; \
@@ -36,10 +36,10 @@ fn a_bad_request_is_told_what_to_change() {
          head -c 100 d.b64 > cut.b64; echo 'not base64!' > words; : > empty; \
          head -c 200000 /dev/zero > long; head -c 20000000 /dev/zero > huge",
     );
-    let mut altered = std::fs::read(site.folder.path("d.der")).unwrap();
+    let mut altered = std::fs::read(site.dir.path("d.der")).unwrap();
     let name = altered.windows(3).position(|part| part == b"d-1").unwrap();
     altered[name] = b'e';
-    std::fs::write(site.folder.path("altered.der"), altered).unwrap();
+    std::fs::write(site.dir.path("altered.der"), altered).unwrap();
     for (file, status, text) in [
         ("altered.der", 400, "cannot verify the request's signature"),
         ("weak.b64", 400, "RSA of 2048"),

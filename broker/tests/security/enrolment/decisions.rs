@@ -130,13 +130,13 @@ fn a_wrong_line_of_the_token_file_is_named_and_not_quoted() {
 fn a_token_file_that_is_cut_anywhere_allows_no_more_than_the_whole_one() {
     let whole = "token-of-the-north name=*.north expires=2030-01-31T00:00:00+10:00\r\n\
                  token-of-one-device name=d-17 # its line break is lost";
-    let rights = |text| {
+    let permissions = |text| {
         let lines = broker_config::token_lines(text).unwrap_or_default();
         lines.iter().map(|line| (line.names, line.expires_at)).collect::<Vec<_>>()
     };
-    assert_eq!(rights(whole).len(), 2);
+    assert_eq!(permissions(whole).len(), 2);
     for end in 0..whole.len() {
-        assert!(rights(whole).starts_with(&rights(&whole[..end])), "{}", &whole[..end]);
+        assert!(permissions(whole).starts_with(&permissions(&whole[..end])), "{}", &whole[..end]);
     }
 }
 

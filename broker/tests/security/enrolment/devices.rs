@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use test_kit::Openssl;
 
-use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
+use super::{Directory, Site, TOKEN, WITH_TOKEN, showing};
 use crate::support::client::DISCONNECT;
 use crate::support::eventually;
 
@@ -17,17 +17,17 @@ fn a_device_enrols_with_a_token_logs_in_and_renews() {
     let answer = site.curl("cacerts", "");
     assert!(answer.head.contains("Content-Type: application/pkcs7-mime"), "{answer:?}");
     site.store("fetched");
-    assert!(site.folder.read("fetched.crt").contains(&site.folder.read("enrolment.crt")));
+    assert!(site.dir.read("fetched.crt").contains(&site.dir.read("enrolment.crt")));
     site.curl("csrattrs", "").is(204, "");
 
-    site.folder.run("request first d-1; request second d-1; request other d-2");
+    site.dir.run("request first d-1; request second d-1; request other d-2");
     let challenge = site.enrol("first", "");
     challenge.is(401, "send a token");
     assert!(challenge.head.contains("Basic realm="), "{challenge:?}");
     site.enrol("first", WITH_TOKEN).is(200, "");
-    site.folder.run("openssl verify -purpose sslclient -CAfile fetched.crt first.crt");
+    site.dir.run("openssl verify -purpose sslclient -CAfile fetched.crt first.crt");
     let line = site.broker.process.log("a device has enrolled");
-    let serial = site.folder.run("openssl x509 -in first.crt -noout -serial").to_lowercase();
+    let serial = site.dir.run("openssl x509 -in first.crt -noout -serial").to_lowercase();
     assert_eq!(serial.trim(), format!("serial={}", line["serial"].as_str().unwrap()));
     assert!(line["name"] == "d-1" && line["by"] == "token" && line["token_line"] == 1, "{line}");
     let mut client = site.log_in("first").unwrap();
@@ -47,7 +47,7 @@ fn a_device_enrols_with_a_token_logs_in_and_renews() {
 #[test]
 fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "request made d-1/CN=Pumps; sign made factory; ca stranger; request foreign d-1; \
          sign foreign stranger; request own d-1; request other d-2",
     );
@@ -62,7 +62,7 @@ fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
 #[test]
 fn a_request_may_be_signed_with_sha_512_and_have_its_name_in_any_string_type() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "printf '[req]\\ndistinguished_name=d\\nstring_mask=MASK:0x800\\n[d]\\n' > bmp.conf
         request first d-1 $EC -sha512 -config bmp.conf",
     );
@@ -72,10 +72,10 @@ fn a_request_may_be_signed_with_sha_512_and_have_its_name_in_any_string_type() {
 
 #[test]
 fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(dir) = Directory::new() else { return };
     let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
-    folder.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
-    let site = Site::with(folder, |raw| {
+    dir.run(&format!("cp {}* .; request one d-1; request two d-2", works.path("d-").display()));
+    let site = Site::with(dir, |raw| {
         let enrolment = raw.enrolment.as_mut().unwrap();
         enrolment.factory_ca_file = Some(works.path("ca.crt"));
         enrolment.factory_crl_file = Some(works.path("a.pem"));
@@ -114,23 +114,23 @@ fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
 #[test]
 fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_token() {
     let Some(site) = Site::new() else { return };
-    let key = rcgen::KeyPair::from_pem(&site.folder.read("enrolment.key")).unwrap();
-    let issuer = rcgen::Issuer::from_ca_cert_pem(&site.folder.read("enrolment.crt"), key).unwrap();
+    let key = rcgen::KeyPair::from_pem(&site.dir.read("enrolment.key")).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&site.dir.read("enrolment.crt"), key).unwrap();
     let (mut params, key) =
         (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
     params.distinguished_name.push(rcgen::DnType::CommonName, "d-1");
     params.not_after = rcgen::date_time_ymd(2020, 1, 1);
     let certificate = params.signed_by(&key, &issuer).unwrap();
-    std::fs::write(site.folder.path("old.crt"), certificate.pem()).unwrap();
-    std::fs::write(site.folder.path("old.key"), key.serialize_pem()).unwrap();
-    site.folder.run("request new d-1");
+    std::fs::write(site.dir.path("old.crt"), certificate.pem()).unwrap();
+    std::fs::write(site.dir.path("old.key"), key.serialize_pem()).unwrap();
+    site.dir.run("request new d-1");
     site.reenrol("new", &showing("old")).is(403, "expired at");
     site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
 }
 
 /// Revokes a certificate by its serial number and issuer. The request does not name its key.
 fn revoke(site: &Site, file: &str) {
-    let der = CertificateDer::from_pem_file(site.folder.path(file)).unwrap();
+    let der = CertificateDer::from_pem_file(site.dir.path(file)).unwrap();
     let certificates = vec![Revocation::of_certificate(&der, Reason::KeyCompromise).unwrap()];
     let body = serde_json::json!(RevokeRequest { certificates, no_wait: false }).to_string();
     eventually("the revocation is enforced", || {
@@ -142,9 +142,9 @@ fn revoke(site: &Site, file: &str) {
 #[test]
 fn a_revoked_key_is_not_signed_again_and_its_other_certificate_renews_nothing() {
     let Some(site) = Site::new() else { return };
-    site.folder.run("request d d-1; request next d-1");
+    site.dir.run("request d d-1; request next d-1");
     site.enrol("d", WITH_TOKEN).is(200, "");
-    site.folder.run("cp d.crt first.crt");
+    site.dir.run("cp d.crt first.crt");
     site.reenrol("d", &showing("d")).is(200, "");
     revoke(&site, "first.crt");
     site.enrol("d", WITH_TOKEN).is(403, "the key of this request is revoked");
@@ -156,7 +156,7 @@ fn a_revoked_key_is_not_signed_again_and_its_other_certificate_renews_nothing() 
 #[test]
 fn a_revoked_certificate_gets_no_successor() {
     let Some(site) = Site::new() else { return };
-    site.folder.run("request made d-1; sign made factory; request d d-1; request next d-1");
+    site.dir.run("request made d-1; sign made factory; request d d-1; request next d-1");
     site.enrol("d", &showing("made")).is(200, "");
     let client = site.log_in("d");
     revoke(&site, "d.crt");
@@ -171,12 +171,12 @@ fn a_revoked_certificate_gets_no_successor() {
 #[test]
 fn only_the_key_and_the_name_are_taken_from_a_request() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "request greedy d-1/O=admins $EC -addext basicConstraints=CA:TRUE \
          -addext subjectAltName=DNS:localhost -addext extendedKeyUsage=serverAuth",
     );
     site.enrol("greedy", &format!("-H 'Authorization: Bearer {TOKEN}'")).is(200, "");
-    let text = site.folder.run("openssl x509 -in greedy.crt -noout -text");
+    let text = site.dir.run("openssl x509 -in greedy.crt -noout -text");
     assert!(text.contains("CA:FALSE") && text.contains("Client Authentication"), "{text}");
     for unwanted in ["admins", "localhost", "Server Authentication"] {
         assert!(!text.contains(unwanted), "{text}");
@@ -186,21 +186,21 @@ fn only_the_key_and_the_name_are_taken_from_a_request() {
 #[test]
 fn an_enrolled_device_never_becomes_an_own_user() {
     let Some(site) = Site::new() else { return };
-    site.folder.run("request namesake pump");
+    site.dir.run("request namesake pump");
     site.enrol("namesake", WITH_TOKEN).is(200, "");
     assert_eq!(site.log_in("namesake").err(), Some(0x87));
 
-    let folder = Folder::new().unwrap();
-    let ca = folder.path("enrolment.crt");
-    let site = Site::with(folder, |raw| raw.tls.as_mut().unwrap().client_ca = Some(ca.clone()));
-    site.folder.run("request namesake pump");
+    let dir = Directory::new().unwrap();
+    let ca = dir.path("enrolment.crt");
+    let site = Site::with(dir, |raw| raw.tls.as_mut().unwrap().client_ca = Some(ca.clone()));
+    site.dir.run("request namesake pump");
     site.enrol("namesake", WITH_TOKEN).is(503, "Use a separate CA for enrolment");
 }
 
 #[test]
 fn limits_answer_429_with_the_time_to_wait() {
-    let Some(folder) = Folder::new() else { return };
-    let site = Site::with(folder, |raw| {
+    let Some(dir) = Directory::new() else { return };
+    let site = Site::with(dir, |raw| {
         let enrolment = raw.enrolment.as_mut().unwrap();
         enrolment.names = vec!["d-*".into()];
         enrolment.limits = EnrolmentLimits {
@@ -209,7 +209,7 @@ fn limits_answer_429_with_the_time_to_wait() {
             ..EnrolmentLimits::default()
         };
     });
-    site.folder.run("request one d-1; request made d-2; sign made factory; request odd valve");
+    site.dir.run("request one d-1; request made d-2; sign made factory; request odd valve");
     site.enrol("odd", WITH_TOKEN).is(403, "common name is not allowed");
     site.enrol("one", WITH_TOKEN).is(200, "");
     let again = site.enrol("one", WITH_TOKEN);
@@ -233,7 +233,7 @@ fn strongswan_enrols_and_renews() {
         format!("--url https://{} --cacert server.crt", site.address),
         "--cacert fetched.crt --outform pem",
     );
-    site.folder.run(&format!(
+    site.dir.run(&format!(
         "request first d-1; request second d-1
          pki --estca {url} --caout fetched.crt --outform pem
          pki --est {url} {ask} --in first.der --userpass d:{TOKEN} > first.crt
@@ -245,10 +245,9 @@ fn strongswan_enrols_and_renews() {
 #[test]
 fn the_setting_decides_on_line_breaks_for_every_client() {
     for (line_breaks, options) in [(true, "-H User-Agent:"), (false, "")] {
-        let Some(folder) = Folder::new() else { return };
-        let site = Site::with(folder, |raw| {
-            raw.enrolment.as_mut().unwrap().line_breaks = Some(line_breaks)
-        });
+        let Some(dir) = Directory::new() else { return };
+        let site =
+            Site::with(dir, |raw| raw.enrolment.as_mut().unwrap().line_breaks = Some(line_breaks));
         let answer = site.curl("cacerts", options);
         answer.is(200, "MII");
         assert_eq!(answer.body.contains('\n'), line_breaks);

@@ -1,6 +1,6 @@
 //! Enrolment files that are late, changed, corrupt or in different formats.
 
-use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
+use super::{Directory, Site, TOKEN, WITH_TOKEN, showing};
 use crate::support::eventually;
 use crate::support::standalone::Standalone;
 
@@ -17,16 +17,16 @@ fn until_status(status: u16, mut ask: impl FnMut() -> super::Answer) {
 
 #[test]
 fn tokens_change_without_a_restart_and_a_broken_file_changes_nothing() {
-    let Some(folder) = Folder::new() else { return };
-    let site = Site::with(folder, |raw| {
+    let Some(dir) = Directory::new() else { return };
+    let site = Site::with(dir, |raw| {
         raw.enrolment.as_mut().unwrap().limits.failures_per_address_per_minute = 100_000;
     });
-    site.folder.run("request d d-1; echo hunter2 >> tokens");
+    site.dir.run("request d d-1; echo hunter2 >> tokens");
     until_error(&site, "line 2: a token must have at least 16");
     assert_eq!(site.broker.metric("enrolment_reload_failed"), 1);
     site.enrol("d", WITH_TOKEN).is(200, "");
 
-    site.folder.run(
+    site.dir.run(
         "digest=$(printf the-second-token | openssl dgst -sha256 -r | cut -c1-64 | tr a-f A-F)
          printf '\\357\\273\\277# pumps\\r\\nsha256:%s name=d-*\\r\\n' $digest > new; mv new tokens",
     );
@@ -38,38 +38,38 @@ fn tokens_change_without_a_restart_and_a_broken_file_changes_nothing() {
 
 #[test]
 fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run("mv enrolment.key late.key; cp enrolment.crt previous.crt; request d d-1");
-    let previous = folder.path("previous.crt");
-    let site = Site::with(folder, |raw| {
+    let Some(dir) = Directory::new() else { return };
+    dir.run("mv enrolment.key late.key; cp enrolment.crt previous.crt; request d d-1");
+    let previous = dir.path("previous.crt");
+    let site = Site::with(dir, |raw| {
         raw.enrolment.as_mut().unwrap().previous_ca_file = Some(previous.clone());
     });
     let early = site.enrol("d", WITH_TOKEN);
     early.is(503, "missing or invalid");
     assert!(early.head.contains("Retry-After: 10"), "{early:?}");
-    site.folder.run("mv late.key enrolment.key");
+    site.dir.run("mv late.key enrolment.key");
     until_status(200, || site.enrol("d", WITH_TOKEN));
 
     // The next CA has an RSA key in PKCS #1, and ends before a certificate would.
-    site.folder.run(
+    site.dir.run(
         "openssl genrsa -traditional -out next.key 2048
          openssl req -x509 -new -key next.key -subj /O=works/CN=next -days 1 -out next.crt
          cp next.key enrolment.key",
     );
     until_error(&site, "the key does not match the certificate");
     site.enrol("d", WITH_TOKEN).is(200, "");
-    site.folder.run("openssl verify -CAfile previous.crt d.crt; cp next.crt enrolment.crt");
+    site.dir.run("openssl verify -CAfile previous.crt d.crt; cp next.crt enrolment.crt");
     eventually("the next CA", || site.broker.metric("enrolment_reload_failed") == 0);
     site.reenrol("d", &showing("d")).is(200, "");
-    site.folder.run("openssl verify -CAfile next.crt d.crt");
-    let end = |file| site.folder.run(&format!("openssl x509 -in {file}.crt -noout -enddate"));
+    site.dir.run("openssl verify -CAfile next.crt d.crt");
+    let end = |file| site.dir.run(&format!("openssl x509 -in {file}.crt -noout -enddate"));
     assert_eq!(end("d"), end("next"));
 }
 
 #[test]
 fn the_issuer_of_the_ca_vouches_for_no_renewal() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run(
+    let Some(dir) = Directory::new() else { return };
+    dir.run(
         "ca company; request enrolment devices; echo basicConstraints=CA:TRUE > extensions
          openssl x509 -req -in enrolment.pem -CA company.crt -CAkey company.key -days 30 \
            -extfile extensions | cat - company.crt > enrolment.crt
@@ -77,7 +77,7 @@ fn the_issuer_of_the_ca_vouches_for_no_renewal() {
          openssl x509 -req -in laptop.pem -CA company.crt -CAkey company.key -days 30 \
            -extfile extensions -out laptop.crt",
     );
-    let site = Site::with(folder, |_| {});
+    let site = Site::with(dir, |_| {});
     site.reenrol("d", &showing("laptop")).is(403, "not from a trusted CA");
     site.enrol("d", WITH_TOKEN).is(200, "");
     site.reenrol("d", &showing("d")).is(200, "");
@@ -85,14 +85,14 @@ fn the_issuer_of_the_ca_vouches_for_no_renewal() {
 
 #[test]
 fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run(
+    let Some(dir) = Directory::new() else { return };
+    dir.run(
         "openssl req -x509 -new -nodes $EC -keyout server.key -out server.crt -subj /CN=broker \
            -addext subjectAltName=IP:127.0.0.1
          request d d-1; sign d factory",
     );
     let broker = |ca: &str| {
-        let path = |name: &str| folder.path(name);
+        let path = |name: &str| dir.path(name);
         let mut broker = Standalone::new(&format!(
             "[tls]\nserver_certificate = {:?}\nserver_key = {:?}\n[enrolment]\n\
              listen = '127.0.0.1:0'\nca_certificate = {:?}\nca_key = {:?}\ntoken_file = {:?}",
@@ -110,13 +110,13 @@ fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
     let broker = broker("enrolment");
     let line: serde_json::Value = serde_json::from_str(&broker.log("serving enrolment")).unwrap();
     let address = line["address"].as_str().unwrap().to_owned();
-    until_status(200, || folder.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
+    until_status(200, || dir.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
 }
 
 #[test]
 fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
-    let Some(folder) = Folder::new() else { return };
-    let site = Site::with(folder, |raw| {
+    let Some(dir) = Directory::new() else { return };
+    let site = Site::with(dir, |raw| {
         raw.enrolment.as_mut().unwrap().limits.per_name_per_hour = 1;
     });
     // Without -e, as in a terminal.
@@ -124,15 +124,15 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
         let page = include_str!("../../../../docs/guides/enrolment.md");
         let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
         let block = blocks.find(|block| block.contains(operation)).unwrap();
-        std::fs::write(site.folder.path("block"), block).unwrap();
-        site.folder.run(&format!(
+        std::fs::write(site.dir.path("block"), block).unwrap();
+        site.dir.run(&format!(
             "cp server.crt ca.crt
              no_proxy='*' TOKEN={TOKEN} EST=https://{}/.well-known/est sh block 2>&1 || echo FAILED",
             site.address
         ))
     };
     eventually("it enrols", || !run("/simpleenroll").contains("FAILED"));
-    let pair = || ["device.key", "device.crt"].map(|name| site.folder.read(name));
+    let pair = || ["device.key", "device.crt"].map(|name| site.dir.read(name));
     let before = pair();
     for operation in ["/simplereenroll", "/simpleenroll"] {
         let said = run(operation);
@@ -144,12 +144,12 @@ fn the_commands_of_the_manual_show_a_refusal_and_keep_the_key_of_the_device() {
 #[test]
 fn a_certificate_that_is_no_ca_replaces_neither_the_factory_ca_nor_that_of_the_source() {
     let Some(site) = Site::new() else { return };
-    site.folder.run(
+    site.dir.run(
         "request made d-1; sign made factory; request d d-1; cp made.crt new; mv new factory.crt",
     );
     until_error(&site, "factory.crt no longer contains a CA");
     site.enrol("d", &showing("made")).is(200, "");
-    site.folder.run("cp made.crt new; mv new enrolment.crt");
+    site.dir.run("cp made.crt new; mv new enrolment.crt");
     eventually("the source refuses it", || {
         let mut lines = site.broker.process.lines().into_iter();
         lines.find(|line| line.to_string().contains("enrolment.crt no longer contains a CA"))

@@ -38,16 +38,16 @@ sign() { openssl x509 -req -in $1.pem -CA $2.crt -CAkey $2.key -days 30 -out $1.
 "#;
 
 /// The directory with the CAs, tokens and device files.
-struct Folder(Openssl);
+struct Directory(Openssl);
 
-impl Folder {
+impl Directory {
     fn new() -> Option<Self> {
         if !test_kit::has(&["openssl", "curl"]) {
             return None;
         }
-        let folder = Self(Openssl::with_words(FUNCTIONS));
-        folder.run(&format!("ca enrolment; ca factory; echo '{TOKEN} name=*' > tokens"));
-        Some(folder)
+        let dir = Self(Openssl::with_words(FUNCTIONS));
+        dir.run(&format!("ca enrolment; ca factory; echo '{TOKEN} name=*' > tokens"));
+        Some(dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -113,12 +113,12 @@ impl Answer {
 /// A cluster of one broker with enrolment.
 struct Site {
     broker: Broker,
-    folder: Folder,
+    dir: Directory,
     address: String,
 }
 
 /// The own user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
-fn rights() -> Policy {
+fn permissions() -> Policy {
     let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let roles = vec![RoleAssignment::new("pumps")];
@@ -130,26 +130,26 @@ fn rights() -> Policy {
 
 impl Site {
     fn new() -> Option<Self> {
-        Some(Self::with(Folder::new()?, |_| {}))
+        Some(Self::with(Directory::new()?, |_| {}))
     }
 
-    fn with(folder: Folder, change: impl Fn(&mut RawConfig)) -> Self {
+    fn with(dir: Directory, change: impl Fn(&mut RawConfig)) -> Self {
         let mut brokers = Broker::cluster_with(1, |raw| {
-            folder.configure(raw);
+            dir.configure(raw);
             change(raw);
         });
         let broker = brokers.remove(0);
-        broker.change_policy(&policy(&["pump"]), &rights());
-        broker.until_enforced(&rights().revision().to_string());
+        broker.change_policy(&policy(&["pump"]), &permissions());
+        broker.until_enforced(&permissions().revision().to_string());
         broker.until_feature_level(4);
         broker.process.listener("secure");
-        std::fs::write(folder.path("server.crt"), broker.pki.root_pem()).unwrap();
+        std::fs::write(dir.path("server.crt"), broker.pki.root_pem()).unwrap();
         let line = broker.process.log("serving enrolment");
-        Self { address: line["address"].as_str().unwrap().to_owned(), broker, folder }
+        Self { address: line["address"].as_str().unwrap().to_owned(), broker, dir }
     }
 
     fn curl(&self, operation: &str, options: &str) -> Answer {
-        self.folder.curl(&self.address, operation, options)
+        self.dir.curl(&self.address, operation, options)
     }
 
     /// Sends the request `file.b64`, and stores the certificate as `file.crt`.
@@ -164,7 +164,7 @@ impl Site {
 
     fn store(&self, file: &str) {
         let print = "openssl base64 -d -in body | openssl pkcs7 -inform DER -print_certs";
-        self.folder.run(&format!("{print} -out {file}.crt"));
+        self.dir.run(&format!("{print} -out {file}.crt"));
     }
 
     fn enrol(&self, file: &str, credentials: &str) -> Answer {
@@ -177,7 +177,7 @@ impl Site {
 
     /// Logs in over MQTT with `file.crt`. The error is the reason code.
     fn log_in(&self, file: &str) -> Result<Client, u8> {
-        let read = |ending: &str| self.folder.read(&format!("{file}.{ending}"));
+        let read = |ending: &str| self.dir.read(&format!("{file}.{ending}"));
         let tls = self.broker.pki.showing(read("crt"), read("key"));
         let mut client = Client::secure(self.broker.process.listener("secure"), &tls);
         match client.connect(file, None, b"") {

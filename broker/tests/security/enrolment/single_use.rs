@@ -2,7 +2,7 @@
 
 use broker_admin_api::path;
 
-use super::Folder;
+use super::Directory;
 use crate::support::broker::Broker;
 use crate::support::eventually;
 
@@ -10,13 +10,13 @@ const ONCE: &str = "0123456789abcdef-once";
 
 #[test]
 fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run(&format!(
+    let Some(dir) = Directory::new() else { return };
+    dir.run(&format!(
         "echo '{ONCE} name=d-* once' > tokens
          request 0 d-0; request 1 d-1; request 2 d-2; request odd valve"
     ));
-    let brokers = Broker::cluster_with(3, |raw| folder.configure(raw));
-    std::fs::write(folder.path("server.crt"), brokers[0].pki.root_pem()).unwrap();
+    let brokers = Broker::cluster_with(3, |raw| dir.configure(raw));
+    std::fs::write(dir.path("server.crt"), brokers[0].pki.root_pem()).unwrap();
     let address = |broker: &Broker| {
         broker.until_feature_level(4);
         broker.process.log("serving enrolment")["address"].as_str().unwrap().to_owned()
@@ -24,8 +24,7 @@ fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once
     let addresses: Vec<String> = brokers.iter().map(address).collect();
     let ask = |address: &str, file: &str| {
         eventually("the broker decides", || {
-            let answer =
-                folder.curl(address, "simpleenroll", &format!("-u :{ONCE} -d @{file}.b64"));
+            let answer = dir.curl(address, "simpleenroll", &format!("-u :{ONCE} -d @{file}.b64"));
             (answer.status != 503).then_some(answer)
         })
     };
@@ -38,14 +37,14 @@ fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once
              -u :{ONCE} -d @{device}.b64 https://{address}/.well-known/est/simpleenroll &\n"
         )
     });
-    let statuses = folder.run(&(race.collect::<String>() + "wait"));
+    let statuses = dir.run(&(race.collect::<String>() + "wait"));
     assert!(statuses.matches("200").count() <= 1, "{statuses}");
 
     // The winner may repeat its request anywhere, as after a lost answer.
     let devices = ["0", "1", "2"].into_iter();
     let winners: Vec<_> = devices.filter(|file| ask(&addresses[0], file).status == 200).collect();
     let [winner] = winners[..] else { panic!("{winners:?}") };
-    folder.run(&format!("request thief d-{winner}"));
+    dir.run(&format!("request thief d-{winner}"));
     for address in &addresses {
         ask(address, winner).is(200, "");
         ask(address, "thief").is(401, "already been used");

@@ -12,7 +12,7 @@ use test_kit::certificates::{ALWAYS, HOUR, Leaf, params, tls_client};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 
-use super::{Answer, Folder, WITH_TOKEN, showing};
+use super::{Answer, Directory, WITH_TOKEN, showing};
 use crate::support::client::Client;
 use crate::support::clock::Clock;
 
@@ -23,14 +23,14 @@ struct Running {
     store: Arc<TlsStore>,
     _tasks: JoinSet<()>,
     _runtime: Runtime,
-    folder: Folder,
+    dir: Directory,
 }
 
 impl Running {
     /// Adds `lines` to `[enrolment]`. `@` expands to the directory.
-    fn new(folder: Folder, lines: &str) -> Self {
+    fn new(dir: Directory, lines: &str) -> Self {
         Leaf::self_signed(&params(&["localhost", "127.0.0.1"], ALWAYS))
-            .write(folder.0.folder(), "server");
+            .write(dir.0.dir(), "server");
         let text = format!(
             "data_dir = 'd'\n[policy]\n[[listeners]]\nname = 'a'\nprotocol = 'mqtt'\nport = 1883\n\
              acknowledge_plaintext = true\n\
@@ -39,8 +39,7 @@ impl Running {
              ca_key = '@/enrolment.key'\ntoken_file = '@/tokens'\n\
              factory_ca_file = '@/factory.crt'\n{lines}"
         );
-        let config =
-            Config::parse(&text.replace('@', folder.0.folder().to_str().unwrap())).unwrap();
+        let config = Config::parse(&text.replace('@', dir.0.dir().to_str().unwrap())).unwrap();
         let files =
             TlsFiles::new(config.tls.as_ref(), None, "alone").unwrap().with_sources(&config);
         let clock = Arc::new(Clock::of_today());
@@ -51,28 +50,28 @@ impl Running {
         let endpoint = Endpoint::open(&config, &store).unwrap().unwrap();
         let address =
             runtime.block_on(async { endpoint.start(&mut tasks, &store, &gate, None) }).unwrap();
-        Self { address, clock, store, _tasks: tasks, _runtime: runtime, folder }
+        Self { address, clock, store, _tasks: tasks, _runtime: runtime, dir }
     }
 
     /// Sends the request `d.b64` at this second of the clock.
     fn enrol_at(&self, now: i64, credentials: &str) -> Answer {
         self.clock.set(now);
         let options = format!("{credentials} --max-time 60 -d @d.b64");
-        self.folder.curl(&self.address.to_string(), "simpleenroll", &options)
+        self.dir.curl(&self.address.to_string(), "simpleenroll", &options)
     }
 
     /// A connection that has its place, and sends no request.
     fn silent(&self) -> Client {
-        Client::secure(self.address, &tls_client(&self.folder.0.read("server.crt"), None).unwrap())
+        Client::secure(self.address, &tls_client(&self.dir.0.read("server.crt"), None).unwrap())
     }
 }
 
 #[test]
 fn the_limits_reopen_at_the_second_that_they_name() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run("request d d-1");
+    let Some(dir) = Directory::new() else { return };
+    dir.run("request d d-1");
     let limits = "limits = { per_name_per_hour = 1, failures_per_address_per_minute = 1 }";
-    let site = Running::new(folder, limits);
+    let site = Running::new(dir, limits);
     site.enrol_at(0, "-u :a-mistyped-token").is(401, "unknown token");
     site.enrol_at(59, WITH_TOKEN).is(429, "too many invalid tokens");
     site.enrol_at(60, WITH_TOKEN).is(200, "");
@@ -84,9 +83,9 @@ fn the_limits_reopen_at_the_second_that_they_name() {
 
 #[test]
 fn a_factory_certificate_and_the_ca_count_between_their_dates() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run("request d d-1; sign d factory");
-    let site = Running::new(folder, "");
+    let Some(dir) = Directory::new() else { return };
+    dir.run("request d d-1; sign d factory");
+    let site = Running::new(dir, "");
     site.enrol_at(-HOUR, &showing("d")).is(403, "is not valid until");
     site.enrol_at(0, &showing("d")).is(200, "");
     site.enrol_at(31 * 24 * HOUR, &showing("d")).is(403, "expired at");
@@ -95,9 +94,9 @@ fn a_factory_certificate_and_the_ca_count_between_their_dates() {
 
 #[test]
 fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
-    let Some(folder) = Folder::new() else { return };
-    folder.run("request d d-1");
-    let site = Running::new(folder, "limits.connections = 1");
+    let Some(dir) = Directory::new() else { return };
+    dir.run("request d d-1");
+    let site = Running::new(dir, "limits.connections = 1");
     let mut silent = site.silent();
     site.enrol_at(10, WITH_TOKEN).is(200, "");
     silent.until_closed();
@@ -108,12 +107,12 @@ fn a_silent_connection_loses_its_place_to_a_device_and_ends_without_one() {
 
 #[test]
 fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
-    let Some(folder) = Folder::new() else { return };
+    let Some(dir) = Directory::new() else { return };
     let works = Openssl::works("issue d-1; issue d-2; revoke d-2; list a");
     let works = works.path("").display().to_string();
-    folder.run(&format!("cp {works}/d-* {works}/a.pem .; cp {works}/ca.crt factory.crt"));
-    folder.run("request d d-1");
-    let site = Running::new(folder, "factory_crl_file = '@/a.pem'");
+    dir.run(&format!("cp {works}/d-* {works}/a.pem .; cp {works}/ca.crt factory.crt"));
+    dir.run("request d d-1");
+    let site = Running::new(dir, "factory_crl_file = '@/a.pem'");
     let check = || site.store.status().revocation_checks.remove(0);
     site.enrol_at(0, &showing("d-1")).is(200, "");
     site.enrol_at(0, &showing("d-2")).is(403, "or is revoked");

@@ -12,33 +12,33 @@ use rcgen::{KeyPair, PublicKeyData as _, SanType};
 use rustls::ClientConfig;
 use test_kit::certificates::{ALWAYS, Ca, named};
 
-use super::{broker, end_of, explain, may_publish, rights, source, until_outside_users};
+use super::{broker, end_of, explain, may_publish, permissions, source, until_outside_users};
 use crate::support::broker::Broker;
 use crate::support::client::{Client, connect};
 use crate::support::eventually;
 
 struct Factory {
     authority: Ca,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Factory {
     fn new() -> Self {
-        Self { authority: Ca::root("Factory"), folder: tempfile::tempdir().unwrap() }
+        Self { authority: Ca::root("Factory"), dir: tempfile::tempdir().unwrap() }
     }
 
     /// Writes the CA's certificate and its revocation list.
     fn publish(&self, revoked: &[&str]) {
         let serials = revoked.iter().map(|name| name.as_bytes().to_vec());
         let list = self.authority.list(1, serials, ALWAYS).pem().unwrap();
-        std::fs::write(self.folder.path().join("ca.crl"), list).unwrap();
-        std::fs::write(self.folder.path().join("ca.crt"), &self.authority.pem).unwrap();
+        std::fs::write(self.dir.path().join("ca.crl"), list).unwrap();
+        std::fs::write(self.dir.path().join("ca.crt"), &self.authority.pem).unwrap();
     }
 
     fn source(&self) -> RawProvider {
         let certificates = CertificateSource {
-            ca_file: self.folder.path().join("ca.crt"),
-            crl_file: Some(self.folder.path().join("ca.crl")),
+            ca_file: self.dir.path().join("ca.crt"),
+            crl_file: Some(self.dir.path().join("ca.crl")),
             ..CertificateSource::default()
         };
         RawProvider { certificates: Some(certificates), groups: vec!["pumps".into()], ..source(1) }
@@ -157,7 +157,7 @@ fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
         valve.username = "valve".into();
         valve.certificates_since = Some(std::num::NonZeroU32::MAX);
         valve.pinned_key = Some(Digest::of(&key.subject_public_key_info()).into());
-        let others = rights(&["pump"]);
+        let others = permissions(&["pump"]);
         let others = others.records().records().map(|record| (**record).clone());
         let wanted = Policy::from_records(others.chain([Record::Client(valve.clone())])).unwrap();
         let change = before.change(vec![Record::Client(valve)], Vec::new()).unwrap();
@@ -166,7 +166,7 @@ fn a_ca_that_serves_others_too_admits_only_the_keys_that_own_users_pin() {
         broker.until_enforced(&wanted.revision().to_string());
         wanted
     };
-    let first = pin(&rights(&["pump"]), &key);
+    let first = pin(&permissions(&["pump"]), &key);
     let valve = factory.device_with(&broker, "valve", &key);
     for is_resumed in [false, true] {
         let mut client = show(&broker, "secure", &valve).unwrap();
@@ -227,7 +227,7 @@ fn the_aws_device_sdk_connects_with_each_kind_of_certificate_and_with_a_password
     let own = operator_pki::LeafRequest::client("pump", std::time::Duration::from_secs(86_400));
     broker.pki.write_leaf("pump", &own);
 
-    let before = rights(&["pump"]);
+    let before = permissions(&["pump"]);
     let key = KeyPair::from_pem(&works.text("valve.key")).unwrap().subject_public_key_info();
     let mut valve = before.client("pump").unwrap().clone();
     (valve.username, valve.pinned_key) = ("valve".into(), Some(Digest::of(&key).into()));
@@ -241,7 +241,7 @@ fn the_aws_device_sdk_connects_with_each_kind_of_certificate_and_with_a_password
     std::fs::write(works.path("device.py"), include_str!("aws_device.py")).unwrap();
     let results = works.run(&format!(
         "cp ec.* rsa.* valve.* device.py {0}; cd {0}; {1} device.py {2} {3} {4}",
-        broker.pki.folder.display(),
+        broker.pki.dir.display(),
         python.display(),
         broker.process.listener("secure").port(),
         admitted.join(" "),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use test_servers::{Web, hs256};
 
 use super::{
-    begin, broker, cluster, code, end_of, explain, log_in, may_publish, metric, rights, source,
+    begin, broker, cluster, code, end_of, explain, log_in, may_publish, metric, permissions, source,
 };
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect, connect_with, delayed_will, packet};
@@ -175,8 +175,8 @@ fn a_durable_session_and_its_will_keep_their_user_across_brokers() {
     assert_eq!(ann.acknowledged_message(), b"go");
     let (namesake, is_present) = resume(&brokers[0], "any");
     assert!(!is_present, "the user of another source");
-    brokers[0].change_policy(&rights(&["pump"]), &rights(&["pump", "ann"]));
-    brokers[0].until_enforced(&rights(&["pump", "ann"]).revision().to_string());
+    brokers[0].change_policy(&permissions(&["pump"]), &permissions(&["pump", "ann"]));
+    brokers[0].until_enforced(&permissions(&["pump", "ann"]).revision().to_string());
     assert_eq!(end_of(namesake), 0x98);
     assert!(!resume(&brokers[0], "secret").1, "the new own user");
 }

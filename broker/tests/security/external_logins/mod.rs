@@ -25,7 +25,7 @@ fn source(cache_seconds: u32) -> RawProvider {
 }
 
 /// These own users, and the group `pumps`, whose members have `pumps/%u/#`.
-fn rights(own_users: &[&str]) -> Policy {
+fn permissions(own_users: &[&str]) -> Policy {
     let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
     let group = Group {
@@ -43,9 +43,9 @@ fn cluster(size: usize, sources: &[RawProvider]) -> Vec<Broker> {
         raw.authentication = sources.to_vec();
         raw.mqtt.connect_timeout_seconds = 60;
     });
-    brokers[0].change_policy(&policy(&["pump"]), &rights(&["pump"]));
+    brokers[0].change_policy(&policy(&["pump"]), &permissions(&["pump"]));
     for broker in &brokers {
-        broker.until_enforced(&rights(&["pump"]).revision().to_string());
+        broker.until_enforced(&permissions(&["pump"]).revision().to_string());
         until_outside_users(broker);
     }
     brokers

@@ -21,8 +21,8 @@ fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
         leaf
     };
     let stranger = Ca::root("stranger").intermediate("another", ALWAYS);
-    let misfit = good();
-    let misfit = Leaf { chain: format!("{}{}", misfit.alone, stranger.pem), ..misfit };
+    let violation = good();
+    let violation = Leaf { chain: format!("{}{}", violation.alone, stranger.pem), ..violation };
     let lapsed = files.root.intermediate("lapsed", (-DAY, -1));
     let rekeyed = files.root.intermediate("servers", ALWAYS).localhost(ALWAYS);
     let rekeyed = Leaf { chain: format!("{}{}", rekeyed.alone, files.servers.pem), ..rekeyed };
@@ -38,7 +38,7 @@ fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
         (lapsed.localhost(ALWAYS), "has an intermediate, CN=lapsed, that expired at"),
         (files.servers.localhost((HOUR, DAY)), "wait until then, or correct the clock"),
         (files.servers.issue(&only_for(ClientAuth)), "extended key usage has serverAuth"),
-        (misfit, "append the issuing intermediate"),
+        (violation, "append the issuing intermediate"),
         (cut(good(), |leaf| leaf.alone.len()), "append the issuing intermediate"),
         (cut(good(), |leaf| leaf.alone.len() + 200), "truncated"),
         (cut(good(), |leaf| leaf.alone.len() + 14), "truncated"),
@@ -202,7 +202,7 @@ fn a_refused_file_keeps_its_dates_and_holds_up_those_of_no_other() {
 }
 
 #[test]
-fn an_authority_may_be_in_the_file_and_in_the_folder() {
+fn an_authority_may_be_in_the_file_and_in_the_dir() {
     let files = Files::new();
     std::fs::create_dir(files.path("folder")).unwrap();
     files.write("folder/root.pem", &files.root.pem);

@@ -25,7 +25,7 @@ impl Site {
              address = '127.0.0.1'\nport = PORT\nauthentication = ['x509']\n\
              tls.server_certificate = '{0}/localhost.crt'\ntls.server_key = '{0}/localhost.key'\n\
              tls.client_ca = '{0}/ca.crt'\n{lines}",
-            files.folder().display()
+            files.dir().display()
         );
         broker.write("broker.toml", &config);
         broker.start(&["run", "--name", "alone-0", "--config", "broker.toml"]);

@@ -42,7 +42,7 @@ impl Trusted for Ca {
 
 /// The files of a broker, all fit to begin with.
 pub(crate) struct Files {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub(crate) root: Ca,
     /// The intermediate of the server's certificate and the peer's.
     pub(crate) servers: Ca,
@@ -53,8 +53,8 @@ impl Files {
     pub(crate) fn new() -> Self {
         let root = Ca::root("root");
         let servers = root.intermediate("servers", ALWAYS);
-        let folder = tempfile::tempdir().unwrap();
-        let this = Self { folder, root, servers, clock: Arc::default() };
+        let dir = tempfile::tempdir().unwrap();
+        let this = Self { dir, root, servers, clock: Arc::default() };
         this.put("tls", &this.servers.localhost(ALWAYS));
         this.put("peer", &this.servers.localhost(ALWAYS));
         for name in ["client-ca.crt", "admin-ca.crt", "peer-ca.crt"] {
@@ -64,7 +64,7 @@ impl Files {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) {
@@ -72,7 +72,7 @@ impl Files {
     }
 
     pub(crate) fn put(&self, stem: &str, leaf: &Leaf) {
-        leaf.write(self.folder.path(), stem);
+        leaf.write(self.dir.path(), stem);
     }
 
     /// A broker.toml with `lines` appended to `table`. `@` expands to the directory.
@@ -82,7 +82,7 @@ impl Files {
              server_certificate = '@/tls.crt'\nserver_key = '@/tls.key'\n\
              client_ca = '@/client-ca.crt'\n{lines}"
         );
-        let text = text.replace('@', self.folder.path().to_str().unwrap());
+        let text = text.replace('@', self.dir.path().to_str().unwrap());
         Config::parse(&text).map_err(|error| error.to_string())
     }
 

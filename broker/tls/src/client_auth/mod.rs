@@ -91,7 +91,7 @@ impl ClientTrust {
             outside: outside.to_vec(),
             is_required,
             has_hints,
-            judges_chain: true,
+            evaluates_chain: true,
         })
     }
 }
@@ -104,7 +104,7 @@ pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
         outside: Vec::new(),
         is_required: false,
         has_hints: false,
-        judges_chain: false,
+        evaluates_chain: false,
     })
 }
 
@@ -115,7 +115,7 @@ struct Verifier {
     is_required: bool,
     has_hints: bool,
     /// If `false`, only possession of the private key is verified.
-    judges_chain: bool,
+    evaluates_chain: bool,
 }
 
 impl fmt::Debug for Verifier {
@@ -132,7 +132,7 @@ impl Verifier {
         sent: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        if !self.judges_chain {
+        if !self.evaluates_chain {
             return Ok(());
         }
         let now = unix_seconds(now);

@@ -99,8 +99,8 @@ fn take(
     let lists = merge(&old, &download, &checker.authorities(), now)?;
     let bytes: Vec<u8> = lists.iter().map(|list| &list.der[..]).collect::<Vec<_>>().concat();
     if std::fs::read(path).ok().as_ref() != Some(&bytes) {
-        let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-        if let Err(error) = folder.and_then(|()| write_file_atomically(path, &bytes)) {
+        let dir = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+        if let Err(error) = dir.and_then(|()| write_file_atomically(path, &bytes)) {
             let file = path.display();
             tracing::warn!(%file, %error, "applied a CRL, but cannot cache it on disk");
         }

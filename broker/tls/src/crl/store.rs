@@ -64,14 +64,14 @@ impl CrlStore {
     }
 
     /// A postdated CRL applies immediately, but supersedes its predecessor only at its date.
-    fn is_in_force(&self, list: &Crl, now: i64) -> bool {
+    fn is_in_effect(&self, list: &Crl, now: i64) -> bool {
         !self.all().any(|other| other.this_update <= now && other.is_newer_than(list))
     }
 
     /// The active CRLs with verified signatures.
-    pub(crate) fn in_force(&self, now: i64) -> Vec<Arc<Crl>> {
+    pub(crate) fn in_effect(&self, now: i64) -> Vec<Arc<Crl>> {
         let lists =
-            self.all().filter(|list| list.signer().is_some() && self.is_in_force(list, now));
+            self.all().filter(|list| list.signer().is_some() && self.is_in_effect(list, now));
         lists.cloned().collect()
     }
 
@@ -87,7 +87,7 @@ impl CrlStore {
         now: i64,
     ) -> Result<(), CertificateError> {
         let mut lists: Vec<_> = self.all().filter(|list| list.is_of(issuer)).collect();
-        lists.retain(|list| self.is_in_force(list, now));
+        lists.retain(|list| self.is_in_effect(list, now));
         if lists.iter().any(|list| list.serials.contains(serial)) {
             return Err(CertificateError::Revoked);
         }
@@ -205,7 +205,7 @@ impl CrlStore {
                 failure.or_else(|| lists.iter().find_map(|list| unfit(list, authorities)));
             let mut lists: Vec<_> = lists.iter().filter(|list| !is_forged(list)).collect();
             let is_missing = lists.is_empty() && failure.is_some();
-            lists.retain(|list| self.is_in_force(list, now) && !is_over(list));
+            lists.retain(|list| self.is_in_effect(list, now) && !is_over(list));
             let stale = lists.iter().find(|list| list.is_stale(now)).map(|list| self.stale(list));
             RevocationCheck {
                 check: "list".to_owned(),

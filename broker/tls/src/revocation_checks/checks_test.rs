@@ -59,7 +59,7 @@ fn check(
 }
 
 #[test]
-fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
+fn a_stale_list_refuses_all_or_stays_in_effect_as_the_setting_says() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -129,7 +129,7 @@ fn a_distribution_point_may_have_any_form_of_name() {
 }
 
 #[test]
-fn a_bad_download_is_named_and_leaves_the_list_in_force() {
+fn a_bad_download_is_named_and_leaves_the_list_in_effect() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -180,7 +180,7 @@ fn without_a_first_list_the_setting_decides_and_the_alarm_says_how() {
 }
 
 #[test]
-fn a_file_of_a_wrong_signer_leaves_the_list_before_in_force() {
+fn a_file_of_a_wrong_signer_leaves_the_list_before_in_effect() {
     if !test_kit::has(&["openssl"]) {
         return;
     }
@@ -245,7 +245,7 @@ fn the_list_of_an_intermediate_that_only_clients_send_counts_from_its_first_clie
     let (checker, now) = (by_file(&root, &ca.read("a.pem"), None), unix_now());
     assert_eq!(checker.check(&certificate(&ca, "lost"), &[certificate(&ca, "ca")], now), Ok(()));
     checker.trust(&[certificate(&root, "ca")], &Crl::all_of(&ca.read("b.pem")).unwrap());
-    assert_eq!(checker.lists().unwrap().in_force(now)[0].serials.len(), 1);
+    assert_eq!(checker.lists().unwrap().in_effect(now)[0].serials.len(), 1);
 }
 
 #[test]

@@ -41,7 +41,7 @@ async fn watch(store: Arc<TlsStore>, checker: Arc<RevocationChecker>) {
     let mut told = Vec::new();
     loop {
         let now = store.clock().unix();
-        let lists = checker.lists().map(|held| held.in_force(now)).unwrap_or_default();
+        let lists = checker.lists().map(|held| held.in_effect(now)).unwrap_or_default();
         if !lists.iter().map(Arc::as_ptr).eq(fed.iter().map(Arc::as_ptr)) {
             store.revoked().replace(&format!("lists of {}", checker.scope), named_by(&lists));
             fed = lists;

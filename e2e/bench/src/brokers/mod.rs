@@ -44,7 +44,7 @@ pub struct ClusterSettings {
     /// The program `mqtt-broker`.
     pub program: PathBuf,
     /// An empty directory for certificates, configuration and logs.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// One broker each.
     pub places: Vec<Placement>,
     /// Workers of each broker; 0: one a core.
@@ -91,7 +91,7 @@ impl Brokers {
         for node in &mut self.nodes {
             node.start()?;
         }
-        let logs = || format!("the brokers' logs are in {}", settings.folder.display());
+        let logs = || format!("the brokers' logs are in {}", settings.dir.display());
         self.found().with_context(logs)?;
         Ok(self)
     }
@@ -103,18 +103,18 @@ impl Brokers {
         workers: u16,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut brokers = Self::start(&ClusterSettings {
             program: program.to_owned(),
-            folder: folder.path().to_owned(),
-            places: loopback(brokers, folder.path()),
+            dir: dir.path().to_owned(),
+            places: loopback(brokers, dir.path()),
             workers,
         })?;
         measure(&mut brokers)
     }
 
     fn prepare(settings: &ClusterSettings, tables: &str) -> Result<Self> {
-        let ClusterSettings { program, folder, places, workers } = settings;
+        let ClusterSettings { program, dir, places, workers } = settings;
         let program = program.canonicalize().with_context(|| {
             format!(
                 "{}: --binaries must be the directory that contains mqtt-broker",
@@ -123,7 +123,7 @@ impl Brokers {
         })?;
         let mut names = vec!["localhost".to_owned()];
         names.extend(places.iter().map(|place| place.address.to_string()));
-        let pki = Pki::for_hosts(folder, places.len(), names, HOLDS);
+        let pki = Pki::for_hosts(dir, places.len(), names, HOLDS);
         let administrator = pki.administrator();
         let places: Vec<_> = places
             .iter()
@@ -136,8 +136,8 @@ impl Brokers {
             if let Some(namespace) = &place.namespace {
                 launcher = launcher.under(&["ip", "netns", "exec", namespace]);
             }
-            launcher.config = folder.join(format!("{name}.toml"));
-            launcher.log = folder.join(format!("{name}.log"));
+            launcher.config = dir.join(format!("{name}.toml"));
+            launcher.log = dir.join(format!("{name}.log"));
             let text = configuration::render(&pki, place, ports, &places, *workers) + tables;
             std::fs::write(&launcher.config, text)?;
             let at = |port| (place.address, port).into();
@@ -194,8 +194,8 @@ impl Brokers {
         self.nodes.iter().try_for_each(|node| {
             until(&format!("{} has its integrations", node.name), || {
                 let all = node.admin.status(ANSWERS_WITHIN)?.integrations;
-                let in_force = all.iter().filter(|it| matches!(it.state, Running | Standby));
-                ensure!(in_force.count() == count, "{all:?}");
+                let in_effect = all.iter().filter(|it| matches!(it.state, Running | Standby));
+                ensure!(in_effect.count() == count, "{all:?}");
                 Ok(())
             })
         })?;
@@ -305,12 +305,12 @@ fn accepted_within(node: &Node, path: &str, body: &str, within: Duration) -> Res
 
 /// Addresses of this machine for brokers that need no namespace: the run's own of 127.0.0.0/8, so that nobody else listens there.
 #[must_use]
-pub fn loopback(brokers: usize, folder: &Path) -> Vec<Placement> {
+pub fn loopback(brokers: usize, dir: &Path) -> Vec<Placement> {
     let run = (std::process::id() % 250) as u8 + 1;
     let place = |ordinal: usize| Placement {
         address: [127, 77, run, ordinal as u8 + 1].into(),
         namespace: None,
-        data: folder.join(format!("data-{ordinal}")),
+        data: dir.join(format!("data-{ordinal}")),
     };
     (0..brokers).map(place).collect()
 }

@@ -55,8 +55,8 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
     let length = Duration::try_from_secs_f64(args.seconds).unwrap_or_default();
     ensure!(!length.is_zero(), "--seconds must be above 0");
     if let Some(file) = &args.file {
-        let has_folder = std::path::absolute(file)?.parent().is_some_and(Path::is_dir);
-        ensure!(has_folder, "--file {}: create its directory first", file.display());
+        let has_dir = std::path::absolute(file)?.parent().is_some_and(Path::is_dir);
+        ensure!(has_dir, "--file {}: create its directory first", file.display());
     }
     let binaries = binaries(args.binaries.as_deref())?;
     let (program, devices) = (binaries.join("mqtt-broker"), args.devices as usize);

@@ -70,20 +70,16 @@ struct Pem {
     key: PathBuf,
 }
 
-/// Starts Dunlin and, with `with_mosquitto`, Mosquitto with the same server certificate. Their files are below `folder`, which
+/// Starts Dunlin and, with `with_mosquitto`, Mosquitto with the same server certificate. Their files are below `dir`, which
 /// must be empty.
 ///
 /// # Errors
 /// Dunlin did not start; or Mosquitto did not, though it is installed.
-pub(super) fn start(
-    programs: &Programs,
-    folder: &Path,
-    with_mosquitto: bool,
-) -> Result<Vec<Broker>> {
-    let (dunlin, pem) = start_dunlin(programs, folder)?;
+pub(super) fn start(programs: &Programs, dir: &Path, with_mosquitto: bool) -> Result<Vec<Broker>> {
+    let (dunlin, pem) = start_dunlin(programs, dir)?;
     let mut brokers = vec![dunlin];
     if with_mosquitto {
-        brokers.push(start_mosquitto(programs, folder, &pem)?);
+        brokers.push(start_mosquitto(programs, dir, &pem)?);
     }
     Ok(brokers)
 }
@@ -136,8 +132,8 @@ impl Local<'_> {
     }
 }
 
-fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
-    let (manifests, state) = (folder.join("manifests"), folder.join("state"));
+fn start_dunlin(programs: &Programs, dir: &Path) -> Result<(Broker, Pem)> {
+    let (manifests, state) = (dir.join("manifests"), dir.join("state"));
     std::fs::create_dir(&manifests)?;
     let (plain, tls) = (test_kit::free_port(), test_kit::free_port());
     let text = MANIFESTS
@@ -148,15 +144,15 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
     let local = Local { operator: programs.binaries.join("mqtt-operator"), state: &state };
     let mut up = Command::new(&local.operator);
     up.args(["local", "up", "-f"]).arg(&manifests).arg("--state").arg(&state);
-    let process = Process::logged(&mut up, &folder.join("dunlin.log"));
+    let process = Process::logged(&mut up, &dir.join("dunlin.log"));
     let mut process = process.context("check the --binaries directory")?.ending_in_order();
     process
         .until(within(DEADLINE), "Dunlin is ready", |_| local.run(&["status", "--wait", "5s"]))?;
     let pid = child_of(process.id())?;
     let pem = Pem {
-        ca: folder.join("ca.crt"),
-        certificate: folder.join("server.crt"),
-        key: folder.join("server.key"),
+        ca: dir.join("ca.crt"),
+        certificate: dir.join("server.crt"),
+        key: dir.join("server.key"),
     };
     std::fs::write(&pem.ca, local.secret("bench-ca-bundle", "ca.crt")?)?;
     std::fs::write(&pem.certificate, local.secret("bench-server", "tls.crt")?)?;
@@ -167,13 +163,13 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
     Ok((Broker { name: "Dunlin", plain, tls, pid, _process: Box::new(process) }, pem))
 }
 
-fn start_mosquitto(programs: &Programs, folder: &Path, pem: &Pem) -> Result<Broker> {
+fn start_mosquitto(programs: &Programs, dir: &Path, pem: &Pem) -> Result<Broker> {
     let tls = test_kit::free_port();
     // `user root`: started by root it would otherwise change to a user who can't read the key.
     let text = format!(
         "user root\nallow_anonymous true\nmax_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n\
          persistence true\npersistence_location {}/\nlog_type none\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\nlistener PORT 127.0.0.1\n",
-        folder.display(),
+        dir.display(),
         pem.certificate.display(),
         pem.key.display()
     );

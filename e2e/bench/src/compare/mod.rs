@@ -235,9 +235,9 @@ impl Comparison {
         if self.results.returning.is_empty() {
             self.head(RETURNING_HEAD);
         }
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let brokers =
-            same_config::start(&self.programs, folder.path(), self.with_mosquitto, is_durable)?;
+            same_config::start(&self.programs, dir.path(), self.with_mosquitto, is_durable)?;
         let figures = same_config::returning(self.effort.devices, &brokers, self.effort.rounds)?;
         let measured = measured(row, None, figures)?;
         self.line(&table::returning_row(&measured));
@@ -247,8 +247,8 @@ impl Comparison {
 
     fn at_rest(&mut self, row: &Row) -> Result<()> {
         self.head(AT_REST_HEAD);
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = same_config::start(&self.programs, folder.path(), self.with_mosquitto, true)?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let brokers = same_config::start(&self.programs, dir.path(), self.with_mosquitto, true)?;
         let figures = brokers.iter().map(|broker| same_config::at_rest(self.effort.rest, broker));
         let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
         self.line(&table::at_rest_row(&measured));
@@ -260,8 +260,8 @@ impl Comparison {
         &mut self,
         measure: impl FnOnce(&mut Self, &[Broker]) -> Result<()>,
     ) -> Result<()> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = broker::start(&self.programs, folder.path(), self.with_mosquitto)?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let brokers = broker::start(&self.programs, dir.path(), self.with_mosquitto)?;
         measure(self, &brokers)
     }
 

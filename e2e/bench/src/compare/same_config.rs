@@ -23,14 +23,14 @@ pub(crate) struct Broker {
     _process: Launcher,
 }
 
-/// Starts Dunlin and, with `with_mosquitto`, Mosquitto, each in its own subdirectory of `folder`.
+/// Starts Dunlin and, with `with_mosquitto`, Mosquitto, each in its own subdirectory of `dir`.
 /// `persistence` sets the option of that name.
 ///
 /// # Errors
 /// A broker does not start or does not listen.
 pub(super) fn start(
     programs: &Programs,
-    folder: &Path,
+    dir: &Path,
     with_mosquitto: bool,
     persistence: bool,
 ) -> Result<Vec<Broker>> {
@@ -40,7 +40,7 @@ pub(super) fn start(
     [dunlin]
         .into_iter()
         .chain(mosquitto)
-        .map(|(name, program)| start_one(programs.mqtt, name, &program, folder, &lines))
+        .map(|(name, program)| start_one(programs.mqtt, name, &program, dir, &lines))
         .collect()
 }
 
@@ -49,17 +49,17 @@ pub(crate) fn start_one(
     version: Version,
     name: &'static str,
     program: &Path,
-    folder: &Path,
+    dir: &Path,
     lines: &str,
 ) -> Result<Broker> {
-    let folder = folder.join(name);
-    std::fs::create_dir(&folder)?;
+    let dir = dir.join(name);
+    std::fs::create_dir(&dir)?;
     // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
     // connection, so neither broker is to write one.
     let text = format!(
         "user root\nlog_type error\nlog_type warning\npersistence_location {}/\n\
          listener PORT 127.0.0.1\n{lines}",
-        folder.display(),
+        dir.display(),
     );
     let process = start_with_conf(program, &text)?;
     let target = Target { address: process.address, tls: None, login: None, version };

@@ -55,35 +55,35 @@ pub(super) fn greedy() -> Vec<u8> {
 }
 
 /// Compiles `edit.c` to a module.
-pub(super) fn edit_module(folder: &Path) -> Result<Vec<u8>> {
+pub(super) fn edit_module(dir: &Path) -> Result<Vec<u8>> {
     let options = [
         "--target=wasm32-wasi",
         "-mexec-model=reactor",
         "-mbulk-memory",
         "-Wl,--stack-first,--strip-all",
     ];
-    let module = compile(folder, "edit.wasm", &options);
+    let module = compile(dir, "edit.wasm", &options);
     Ok(fs::read(module.context("apt install clang lld wasi-libc libclang-rt-dev-wasm32")?)?)
 }
 
 /// Compiles `edit.c` to a plugin of Mosquitto.
-pub(super) fn edit_plugin(folder: &Path) -> Result<PathBuf> {
-    compile(folder, "edit.so", &["-shared", "-fPIC"]).context("apt install clang mosquitto-dev")
+pub(super) fn edit_plugin(dir: &Path) -> Result<PathBuf> {
+    compile(dir, "edit.so", &["-shared", "-fPIC"]).context("apt install clang mosquitto-dev")
 }
 
-fn compile(folder: &Path, output: &str, options: &[&str]) -> Result<PathBuf> {
-    fs::write(folder.join("edit.c"), include_str!("edit.c"))?;
-    fs::write(folder.join("dunlin.h"), include_str!("../../../../sdk/c/dunlin.h"))?;
+fn compile(dir: &Path, output: &str, options: &[&str]) -> Result<PathBuf> {
+    fs::write(dir.join("edit.c"), include_str!("edit.c"))?;
+    fs::write(dir.join("dunlin.h"), include_str!("../../../../sdk/c/dunlin.h"))?;
     let mut command = Command::new("clang");
-    command.args(options).args(["-O2", "-o", output, "edit.c"]).current_dir(folder);
+    command.args(options).args(["-O2", "-o", output, "edit.c"]).current_dir(dir);
     let done = command.output().context("cannot start clang")?;
     ensure!(done.status.success(), "clang: {}", String::from_utf8_lossy(&done.stderr));
-    Ok(folder.join(output))
+    Ok(dir.join(output))
 }
 
 /// Writes the module to the directory, and returns its `broker.toml` table.
-pub(crate) fn table(folder: &Path, module: &[u8], topic: &str) -> Result<String> {
-    let file = folder.join("module.wasm");
+pub(crate) fn table(dir: &Path, module: &[u8], topic: &str) -> Result<String> {
+    let file = dir.join("module.wasm");
     fs::write(&file, module)?;
     Ok(format!(
         "[[extension]]\nname = \"bench\"\nfile = {file:?}\ntopics = [\"{topic}/#\"]\n\

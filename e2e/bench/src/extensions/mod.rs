@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 #[derive(Clone, Debug, clap::Args)]
 pub struct ExtensionsArgs {
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// The Mosquitto 2.0 binary.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
@@ -95,14 +95,14 @@ pub fn main(args: &ExtensionsArgs) -> Result<()> {
 
 /// The rows of Dunlin and those of Mosquitto. The first of each has nothing added.
 fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let with = |module: Vec<u8>| dunlin(binaries, Some((&module[..], TOPIC)));
     let mut ours = vec![
         Row::new("Dunlin without an extension", dunlin(binaries, None)?, PAYLOAD)?,
         Row::new(guests::BY_WORDS, with(guests::by_words())?, PAYLOAD)?,
         Row::new(guests::BY_BYTES, with(guests::by_bytes())?, PAYLOAD)?,
     ];
-    match guests::edit_module(folder.path()) {
+    match guests::edit_module(dir.path()) {
         Ok(module) => ours.push(Row::new("a hook that edits JSON", with(module)?, EDITED)?),
         Err(error) => println!("skipping the JSON edit: {error:#}\n"),
     }
@@ -112,7 +112,7 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
             mosquitto(program, &format!("plugin {}\n", plugin.display()))?,
         ])
     };
-    let theirs = match guests::edit_plugin(folder.path()).and_then(start) {
+    let theirs = match guests::edit_plugin(dir.path()).and_then(start) {
         Ok([without, with]) => vec![
             Row::new("Mosquitto without a plugin", without, PAYLOAD)?,
             Row::new("a C plugin with the same JSON edit", with, EDITED)?,
@@ -127,8 +127,8 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
 
 /// Starts Dunlin, with a module on a topic or without any.
 fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> {
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let mut broker = Broker::new(binaries, folder, "workers = 1", 0);
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let mut broker = Broker::new(binaries, dir, "workers = 1", 0);
     if let Some((module, topic)) = extension {
         broker.append(&guests::table(broker.directory.path(), module, topic)?);
     }
@@ -142,11 +142,11 @@ fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> 
 
 /// Starts Mosquitto with further `lines` in its configuration.
 fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let lines = format!("allow_anonymous true\nset_tcp_nodelay true\n{lines}");
-    let broker = start_one(Version::V5, "Mosquitto", program, folder.path(), &lines)?;
+    let broker = start_one(Version::V5, "Mosquitto", program, dir.path(), &lines)?;
     let (address, pid) = (broker.target.address, broker.pid);
-    Ok(Running { address, pid, _broker: Box::new((broker, folder)) })
+    Ok(Running { address, pid, _broker: Box::new((broker, dir)) })
 }
 
 impl Row {

@@ -19,7 +19,7 @@ const ROUNDS: usize = 3;
 pub(super) fn filters(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let count = args.filters;
     for workers in [1, 16] {
-        let bytes = Harness::with(&args.folder()?, workers, |rig| {
+        let bytes = Harness::with(&args.dir()?, workers, |rig| {
             let ([_, at, other], before) = (rig.roles()?, rig.settle()?);
             rig.connect(&[Devices { at, prefix: "device".into(), count, kind: "filters=1" }])?;
             rig.reaches(&rig.brokers.nodes[other], "interest_filters{of=\"peers\"}", count.into())?;
@@ -68,13 +68,13 @@ const RETURNING_MAX: u32 = 3_000;
 pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let mut probe = std::process::Command::new(&args.mosquitto);
     let mosquitto = probe.arg("-h").env("PATH", path_with_sbin()).output().ok();
-    let mut programs = vec![("Dunlin", args.folder()?.join("mqtt-broker"))];
+    let mut programs = vec![("Dunlin", args.dir()?.join("mqtt-broker"))];
     programs.extend(mosquitto.map(|_| ("Mosquitto", args.mosquitto.clone())));
     for (persistence, place) in [(false, "in memory"), (true, "on disk")] {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let lines = format!("persistence {persistence}\nallow_anonymous true\n");
         let brokers = programs.iter().map(|(name, program)| {
-            same_config::start_one(Version::V311, name, program, folder.path(), &lines)
+            same_config::start_one(Version::V311, name, program, dir.path(), &lines)
         });
         let brokers = brokers.collect::<Result<Vec<_>>>()?;
         let devices = args.connections.min(RETURNING_MAX) as usize;

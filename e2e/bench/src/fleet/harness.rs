@@ -52,11 +52,11 @@ impl Harness {
         workers: u16,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let settings = ClusterSettings {
             program: binaries.join(FLEET_PROGRAM),
-            folder: folder.path().to_owned(),
-            places: loopback(3, folder.path()),
+            dir: dir.path().to_owned(),
+            places: loopback(3, dir.path()),
             workers,
         };
         let mut rig = Self { brokers: Brokers::start_with(&settings, LIMITS)? };

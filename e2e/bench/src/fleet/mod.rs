@@ -118,7 +118,7 @@ impl FleetArgs {
         self.only.is_empty() || self.only.contains(&part)
     }
 
-    fn folder(&self) -> Result<PathBuf> {
+    fn dir(&self) -> Result<PathBuf> {
         binaries(self.binaries.as_deref())
     }
 
@@ -127,7 +127,7 @@ impl FleetArgs {
     }
 
     fn with_rig<T>(&self, measure: impl FnOnce(&mut Harness) -> Result<T>) -> Result<T> {
-        Harness::with(&self.folder()?, self.workers, measure)
+        Harness::with(&self.dir()?, self.workers, measure)
     }
 }
 

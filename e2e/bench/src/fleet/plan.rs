@@ -64,7 +64,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
 }
 
 fn ask(args: &FleetArgs, flags: &str) -> Result<Value> {
-    let operator = args.folder()?.join("mqtt-operator");
+    let operator = args.dir()?.join("mqtt-operator");
     let mut command = Command::new(&operator);
     command
         .args(["plan", "-o", "json", "--brokers", "3", "--broker-memory", "4Ti"])

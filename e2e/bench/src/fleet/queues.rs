@@ -148,10 +148,10 @@ fn traffic(rig: &Harness) -> Result<Traffic> {
 }
 
 /// The disk usage of a directory. A file that is deleted meanwhile counts as empty.
-fn disk_bytes(folder: &Path) -> u64 {
+fn disk_bytes(dir: &Path) -> u64 {
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => disk_bytes(&entry.path()),
         found => found.map_or(0, |file| file.blocks() * 512),
     };
-    std::fs::read_dir(folder).into_iter().flatten().flatten().map(size).sum()
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(size).sum()
 }

@@ -76,15 +76,15 @@ fn stand_alone(
     document: &str,
     clients: u32,
 ) -> Result<String> {
-    let folder = tempfile::tempdir()?;
-    let file = folder.path().join("dynamic-security.json");
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("dynamic-security.json");
     std::fs::write(&file, document)?;
     let lines = format!(
         "set_tcp_nodelay true\nplugin {}\nplugin_opt_config_file {}\n",
         args.plugin,
         file.display()
     );
-    let broker = start_one(Version::V5, "broker", program, folder.path(), &lines)?;
+    let broker = start_one(Version::V5, "broker", program, dir.path(), &lines)?;
     Administrator::connect(broker.target.clone())?.measure(args, &[broker.pid], clients)
 }
 
@@ -116,12 +116,12 @@ fn document(clients: u32) -> Result<String> {
     });
     let types = ["publishClientSend", "publishClientReceive", "subscribePattern"];
     let acls = types.map(|acl_type| rule(acl_type, "$CONTROL/dynamic-security/#"));
-    let rights = json!({"rolename": ADMINISTRATOR, "acls": acls});
+    let permissions = json!({"rolename": ADMINISTRATOR, "acls": acls});
     let more = |entry: fn(u32) -> Value| {
         (0..clients).map(|number| format!(",{}", entry(number))).collect::<String>()
     };
     Ok(format!(
-        r#"{{"clients":[{administrator}{}],"roles":[{rights}{}]}}"#,
+        r#"{{"clients":[{administrator}{}],"roles":[{permissions}{}]}}"#,
         more(client),
         more(role)
     ))

@@ -42,8 +42,8 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
 }
 
 fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
-    let folder = tempfile::tempdir()?;
-    let factory = Pki::new(folder.path(), 0);
+    let dir = tempfile::tempdir()?;
+    let factory = Pki::new(dir.path(), 0);
     factory.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
     let address = test_kit::free_address();
     let tables = format!(
@@ -54,8 +54,8 @@ fn by_certificate(args: &IdentityArgs, rounds: u32) -> Result<String> {
         factory.path("ca.crt")
     );
     let cluster = args.cluster(1, &tables)?;
-    let [chain, key] = ["device.crt", "device.key"].map(|name| folder.path().join(name));
-    let tls = Tls::read(&cluster.folder.path().join("ca.crt"), Some((&chain, &key)), "localhost")?;
+    let [chain, key] = ["device.crt", "device.key"].map(|name| dir.path().join(name));
+    let tls = Tls::read(&cluster.dir.path().join("ca.crt"), Some((&chain, &key)), "localhost")?;
     let target =
         Target { address, tls: Some(tls.without_resumption()), login: None, version: Version::V5 };
     measure(&cluster, &vec![target; CLIENTS as usize], rounds)

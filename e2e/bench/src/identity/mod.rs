@@ -38,7 +38,7 @@ pub struct IdentityArgs {
     #[arg(value_enum)]
     parts: Vec<Part>,
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Logins per identity provider, with and without the cache.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=20_000))]
@@ -92,7 +92,7 @@ pub fn main(args: &IdentityArgs) -> Result<()> {
 /// Brokers and their directory, which is removed after they stop.
 struct Cluster {
     brokers: Brokers,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Cluster {
@@ -107,14 +107,14 @@ impl IdentityArgs {
     }
 
     fn cluster(&self, brokers: usize, tables: &str) -> Result<Cluster> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let settings = ClusterSettings {
             program: self.program()?,
-            folder: folder.path().to_owned(),
-            places: loopback(brokers, folder.path()),
+            dir: dir.path().to_owned(),
+            places: loopback(brokers, dir.path()),
             workers: 0,
         };
-        let log = || std::fs::read_to_string(folder.path().join("fleet-0.log")).unwrap_or_default();
+        let log = || std::fs::read_to_string(dir.path().join("fleet-0.log")).unwrap_or_default();
         let brokers = Brokers::start_with(&settings, tables).with_context(log)?;
         for node in &brokers.nodes {
             until("the cluster raises its feature level", || {
@@ -123,7 +123,7 @@ impl IdentityArgs {
                 Ok(())
             })?;
         }
-        Ok(Cluster { brokers, folder })
+        Ok(Cluster { brokers, dir })
     }
 
     /// One broker that asks these sources, and keeps their answers for `cache_seconds`.

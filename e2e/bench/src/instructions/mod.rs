@@ -70,7 +70,7 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
             _ => count_streams(args),
         };
     }
-    let other = args.beside.as_ref().map(|folder| folder.file_name().unwrap_or_default());
+    let other = args.beside.as_ref().map(|dir| dir.file_name().unwrap_or_default());
     match other.map(|name| name.to_string_lossy()) {
         Some(name) => print_head(title, &["", "now", &format!("{name:.8}"), "change"]),
         None => print_head(title, &["", "now"]),
@@ -121,7 +121,7 @@ fn count_schemas(args: &InstructionsArgs) -> Result<()> {
 
 fn count_extensions(args: &InstructionsArgs) -> Result<()> {
     let (program, work) = (args.binaries.join("mqtt-broker"), ROWS[0].1);
-    let (folder, other) = (tempfile::tempdir()?, "bench/other");
+    let (dir, other) = (tempfile::tempdir()?, "bench/other");
     let (hooks, plain) = (guests::publish_and_deliver(), Traffic::default);
     for (name, module, topic, traffic) in [
         ("publish and deliver hooks on other topics", hooks.clone(), other, plain()),
@@ -131,8 +131,7 @@ fn count_extensions(args: &InstructionsArgs) -> Result<()> {
     ] {
         let without =
             count(&ProfiledBroker::start(&program, "")?, work, traffic.clone(), args.rounds)?;
-        let broker =
-            ProfiledBroker::start(&program, &guests::table(folder.path(), &module, topic)?)?;
+        let broker = ProfiledBroker::start(&program, &guests::table(dir.path(), &module, topic)?)?;
         guests::until_called(broker.address, topic).context(name)?;
         let with = count(&broker, work, traffic, args.rounds).context(name)?;
         println!("{}", row(name, with, Some(without)));

@@ -41,12 +41,12 @@ pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
 
 /// Bridges from Dunlin with these top-level `keys`, or else from Mosquitto.
 fn measure(args: &IntegrationsArgs, keys: Option<&str>) -> Result<[f64; 2]> {
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     let mosquitto = |name, more: &str| {
         let lines = format!(
             "allow_anonymous true\nset_tcp_nodelay true\nmax_queued_messages 0\nmax_inflight_messages {WINDOW}\n{more}"
         );
-        start_one(Version::V311, name, &args.mosquitto, folder.path(), &lines)
+        start_one(Version::V311, name, &args.mosquitto, dir.path(), &lines)
     };
     let far = mosquitto("far", "")?;
     let address = far.target.address;

@@ -38,7 +38,7 @@ pub struct IntegrationsArgs {
     #[arg(value_enum)]
     parts: Vec<Part>,
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Messages in a round. The consumer's session drops messages if it falls 65,535 behind.
     #[arg(long, default_value_t = 60_000, value_parser = value_parser!(u32).range(100..=1_000_000))]
@@ -83,9 +83,9 @@ pub fn main(args: &IntegrationsArgs) -> Result<()> {
 impl IntegrationsArgs {
     /// Starts a broker with these top-level `keys` and further `tables`.
     fn dunlin(&self, keys: &str, tables: &str) -> Result<Broker> {
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let binaries = binaries(self.binaries.as_deref())?;
-        let mut broker = Broker::new(&binaries, folder, keys, self.messages as usize);
+        let mut broker = Broker::new(&binaries, dir, keys, self.messages as usize);
         broker.append(tables);
         broker.start()?;
         Ok(broker)

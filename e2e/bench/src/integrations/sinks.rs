@@ -73,9 +73,9 @@ fn compare(
     Ok(())
 }
 
-/// A broker with a rule that writes to `place`. The sink's password goes into `folder`.
-fn with_rule(args: &IntegrationsArgs, place: &Destination, folder: &Path) -> Result<Broker> {
-    let password_file = folder.join("password");
+/// A broker with a rule that writes to `place`. The sink's password goes into `dir`.
+fn with_rule(args: &IntegrationsArgs, place: &Destination, dir: &Path) -> Result<Broker> {
+    let password_file = dir.join("password");
     std::fs::write(&password_file, PASSWORD)?;
     let ((sink, action), linger) = (place.sink(&password_file), LINGER.as_millis());
     let tables = format!(
@@ -94,10 +94,10 @@ fn with_rule(args: &IntegrationsArgs, place: &Destination, folder: &Path) -> Res
 
 /// Messages a second, and the CPU-µs for each in the broker and in the consumer.
 fn measure(args: &IntegrationsArgs, way: Writer, place: &Destination) -> Result<[f64; 3]> {
-    let (runtime, folder) = (runtime()?, tempfile::tempdir()?);
+    let (runtime, dir) = (runtime()?, tempfile::tempdir()?);
     let store = runtime.block_on(place.connect())?;
     let (dunlin, consumer) = match way {
-        Writer::Rule => (with_rule(args, place, folder.path())?, None),
+        Writer::Rule => (with_rule(args, place, dir.path())?, None),
         Writer::Consumer => {
             let dunlin = args.dunlin("", &format!("inflight_max = {WINDOW}"))?;
             let consumer = Consumer::start(dunlin.address, place.clone())?;
@@ -115,8 +115,8 @@ fn measure(args: &IntegrationsArgs, way: Writer, place: &Destination) -> Result<
 /// What messages cost while the link to the database is cut. All must arrive afterwards.
 fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Destination) -> Result<()> {
     link.cut();
-    let folder = tempfile::tempdir()?;
-    let dunlin = with_rule(args, &Destination::Table { address: link.address() }, folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let dunlin = with_rule(args, &Destination::Table { address: link.address() }, dir.path())?;
     let broker = &dunlin;
     let resident = || broker.settle(WITHIN).and_then(|()| Ok(usage(broker.id())?.resident_bytes));
     let before = resident()?;

@@ -110,9 +110,9 @@ struct Bench {
 /// In words, with what to change.
 pub fn main(args: &InterestArgs) -> Result<()> {
     let filters = args.filters.max(1);
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut brokers = match &args.binaries {
-        Some(binaries) => Some(start(binaries, folder.path())?),
+        Some(binaries) => Some(start(binaries, dir.path())?),
         None => None,
     };
     let (target, peers) = match &brokers {
@@ -149,11 +149,11 @@ pub fn main(args: &InterestArgs) -> Result<()> {
     Ok(())
 }
 
-fn start(binaries: &Path, folder: &Path) -> Result<Brokers> {
+fn start(binaries: &Path, dir: &Path) -> Result<Brokers> {
     Brokers::start(&ClusterSettings {
         program: binaries.join("mqtt-broker"),
-        folder: folder.to_owned(),
-        places: loopback(BROKERS, folder),
+        dir: dir.to_owned(),
+        places: loopback(BROKERS, dir),
         workers: 0,
     })
 }

@@ -25,7 +25,7 @@ use sample::{Sample, Validator};
 #[derive(Clone, Debug, clap::Args)]
 pub struct SchemasArgs {
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Seconds per measurement.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..=600))]
@@ -61,9 +61,9 @@ pub fn main(args: &SchemasArgs) -> Result<()> {
 
 /// The CPU-µs of the broker and of the consumer for one message. Without a `validator`, the broker checks.
 fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> Result<[f64; 2]> {
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let binaries = binaries(args.binaries.as_deref())?;
-    let mut broker = Broker::new(&binaries, folder, "workers = 1", 0);
+    let mut broker = Broker::new(&binaries, dir, "workers = 1", 0);
     if validator.is_none() {
         broker.append(&sample.table()?);
     }

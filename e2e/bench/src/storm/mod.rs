@@ -29,7 +29,7 @@ use round::{COLUMNS, Round};
   mqtt-bench storm --devices 1000 --seconds 60")]
 pub struct StormArgs {
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// The Mosquitto binary. Skipped if not installed.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
@@ -49,8 +49,8 @@ pub struct StormArgs {
 pub fn main(args: &StormArgs) -> Result<()> {
     // The brokers inherit the limit, and Dunlin keeps 512 files for itself.
     allow_connections(args.devices as usize + 1_024)?;
-    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let files = Pki::new(folder.path(), 0);
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let files = Pki::new(dir.path(), 0);
     files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
     let mut programs = vec![("Dunlin", binaries(args.binaries.as_deref())?.join("mqtt-broker"))];
     match is_installed(&args.mosquitto) {
@@ -61,8 +61,8 @@ pub fn main(args: &StormArgs) -> Result<()> {
     print_head(&title, &COLUMNS);
     let mut rounds = 0;
     for (fleet, has_certificates) in [("anonymous", false), ("certificates", true)] {
-        let (lines, tls) = setting(folder.path(), has_certificates)?;
-        let place = folder.path().join(fleet);
+        let (lines, tls) = setting(dir.path(), has_certificates)?;
+        let place = dir.path().join(fleet);
         std::fs::create_dir(&place)?;
         for (name, program) in &programs {
             let broker = start_one(Version::V5, name, program, &place, &lines)?;
@@ -81,18 +81,18 @@ pub fn main(args: &StormArgs) -> Result<()> {
 }
 
 /// The lines of mosquitto.conf, and the devices' side of them.
-fn setting(folder: &Path, has_certificates: bool) -> Result<(String, Tls)> {
-    let at = folder.display();
+fn setting(dir: &Path, has_certificates: bool) -> Result<(String, Tls)> {
+    let at = dir.display();
     let mut lines = format!(
         "certfile {at}/tls.crt\nkeyfile {at}/tls.key\nallow_anonymous true\nset_tcp_nodelay true\n"
     );
     if has_certificates {
         lines.push_str(&format!("cafile {at}/ca.crt\nrequire_certificate true\n"));
     }
-    let (chain, key) = (folder.join("device.crt"), folder.join("device.key"));
+    let (chain, key) = (dir.join("device.crt"), dir.join("device.key"));
     let pair = has_certificates.then_some((chain.as_path(), key.as_path()));
     // Devices trust the intermediate in the server's file, which saves the generator a signature each.
-    Ok((lines, Tls::read(&folder.join("tls.crt"), pair, "localhost")?))
+    Ok((lines, Tls::read(&dir.join("tls.crt"), pair, "localhost")?))
 }
 
 pub(crate) fn is_installed(mosquitto: &Path) -> bool {

@@ -34,7 +34,7 @@ pub struct StreamsArgs {
     #[arg(value_enum)]
     parts: Vec<Part>,
     /// Directory with mqtt-broker; default: this binary's directory.
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Total messages. The first tenth warms the server up, and is measured as the short stream.
     #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(u32).range(10_000..))]

@@ -156,7 +156,7 @@ impl Network {
     }
 
     /// Ends what was done in these directions.
-    pub(crate) fn mend(&self, directions: &[(NodeId, NodeId)]) {
+    pub(crate) fn repair(&self, directions: &[(NodeId, NodeId)]) {
         self.with(|state| {
             for direction in directions {
                 state.blocked.remove(direction);

@@ -75,7 +75,7 @@ impl Gate for Schemas {
         Some(Box::new(self.0.iter().find(covers)?.clone()))
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         checks: &Checks,
         arrival: &GateInput<'_>,

@@ -10,8 +10,8 @@ use crate::cluster::ready_in;
 #[test]
 fn can_gives_every_spelling_of_a_topic_the_decision_of_the_reference_authoriser() -> Result<()> {
     for seed in 0..2 {
-        let (folder, mut random) = (tempfile::tempdir()?, Generator(seed));
-        let (manifests, reference) = (folder.path().join("manifests"), random.policy());
+        let (dir, mut random) = (tempfile::tempdir()?, Generator(seed));
+        let (manifests, reference) = (dir.path().join("manifests"), random.policy());
         let rewrites = REWRITES.map(|(from, to)| json!({"source": from, "destination": to}));
         let cluster = json!({
             "apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster", "metadata": {"name": "fleet"},
@@ -25,7 +25,7 @@ fn can_gives_every_spelling_of_a_topic_the_decision_of_the_reference_authoriser(
         let all = format!("{cluster}\n{user}{stream}{}", reference.manifests().concat());
         std::fs::create_dir(&manifests)?;
         std::fs::write(manifests.join("all.yaml"), &all)?;
-        let up = ready_in(folder.path(), &manifests)?;
+        let up = ready_in(dir.path(), &manifests)?;
         for action in
             ["Publish", "Publish", "Subscribe", "Subscribe", "Unsubscribe", "Replay", "Receive"]
                 .repeat(4)

@@ -7,7 +7,7 @@ use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
 #[test]
-fn messages_pass_with_the_users_own_secrets_and_rights() -> Result<()> {
+fn messages_pass_with_the_users_own_secrets_and_permissions() -> Result<()> {
     check(async |ctl, _| {
         let topic = telemetry("plugin");
         let mut listening = ctl.start(&format!("subscribe -u control-room -q 2 -C 3 {topic}"))?;
@@ -20,7 +20,7 @@ fn messages_pass_with_the_users_own_secrets_and_rights() -> Result<()> {
         }
         ensure!(listening.process.wait()?.success());
 
-        std::fs::write(ctl.folder().join("payload"), [0xff, 0])?;
+        std::fs::write(ctl.dir().join("payload"), [0xff, 0])?;
         ctl.says(&format!("publish -u pump-17 -r -f payload {topic}"), 0, &[])?;
         let one = format!("subscribe -u control-room -C 1 {topic} --timeout");
         let json = ctl.json(&format!("{one} 60s"));

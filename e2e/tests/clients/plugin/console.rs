@@ -12,8 +12,8 @@ use crate::cluster::{quickstart, ready_in};
 
 #[test]
 fn the_console_opens_by_link_and_by_proxy_and_outlives_a_broker() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let up = ready_in(folder.path(), &quickstart(folder.path())?)?;
+    let dir = tempfile::tempdir()?;
+    let up = ready_in(dir.path(), &quickstart(dir.path())?)?;
     let ctl = Ctl(up.state.clone());
     tokio::runtime::Runtime::new()?.block_on(async {
         links(&ctl, &up).await?;

@@ -50,7 +50,7 @@ fn stamp() -> Vec<u8> {
     )
 }
 
-fn write_samples(folder: &Path) -> Result<()> {
+fn write_samples(dir: &Path) -> Result<()> {
     let two = Module::new().hook("authenticate", "PASS").hook("timer", "PASS");
     let ask = hook("timer", "(call $http 'GET' 'https://a.example/b' '' '') PASS");
     let manifest = |from: &str, to: &str| MANIFEST.replace(from, to).into_bytes();
@@ -68,16 +68,16 @@ fn write_samples(folder: &Path) -> Result<()> {
         ("broker.toml", TABLES.into()),
         ("key.txt", "t".into()),
     ] {
-        fs::write(folder.join(name), bytes)?;
+        fs::write(dir.join(name), bytes)?;
     }
     Ok(())
 }
 
 #[test]
 fn an_extension_is_tried_on_a_sample_without_a_cluster() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let ctl = Ctl(folder.path().join("no-state"));
-    write_samples(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let ctl = Ctl(dir.path().join("no-state"));
+    write_samples(dir.path())?;
     let cases: [(&str, i32, &[&str]); _] = [
         ("stamp.wasm -m same", 0, &["passed", "info: same", "Fuel: ", "64 KiB", "{log: true}"]),
         (
@@ -133,14 +133,14 @@ fn an_extension_is_tried_on_a_sample_without_a_cluster() -> Result<()> {
 
 #[test]
 fn a_new_extension_needs_a_good_name_and_overwrites_nothing() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let ctl = Ctl(folder.path().join("no-state"));
+    let dir = tempfile::tempdir()?;
+    let ctl = Ctl(dir.path().join("no-state"));
     for name in ["Mine", "a/b", "../a", "7up", "a-", "a_b", "std", &"a".repeat(64)] {
         ctl.says(&format!("extension new {name}"), 2, &["name"])?;
     }
-    assert_eq!(folder.path().read_dir()?.count(), 0);
+    assert_eq!(dir.path().read_dir()?.count(), 0);
     ctl.says("extension new mine", 0, &["cd mine", "cargo test"])?;
-    let source = folder.path().join("mine/src/lib.rs");
+    let source = dir.path().join("mine/src/lib.rs");
     fs::write(&source, "my work")?;
     ctl.says("extension new mine", 2, &["already exists"])?;
     assert_eq!(fs::read_to_string(source)?, "my work");
@@ -171,8 +171,8 @@ fn a_new_extension_builds_and_runs_and_so_does_each_hook_and_service_of_the_sdk(
     if !test_kit::has_rust_for_wasm() {
         return Ok(());
     }
-    let folder = tempfile::tempdir()?;
-    let (ctl, project) = (Ctl(folder.path().join("no-state")), folder.path().join("my-own"));
+    let dir = tempfile::tempdir()?;
+    let (ctl, project) = (Ctl(dir.path().join("no-state")), dir.path().join("my-own"));
     let (made, target) = (ctl.json("extension new my-own")?, project.join("target"));
     assert!(cargo("test", &project, &target)?.contains("2 passed"));
     cargo(BUILD, &project, &target)?;
@@ -181,7 +181,7 @@ fn a_new_extension_builds_and_runs_and_so_does_each_hook_and_service_of_the_sdk(
 
     fs::write(project.join("src/lib.rs"), fs::read(root().join("sdk/rust/tests/tour.rs"))?)?;
     cargo(BUILD, &project, &target)?;
-    fs::copy(project.join(made["module"].as_str().unwrap_or_default()), folder.path().join("t"))?;
+    fs::copy(project.join(made["module"].as_str().unwrap_or_default()), dir.path().join("t"))?;
     let long = format!("-m {} --response-topic r --correlation-data c", "x".repeat(5_000));
     let login = "--hook authenticate -u Ann -P x --secret token=t --http https://login.example";
     let cases: [(&str, i32, &[&str]); _] = [

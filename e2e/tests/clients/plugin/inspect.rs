@@ -70,7 +70,7 @@ fn a_report_holds_no_secret_of_the_cluster() -> Result<()> {
         let written = ctl.json("report")?;
         let name = written["file"].as_str().context("a file")?;
         ctl.says(&format!("report -f {name}"), 2, &["exists"])?;
-        let text = run("tar", &["-xzOf", &ctl.folder().join(name).to_string_lossy()])?;
+        let text = run("tar", &["-xzOf", &ctl.dir().join(name).to_string_lossy()])?;
         for part in ["leak/[redacted]", "default/fleet is", "mqtt_broker_", "fleet/%u/", "[admin]"]
         {
             ensure!(text.contains(part), "the report lacks {part}");
@@ -96,7 +96,7 @@ fn a_report_holds_no_secret_of_the_cluster() -> Result<()> {
 #[test]
 fn kubectl_gets_commands_flags_and_names_completed() -> Result<()> {
     check(async |ctl, up| {
-        let link = ctl.folder().join("kubectl_complete-mqtt");
+        let link = ctl.dir().join("kubectl_complete-mqtt");
         std::os::unix::fs::symlink(binaries().join("kubectl-mqtt"), &link)?;
         let state = format!("--state={}", up.state.display());
         for (line, expected) in [

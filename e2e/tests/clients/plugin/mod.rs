@@ -40,12 +40,12 @@ impl Ctl {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(binaries().join("mqtt-operator"));
         command.arg("ctl").args(line.split(' ')).env("DUNLIN_STATE", &self.0);
-        command.current_dir(self.folder()).stdin(Stdio::null());
+        command.current_dir(self.dir()).stdin(Stdio::null());
         command
     }
 
     /// The directory that the commands run in.
-    fn folder(&self) -> &Path {
+    fn dir(&self) -> &Path {
         self.0.parent().unwrap_or(&self.0)
     }
 

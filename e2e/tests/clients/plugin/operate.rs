@@ -58,8 +58,8 @@ async fn more_objects(ctl: &Ctl) -> Result<()> {
 
 #[test]
 fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let (operator, manifests) = (binaries().join("mqtt-operator"), quickstart(folder.path())?);
+    let dir = tempfile::tempdir()?;
+    let (operator, manifests) = (binaries().join("mqtt-operator"), quickstart(dir.path())?);
     tokio::runtime::Runtime::new()?.block_on(async {
         let (up, ctl) = start(&operator, &manifests, "first")?;
         wait_until_ready(&up)?;
@@ -83,8 +83,8 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
         let (up, ctl) = start(&operator, &manifests, "second")?;
         ctl.soon_says("status", 1, &["1. mqttcluster/fleet: BackupAwaited"]).await?;
         ctl.soon_says("why user/pump-17", 1, &["BackupAwaited"]).await?;
-        let whole = std::fs::read(folder.path().join("saved"))?;
-        std::fs::write(folder.path().join("cut"), &whole[..whole.len() / 2])?;
+        let whole = std::fs::read(dir.path().join("saved"))?;
+        std::fs::write(dir.path().join("cut"), &whole[..whole.len() / 2])?;
         ctl.says("restore -f cut", 2, &[])?;
         ctl.says("restore -f saved", 0, &["restored"])?;
         wait_until_ready(&up)?;
@@ -95,8 +95,8 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
 #[test]
 fn the_commands_work_with_brokers_of_the_previous_version() -> Result<()> {
     let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
-    let folder = tempfile::tempdir()?;
-    let (up, ctl) = start(&previous, &quickstart(folder.path())?, "state")?;
+    let dir = tempfile::tempdir()?;
+    let (up, ctl) = start(&previous, &quickstart(dir.path())?, "state")?;
     wait_until_ready(&up)?;
     for line in ["clients", "can pump-17 publish fleet/pump-17/telemetry/a"] {
         ctl.says(line, 0, &[])?;

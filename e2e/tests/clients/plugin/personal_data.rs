@@ -39,11 +39,11 @@ spec:
 
 #[test]
 fn users_of_every_origin_are_audited_exported_and_forgotten() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let manifests = quickstart(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let manifests = quickstart(dir.path())?;
     let file = manifests.join("cluster.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + MANIFESTS)?;
-    let up = ready_in(folder.path(), &manifests)?;
+    let up = ready_in(dir.path(), &manifests)?;
     let ctl = Ctl(up.state.clone());
     tokio::runtime::Runtime::new()?.block_on(async {
         changes_and_refusals_are_audited(&ctl, &up).await?;
@@ -115,7 +115,7 @@ async fn a_dynamic_user_goes_with_its_own_messages(ctl: &Ctl, up: &LocalUp) -> R
     ensure!(ann.publish("fleet/news", "shared", 1, true).await?);
 
     ctl.says("export ann -t fleet/ann/1 -f ann.json", 0, &["wrote ann.json"])?;
-    let file = ctl.folder().join("ann.json");
+    let file = ctl.dir().join("ann.json");
     ensure!(file.metadata()?.permissions().mode() & 0o777 == 0o600);
     let export: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     let messages = export["messages"].as_array().context("messages")?;

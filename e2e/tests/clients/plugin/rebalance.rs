@@ -97,11 +97,11 @@ async fn steps(up: &LocalUp) -> Result<()> {
 
 #[test]
 fn the_load_evens_out_by_hand_and_by_itself_and_each_message_arrives_once() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let manifests = quickstart(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let manifests = quickstart(dir.path())?;
     let path = manifests.join("cluster.yaml");
     let spec = "replicas: 3\n  rollout: {minimumStable: 0s}";
     std::fs::write(&path, std::fs::read_to_string(&path)?.replace("replicas: 3", spec))?;
-    let up = ready_in(folder.path(), &manifests)?;
+    let up = ready_in(dir.path(), &manifests)?;
     tokio::runtime::Runtime::new()?.block_on(steps(&up))
 }

@@ -16,11 +16,11 @@ const WITH_CRL: &str = "  tls:\n    revocation:\n      crl: {}\n";
 
 #[test]
 fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let manifests = quickstart(folder.path())?;
+    let dir = tempfile::tempdir()?;
+    let manifests = quickstart(dir.path())?;
     let file = manifests.join("cluster.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + WITH_CRL)?;
-    let (operator, state) = (binaries().join("mqtt-operator"), folder.path().join("state"));
+    let (operator, state) = (binaries().join("mqtt-operator"), dir.path().join("state"));
     let up = LocalUp::start(&operator, &manifests, &state)?;
     wait_until_ready(&up)?;
     let (ctl, runtime) = (Ctl(state.clone()), tokio::runtime::Runtime::new()?);
@@ -92,12 +92,12 @@ async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -
     if !test_kit::has(&["openssl"]) {
         return Ok(());
     }
-    std::fs::write(ctl.folder().join("ca.crt"), &with.ca)?;
-    std::fs::write(ctl.folder().join("tls.crt"), chain(with))?;
+    std::fs::write(ctl.dir().join("ca.crt"), &with.ca)?;
+    std::fs::write(ctl.dir().join("tls.crt"), chain(with))?;
     let line = "verify -crl_check -CAfile ca.crt -untrusted tls.crt -CRLfile state/clusters/fleet/crl.pem tls.crt";
     up.until(part, WITHIN, async || {
         let output =
-            Command::new("openssl").args(line.split(' ')).current_dir(ctl.folder()).output()?;
+            Command::new("openssl").args(line.split(' ')).current_dir(ctl.dir()).output()?;
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(said.contains(part), "{said}");
         Ok(())
@@ -106,11 +106,11 @@ async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -
 }
 
 fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
-    std::fs::write(ctl.folder().join("root.crt"), held(up)?.ca)?;
-    std::fs::write(ctl.folder().join("notes.txt"), "no certificate")?;
+    std::fs::write(ctl.dir().join("root.crt"), held(up)?.ca)?;
+    std::fs::write(ctl.dir().join("notes.txt"), "no certificate")?;
     for name in ["admin", "server", "peer-0"] {
         let chain = secret_entry(up, &format!("fleet-{name}"), "tls.crt")?;
-        std::fs::write(ctl.folder().join(format!("{name}.crt")), chain)?;
+        std::fs::write(ctl.dir().join(format!("{name}.crt")), chain)?;
     }
     for (line, said) in [
         ("revoke", "required"),
@@ -150,7 +150,7 @@ async fn by_user(ctl: &Ctl, up: &LocalUp) -> Result<Credentials> {
     ctl.soon_says("audit", 0, &[serial, "keyCompromise"]).await?;
     ctl.says("revoke --list", 0, &["revoked keys, which are not signed again: 1"])?;
     up.until("the revocation is kept for a restore", WITHIN, async || {
-        let kept = std::fs::read_to_string(ctl.folder().join("state/revoked/fleet.json"))?;
+        let kept = std::fs::read_to_string(ctl.dir().join("state/revoked/fleet.json"))?;
         ensure!(kept.contains(serial), "{kept}");
         Ok(())
     })
@@ -162,7 +162,7 @@ async fn by_file(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     let lost = held(up)?;
     let windows =
         format!("\u{feff}{}", String::from_utf8_lossy(chain(&lost)).replace('\n', "\r\n"));
-    std::fs::write(ctl.folder().join("lost.crt"), windows)?;
+    std::fs::write(ctl.dir().join("lost.crt"), windows)?;
     ctl.says("revoke --certificate lost.crt", 0, &["revoked certificate"])?;
     is_refused_everywhere(up, &lost).await?;
     ctl.says("revoke --certificate lost.crt", 0, &["is already revoked"])?;

@@ -28,8 +28,8 @@ postgresql = {address = "localhost", database = "d", username = "u"}
 
 #[test]
 fn a_rule_is_tried_without_a_cluster_and_each_failure_says_why() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let ctl = Ctl(folder.path().join("no-state"));
+    let dir = tempfile::tempdir()?;
+    let ctl = Ctl(dir.path().join("no-state"));
     for (name, text) in [
         ("one.yaml", format!("\u{feff}---\nkind: Secret\n---\n{RULE}---\n").replace('\n', "\r\n")),
         ("two.yaml", format!("{RULE}---\n{}", RULE.replace("hot", "warm").replace("50", "20"))),
@@ -38,7 +38,7 @@ fn a_rule_is_tried_without_a_cluster_and_each_failure_says_why() -> Result<()> {
         ("rules.toml", RULES_TOML.to_owned()),
         ("broker.toml", format!("data_dir = 'data'\nlisteners = []\n{RULES_TOML}")),
     ] {
-        std::fs::write(folder.path().join(name), text)?;
+        std::fs::write(dir.path().join(name), text)?;
     }
     let event = "--sql SELECT\tclientid,reason\tFROM\t\"$events/client/disconnected\"";
     let cases: [(&str, i32, &[&str]); 18] = [

@@ -42,8 +42,8 @@ versions = [{version = 1, json_schema = {file = "number.txt"}}]
 
 #[test]
 fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let ctl = Ctl(folder.path().join("no-state"));
+    let dir = tempfile::tempdir()?;
+    let ctl = Ctl(dir.path().join("no-state"));
     let narrower = "  - {version: 2, jsonSchema: {type: object, required: [t, unit]}}\n";
     let rule = super::RULE.replace("payload.t AS", "schema_decode('binary', payload).t AS");
     for (name, text) in [
@@ -71,7 +71,7 @@ fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file()
         ("broker.toml", TABLES.to_owned()),
         ("number.txt", "type: number".to_owned()),
     ] {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         path.parent().map(std::fs::create_dir_all).transpose()?;
         std::fs::write(path, text)?;
     }
@@ -126,7 +126,7 @@ fn a_schema_is_learnt_from_live_messages_tried_on_them_and_then_enforced() -> Re
         learning.prints("version: 1").await?;
         let printed = learning.process.printed();
         let manifest = printed.split_once("inferred from 2 messages\n").unwrap_or_default().1;
-        let (draft, file) = (ctl.folder().join("draft.yaml"), up.manifests.join("learnt.yaml"));
+        let (draft, file) = (ctl.dir().join("draft.yaml"), up.manifests.join("learnt.yaml"));
         std::fs::write(&draft, manifest)?;
 
         let trial = ctl.start("schema test -f draft.yaml --live -C 3 --timeout 9m")?;

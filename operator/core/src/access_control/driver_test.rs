@@ -262,10 +262,13 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
         let users = vec![UserInput { user: &user, credential: UserCredential::Certificate }];
         world.driver.compile(&world.cluster, users, vec![&acl]);
         let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
-        let rights = policy.authorizer(Some("old"), "c");
+        let permissions = policy.authorizer(Some("old"), "c");
         let conditions = world.report().acl(&acl, None).unwrap().conditions;
         let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
-        ([Action::Subscribe, Action::Replay].map(|action| rights.allows(action, "a")), ready.reason)
+        (
+            [Action::Subscribe, Action::Replay].map(|action| permissions.allows(action, "a")),
+            ready.reason,
+        )
     };
     let mut world = World::new();
     compile(&mut world);

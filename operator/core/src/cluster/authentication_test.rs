@@ -34,7 +34,7 @@ fn the_configuration_names_the_copies_and_no_other_entry_is_copied() {
     let (sources, copies) = (config(SOURCES).authentication, copies(SecretData::new(), "pw", PEM));
     let content = |secret: &Option<Secret>| {
         let Some(Secret::File { file }) = secret else { panic!("{secret:?}") };
-        &copies[file.strip_prefix(Placement::KUBERNETES_FOLDER).unwrap().to_str().unwrap()]
+        &copies[file.strip_prefix(Placement::KUBERNETES_DIR).unwrap().to_str().unwrap()]
     };
     let ProviderKind::Redis(redis) = &sources[0].kind else { panic!("{sources:?}") };
     assert_eq!(content(&redis.username), b"default");

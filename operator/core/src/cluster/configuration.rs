@@ -13,7 +13,7 @@ use operator_api::cluster as api;
 use operator_api::latest;
 use sha2::{Digest, Sha256};
 
-use super::build::TOKEN_FOLDER;
+use super::build::TOKEN_DIR;
 use super::config_overlay::{merged, refused};
 use super::names::{ADMIN_PORT, PEER_PORT};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
@@ -48,22 +48,22 @@ pub struct Placement {
 
 impl Placement {
     /// The mount path of configuration and certificates in a pod.
-    pub const KUBERNETES_FOLDER: &'static str = "/etc/dunlin";
+    pub const KUBERNETES_DIR: &'static str = "/etc/dunlin";
     /// The mount path of the data volume in a pod.
-    pub const KUBERNETES_DATA_FOLDER: &'static str = "/var/lib/dunlin";
+    pub const KUBERNETES_DATA_DIR: &'static str = "/var/lib/dunlin";
 
     /// The placement of every broker of a cluster in Kubernetes.
     #[must_use]
     pub fn kubernetes(cluster: &ValidatedCluster) -> Self {
-        let folder = PathBuf::from(Self::KUBERNETES_FOLDER);
+        let dir = PathBuf::from(Self::KUBERNETES_DIR);
         let any = IpAddr::V6(Ipv6Addr::UNSPECIFIED);
         let host = format!("{}.{}.svc", cluster.names.headless_service(), cluster.namespace);
         Self {
-            data_dir: Self::KUBERNETES_DATA_FOLDER.into(),
-            server_tls_dir: folder.join("tls/server"),
-            peer_tls_dir: folder.join("tls/peer").join(ORDINAL_PLACEHOLDER),
-            trust_dir: folder.join("tls/trust"),
-            copies_dir: folder,
+            data_dir: Self::KUBERNETES_DATA_DIR.into(),
+            server_tls_dir: dir.join("tls/server"),
+            peer_tls_dir: dir.join("tls/peer").join(ORDINAL_PLACEHOLDER),
+            trust_dir: dir.join("tls/trust"),
+            copies_dir: dir,
             peer_listen: SocketAddr::new(any, PEER_PORT),
             admin_listen: SocketAddr::new(any, ADMIN_PORT),
             console_listen: cluster
@@ -76,8 +76,8 @@ impl Placement {
                     port: PEER_PORT,
                     namespace: Some(cluster.namespace.clone()),
                     server: None,
-                    token_file: Some(Path::new(TOKEN_FOLDER).join("token")),
-                    ca_file: Some(Path::new(TOKEN_FOLDER).join("ca.crt")),
+                    token_file: Some(Path::new(TOKEN_DIR).join("token")),
+                    ca_file: Some(Path::new(TOKEN_DIR).join("ca.crt")),
                 }),
             },
             listener_address: any,
@@ -245,8 +245,8 @@ mod tests {
 
     #[test]
     fn a_hold_caps_the_level_of_a_founded_cluster_whatever_its_broker_config_says() {
-        let cap = |spec: &str, is_founded| {
-            let facts = ClusterFacts { is_founded, ..facts() };
+        let cap = |spec: &str, is_bootstrapped| {
+            let facts = ClusterFacts { is_bootstrapped, ..facts() };
             validate(&cluster(spec), &facts).unwrap().level_cap()
         };
         let held = "{version: 0.1.0, rollout: {holdFeatureLevel: true}}";

@@ -23,7 +23,7 @@ pub(crate) fn facts() -> ClusterFacts {
         },
         cluster_domain: "cluster.local".into(),
         has_authority_secret: false,
-        is_founded: true,
+        is_bootstrapped: true,
     }
 }
 

@@ -131,7 +131,7 @@ impl Entry {
 /// The Secret entries that a cluster's configuration refers to.
 #[derive(Debug, Default)]
 pub struct SecretFiles {
-    folder: PathBuf,
+    dir: PathBuf,
     /// Overrides the default prefix of the copies' names.
     prefix: Option<&'static str>,
     /// The spec field being processed.
@@ -142,14 +142,14 @@ pub struct SecretFiles {
 }
 
 impl SecretFiles {
-    /// No entries yet; brokers find the copies in `folder`.
-    pub(super) fn within(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), ..Self::default() }
+    /// No entries yet; brokers find the copies in `dir`.
+    pub(super) fn within(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), ..Self::default() }
     }
 
     /// As [`Self::within`], for the entries of one `field` whose copies start with `prefix`.
-    pub(crate) fn named(folder: &Path, prefix: &'static str, field: &str) -> Self {
-        Self { prefix: Some(prefix), field: field.to_owned(), ..Self::within(folder) }
+    pub(crate) fn named(dir: &Path, prefix: &'static str, field: &str) -> Self {
+        Self { prefix: Some(prefix), field: field.to_owned(), ..Self::within(dir) }
     }
 
     /// The copies of all entries, or the first problem.
@@ -233,7 +233,7 @@ impl SecretFiles {
     pub(crate) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
         let (field, secret, key) = (self.field.clone(), secret.to_owned(), key.to_owned());
         let entry = Entry { field, prefix: self.prefix.unwrap_or("secret."), secret, key, content };
-        let path = self.folder.join(entry.file());
+        let path = self.dir.join(entry.file());
         self.entries.push(entry);
         path
     }

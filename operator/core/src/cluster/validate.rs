@@ -50,7 +50,7 @@ pub struct ClusterFacts {
     /// Whether the Secret of `tls.authority.secretName` or `issuerRef` exists.
     pub has_authority_secret: bool,
     /// Whether the Raft group is bootstrapped. Until then there is no feature level to hold.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
 }
 
 /// A validated cluster spec: typed, complete and with all defaults filled in.
@@ -269,7 +269,7 @@ fn typed(
         sessions: sessions(&spec.sessions, &mut read),
         retained: retained(&spec.retained, &mut read),
         policy: spec.policy.clone(),
-        rollout: ValidatedRollout::read(spec, facts.is_founded, &mut read),
+        rollout: ValidatedRollout::read(spec, facts.is_bootstrapped, &mut read),
         pod_template: spec.pod_template.clone(),
         broker_config: spec.broker_config.clone(),
         names,

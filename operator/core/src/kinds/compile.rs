@@ -44,7 +44,7 @@ impl OtherObjects<'_> {
 
     /// The last valid record of the object that is being checked.
     #[must_use]
-    pub fn in_force<R: records::Kind>(&self, own_name: &str) -> Option<R> {
+    pub fn in_effect<R: records::Kind>(&self, own_name: &str) -> Option<R> {
         self.compiler.records.get(&RecordKey::of::<R>(own_name))?.read()
     }
 

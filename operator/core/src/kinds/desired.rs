@@ -48,14 +48,9 @@ pub(super) struct Draft {
 }
 
 impl DesiredRecords {
-    /// Reads all `objects` of a cluster. Brokers find the copies of Secrets in `folder`.
+    /// Reads all `objects` of a cluster. Brokers find the copies of Secrets in `dir`.
     #[must_use]
-    pub fn of(
-        cluster: &ValidatedCluster,
-        objects: &[Object],
-        folder: &Path,
-        find: Find<'_>,
-    ) -> Self {
+    pub fn of(cluster: &ValidatedCluster, objects: &[Object], dir: &Path, find: Find<'_>) -> Self {
         let level_max = cluster.level_cap();
         let cluster_id = cluster.cluster_id.clone();
         let mut wanted = Self { cluster_id, is_complete: true, level_max, ..Self::default() };
@@ -77,7 +72,7 @@ impl DesiredRecords {
                 let message = format!("a cluster runs at most {objects_max} {kind}s: delete one");
                 Err(Problem::new(ProblemReason::LimitReached, message))
             } else {
-                wanted.read(object, folder, Find { module: &module, ..find })
+                wanted.read(object, dir, Find { module: &module, ..find })
             };
             let (key, module) = (object.key(), found.take());
             wanted.drafts.push(Draft { key, kind, editor, names_others, record, module });
@@ -107,10 +102,10 @@ impl DesiredRecords {
     fn read(
         &mut self,
         object: &Object,
-        folder: &Path,
+        dir: &Path,
         find: Find<'_>,
     ) -> Result<Box<dyn Unchecked>, Problem> {
-        let mut files = SecretFiles::named(folder, PREFIX, "spec");
+        let mut files = SecretFiles::named(dir, PREFIX, "spec");
         let record = object.compile(&mut files, find)?;
         let mut read = files.read(find.secret).map_err(|problem| {
             let reason = match problem.reason {

@@ -51,8 +51,8 @@ fn amounts_become_numbers_and_each_entry_of_the_secret_a_file() {
     assert_eq!((allow.store_bytes, limits.memory_bytes), (1 << 20, 64 << 10));
     assert_eq!((limits.timeout_ms, limits.fuel, *place), (60_020, 100_000_000, -1));
     assert!(secrets["token"].to_string_lossy().starts_with("/etc/copy.s.token."));
-    assert!(secrets.keys().eq(given.secrets.keys()) && given.is_rehearsed());
-    assert!(!order(&format!("{fields}, limits: {{memory: 128Mi}}")).unwrap().is_rehearsed());
+    assert!(secrets.keys().eq(given.secrets.keys()) && given.is_dry_run());
+    assert!(!order(&format!("{fields}, limits: {{memory: 128Mi}}")).unwrap().is_dry_run());
 }
 
 #[test]

@@ -43,10 +43,10 @@ impl Declared for MqttSchema {
     fn check(record: &SchemaRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let name = &record.0.name;
         let schema = Schema::compile(&record.0).map_err(|error| invalid(record, &error))?;
-        let in_force = others.in_force::<SchemaRecord>(name).filter(|old| old != record);
-        let in_force = in_force.and_then(|old| Schema::compile(&old.0).ok());
+        let in_effect = others.in_effect::<SchemaRecord>(name).filter(|old| old != record);
+        let in_effect = in_effect.and_then(|old| Schema::compile(&old.0).ok());
         let mut warnings = schema
-            .compatibility(in_force.as_ref())
+            .compatibility(in_effect.as_ref())
             .map_err(|error| Problem::new(INCOMPATIBLE, said(&error)))?;
         let named = schema.named_schemas().iter().filter(|named| *named != name);
         need_schemas("transform", named, others)?;

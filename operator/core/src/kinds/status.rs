@@ -212,8 +212,8 @@ fn running(
     if let Some(message) = complaint(current, |one| one.state == Failed) {
         return Finding::new("Running", false, "FailedOnBroker", message);
     }
-    let in_force = current.iter().filter(|(_, one)| matches!(one.state, Running | Standby));
-    if in_force.count() < expected.max(1) {
+    let in_effect = current.iter().filter(|(_, one)| matches!(one.state, Running | Standby));
+    if in_effect.count() < expected.max(1) {
         Finding::new("Running", false, progress.reason, &progress.message)
     } else if is_earlier {
         Finding::new("Running", true, "EarlierVersion", "the last valid version is active")

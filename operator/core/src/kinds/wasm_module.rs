@@ -15,8 +15,8 @@ use crate::user::SecretData;
 /// The total module size limit per cluster. Brokers and the operator keep them in memory.
 const MODULES_BYTES_MAX: usize = 64 << 20;
 /// The limits on memory and store, and on fuel, for the operator's dry run of a module.
-const REHEARSAL_BYTES_MAX: u32 = 96 << 20;
-const REHEARSAL_FUEL_MAX: u32 = 1_000_000_000;
+const DRY_RUN_BYTES_MAX: u32 = 96 << 20;
+const DRY_RUN_FUEL_MAX: u32 = 1_000_000_000;
 
 /// Returns the requested module without blocking, or else `ModulePending` or the failure.
 pub type FindModule<'a> = &'a dyn Fn(ModuleRequest) -> Result<Module, Problem>;
@@ -79,9 +79,9 @@ impl ModuleRequest {
 
     /// Whether the operator can afford a dry run of `start`. Otherwise only the brokers run it.
     #[must_use]
-    pub const fn is_rehearsed(&self) -> bool {
+    pub const fn is_dry_run(&self) -> bool {
         let bytes = self.spec.limits.memory_bytes.saturating_add(self.spec.allow.store_bytes);
-        bytes <= REHEARSAL_BYTES_MAX && self.spec.limits.fuel <= REHEARSAL_FUEL_MAX
+        bytes <= DRY_RUN_BYTES_MAX && self.spec.limits.fuel <= DRY_RUN_FUEL_MAX
     }
 }
 

@@ -16,7 +16,7 @@ pub fn next_step(desired: &Desired, observed: &[ObservedBroker]) -> Step {
         return step;
     }
     let has_members = view.statuses().any(|status| !status.raft.members.is_empty());
-    match (desired.is_founded, has_members) {
+    match (desired.is_bootstrapped, has_members) {
         (false, false) => view.found(),
         (false, true) => Step::RecordFounded,
         (true, _) => match view.leader() {

@@ -7,14 +7,14 @@ use jiff::SignedDuration;
 use super::simulated::{CLUSTER_ID, SimulatedCluster};
 use super::{Desired, RefuseReason, Step, VOTER_AWAY_MAX, WaitReason, next_step};
 
-fn desired(cluster: &SimulatedCluster, is_founded: bool) -> Desired {
+fn desired(cluster: &SimulatedCluster, is_bootstrapped: bool) -> Desired {
     let (cluster_id, brokers) = (CLUSTER_ID.to_owned(), cluster.names());
     let voters = brokers.len() as u16;
-    Desired { cluster_id, brokers, voters, is_founded, awaits_backup: false }
+    Desired { cluster_id, brokers, voters, is_bootstrapped, awaits_backup: false }
 }
 
-fn step(cluster: &SimulatedCluster, is_founded: bool) -> Step {
-    next_step(&desired(cluster, is_founded), &cluster.observe())
+fn step(cluster: &SimulatedCluster, is_bootstrapped: bool) -> Step {
+    next_step(&desired(cluster, is_bootstrapped), &cluster.observe())
 }
 
 fn wait_reason(step: &Step) -> WaitReason {
@@ -32,14 +32,14 @@ fn refuse_reason(step: &Step) -> RefuseReason {
 }
 
 #[test]
-fn a_new_cluster_is_founded_on_the_first_broker() {
+fn a_new_cluster_is_bootstrapped_on_the_first_broker() {
     let cluster = SimulatedCluster::new(3);
     let node_id = cluster.brokers[0].node_id;
     assert_eq!(step(&cluster, false), Step::Bootstrap { broker: "b-0".to_owned(), node_id });
 }
 
 #[test]
-fn founding_waits_until_most_brokers_answer() {
+fn bootstrap_waits_until_most_brokers_answer() {
     let mut cluster = SimulatedCluster::new(3);
     (cluster.brokers[1].is_up, cluster.brokers[2].is_up) = (false, false);
     assert_eq!(wait_reason(&step(&cluster, false)), WaitReason::BrokersStarting);
@@ -50,10 +50,10 @@ fn founding_waits_until_most_brokers_answer() {
 }
 
 #[test]
-fn a_founding_that_was_not_recorded_is_recorded_and_not_repeated() {
+fn a_bootstrap_that_was_not_recorded_is_recorded_and_not_repeated() {
     let mut cluster = SimulatedCluster::new(3);
-    let founding = step(&cluster, false);
-    cluster.take(&founding);
+    let bootstrap = step(&cluster, false);
+    cluster.take(&bootstrap);
     assert_eq!(step(&cluster, false), Step::RecordFounded);
 }
 

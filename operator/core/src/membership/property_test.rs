@@ -56,7 +56,7 @@ impl Run {
         let cluster = SimulatedCluster::new(count);
         let (cluster_id, brokers) = (CLUSTER_ID.to_owned(), cluster.names());
         let desired =
-            Desired { cluster_id, brokers, voters, is_founded: false, awaits_backup: false };
+            Desired { cluster_id, brokers, voters, is_bootstrapped: false, awaits_backup: false };
         Self { cluster, desired, is_data_at_risk: false }
     }
 
@@ -64,7 +64,7 @@ impl Run {
         let step = next_step(&self.desired, &self.cluster.observe());
         self.cluster.take(&step);
         if matches!(step, Step::Bootstrap { .. } | Step::RecordFounded) {
-            self.desired.is_founded = true;
+            self.desired.is_bootstrapped = true;
         }
         step
     }
@@ -85,7 +85,7 @@ impl Run {
             // is the only member, since nothing else is done before the record.
             Event::ForgetRecord => {
                 if self.cluster.members.len() == 1 && self.cluster.has_quorum() {
-                    self.desired.is_founded = false;
+                    self.desired.is_bootstrapped = false;
                     let _ = self.plan();
                 }
             }

@@ -12,10 +12,10 @@ use crate::cluster::ValidatedCluster;
 pub fn brokers_now<'a>(
     cluster: &ValidatedCluster,
     running: u16,
-    is_founded: bool,
+    is_bootstrapped: bool,
     statuses: impl Iterator<Item = &'a BrokerStatus>,
 ) -> u16 {
-    if running <= cluster.replicas || !is_founded {
+    if running <= cluster.replicas || !is_bootstrapped {
         return running.max(cluster.replicas);
     }
     let leader = statuses
@@ -45,9 +45,9 @@ mod tests {
         for member in &mut cluster.members {
             member.name = member.name.replace("b-", "fleet-");
         }
-        let now = |cluster: &SimulatedCluster, running, is_founded| {
+        let now = |cluster: &SimulatedCluster, running, is_bootstrapped| {
             let statuses: Vec<_> = cluster.brokers.iter().map(|b| cluster.status(b)).collect();
-            brokers_now(&wanted, running, is_founded, statuses.iter())
+            brokers_now(&wanted, running, is_bootstrapped, statuses.iter())
         };
         assert_eq!(now(&cluster, 1, true), 3, "it grows at once");
         assert_eq!(now(&cluster, 5, true), 5);

@@ -13,7 +13,7 @@ pub struct Desired {
     /// The desired number of voters, which is odd.
     pub voters: u16,
     /// Whether the bootstrap has been recorded.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// Whether the cluster is to be bootstrapped from a backup rather than empty.
     pub awaits_backup: bool,
 }

@@ -41,7 +41,7 @@ pub struct MonitoringInput {
     /// The installed CRDs.
     pub installed: Installed,
     /// Whether the cluster has ever had a quorum.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// Whether it is the [`dashboard_owner`].
     pub owns_dashboards: bool,
     /// Whether the operator watches this namespace on its own. It then has its own dashboards.
@@ -131,7 +131,7 @@ pub fn build(
     let subject = alerts::Subject {
         namespace: &cluster.namespace,
         name: &cluster.name,
-        is_founded: situation.is_founded,
+        is_bootstrapped: situation.is_bootstrapped,
         leaf_lifetime: cluster.leaf_lifetime,
         volume_bytes: cluster.storage.size_bytes,
     };
@@ -225,7 +225,7 @@ mod tests {
         let situation = MonitoringInput {
             spec: serde_yaml::from_str(spec).unwrap(),
             installed: Installed { pod_monitors: true, rules: true },
-            is_founded: true,
+            is_bootstrapped: true,
             owns_dashboards: true,
             is_namespaced: false,
         };

@@ -55,8 +55,8 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let anonymous_group = anonymous_group(input.settings, &mut problems);
     let mut users = compile_users(input);
     unreadable::keep_users(&before.records, &mut users);
-    let has_outsiders = before.has_sources || input.settings.has_dynamic_security();
-    let directory = Directory::new(&users.users, anonymous_group, has_outsiders);
+    let has_external_users = before.has_sources || input.settings.has_dynamic_security();
+    let directory = Directory::new(&users.users, anonymous_group, has_external_users);
     let (contributions, mut acl_facts) = contributions(input, &directory, before.holds_back_replay);
     let administrators = administrators::subjects(input.settings, &directory, &mut problems);
     let mut groups: Groups =

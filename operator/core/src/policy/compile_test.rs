@@ -59,7 +59,7 @@ fn a_fleet_compiles_to_this_document() {
 }
 
 #[test]
-fn users_have_the_rights_their_rules_say() {
+fn users_have_the_permissions_their_rules_say() {
     let policy = Objects::from_yaml(FLEET).policy();
     let pump = policy.authorizer(Some("pump/17"), "pump-17");
     for (action, topic, expected) in [

@@ -282,7 +282,7 @@ proptest! {
     }
 
     #[test]
-    fn what_breaks_an_object_takes_rights_and_gives_none(
+    fn what_breaks_an_object_takes_permissions_and_gives_none(
         objects in objects(),
         broken in 0..5usize,
         questions in prop::collection::vec(question(), 1..60),

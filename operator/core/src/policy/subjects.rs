@@ -17,7 +17,7 @@ pub(super) struct Directory<'a> {
     /// The group of anonymous clients; `None` if they are rejected.
     anonymous_group: Option<&'a str>,
     /// Whether groups may have members that are not MqttUsers.
-    has_outsiders: bool,
+    has_external_users: bool,
 }
 
 /// The resolved subjects of an MqttAcl.
@@ -30,18 +30,18 @@ pub(super) struct Subjects {
     /// Whether anonymous clients are included.
     pub(super) anonymous: bool,
     /// Whether the groups may have members other than `users`.
-    outsiders: bool,
+    external_users: bool,
 }
 
 impl Subjects {
     pub(super) fn is_empty(&self) -> bool {
-        self.users.is_empty() && !self.anonymous && !self.outsiders
+        self.users.is_empty() && !self.anonymous && !self.external_users
     }
 
     /// Whether this is a superset of `other`.
     pub(super) fn includes(&self, other: &Self) -> bool {
         (self.anonymous || !other.anonymous)
-            && (!other.outsiders || other.groups.is_subset(&self.groups))
+            && (!other.external_users || other.groups.is_subset(&self.groups))
             && other.users.len() <= self.users.len()
             && other.users.iter().all(|user| self.users.binary_search(user).is_ok())
     }
@@ -51,7 +51,7 @@ impl<'a> Directory<'a> {
     pub(super) fn new(
         users: &'a [CompiledUser<'a>],
         anonymous_group: Option<&'a str>,
-        has_outsiders: bool,
+        has_external_users: bool,
     ) -> Self {
         let mut directory = Self {
             users,
@@ -59,7 +59,7 @@ impl<'a> Directory<'a> {
             by_label: HashMap::new(),
             by_group: HashMap::new(),
             anonymous_group,
-            has_outsiders,
+            has_external_users,
         };
         for (index, user) in (0..).zip(users) {
             directory.by_object.insert(user.object_name(), index);
@@ -149,7 +149,7 @@ impl<'a> Directory<'a> {
     fn add_named(&self, name: &str, subjects: &mut Subjects) -> Option<String> {
         let found = self.by_object.get(name);
         subjects.users.extend(found);
-        found.is_none().then(|| match self.has_outsiders {
+        found.is_none().then(|| match self.has_external_users {
             true => format!(
                 "the cluster has no MqttUser {name:?}; other users get rules by group, such as \
                  {:?} for an external user",
@@ -165,8 +165,8 @@ impl<'a> Directory<'a> {
         subjects.groups.insert(group.to_owned());
         let is_anonymous = self.anonymous_group == Some(group);
         subjects.anonymous |= is_anonymous;
-        subjects.outsiders = self.has_outsiders;
-        let is_empty = members.is_empty() && !is_anonymous && !self.has_outsiders;
+        subjects.external_users = self.has_external_users;
+        let is_empty = members.is_empty() && !is_anonymous && !self.has_external_users;
         is_empty.then(|| format!("no MqttUser of the cluster is in group {group:?}"))
     }
 

@@ -90,7 +90,11 @@ impl<'a> Roll<'a> {
 
     /// Checks the updated brokers. Connection failures count only for a new image, because new
     /// settings may reject clients on purpose.
-    pub(super) fn judge(&self, history: &mut History, is_new_image: bool) -> Option<FailedCheck> {
+    pub(super) fn evaluate(
+        &self,
+        history: &mut History,
+        is_new_image: bool,
+    ) -> Option<FailedCheck> {
         let before = history.suspect.take();
         if is_new_image && history.baseline.is_empty() {
             let counters = |(old, _): (&Observed, _)| Some((old.name.clone(), old.connects()?));

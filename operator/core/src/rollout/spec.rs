@@ -35,7 +35,11 @@ pub struct ValidatedRollout {
 }
 
 impl ValidatedRollout {
-    pub(crate) fn read(spec: &MqttClusterSpec, is_founded: bool, read: &mut Reader<'_>) -> Self {
+    pub(crate) fn read(
+        spec: &MqttClusterSpec,
+        is_bootstrapped: bool,
+        read: &mut Reader<'_>,
+    ) -> Self {
         let rollout = &spec.rollout;
         let deadline = read.duration("rollout.progressDeadline", &rollout.progress_deadline);
         if deadline.is_zero() {
@@ -52,7 +56,7 @@ impl ValidatedRollout {
             progress_deadline: deadline,
             on_failure: rollout.on_failure,
             attempt: rollout.attempt,
-            holds_level: rollout.hold_feature_level && is_founded,
+            holds_level: rollout.hold_feature_level && is_bootstrapped,
             windows: Windows::read(&rollout.maintenance_windows, read.problems),
             release: Release::of(spec),
         }

@@ -45,7 +45,7 @@ pub struct Decision {
     /// Whether the active release has yet to become the rollback target.
     pub is_on_trial: bool,
     /// Why a failed release cannot be rolled back.
-    no_way_back: Option<String>,
+    no_rollback: Option<String>,
 }
 
 impl RolloutInput<'_> {
@@ -61,7 +61,7 @@ impl RolloutInput<'_> {
         }
         let mut step = next_step(self.wanted, self.observed, &settings, self.now);
         self.prove(&roll, &mut history, &step);
-        let mut no_way_back = None;
+        let mut no_rollback = None;
         let trouble = self.try_release(&roll, &mut history);
         if let Some(trouble) = &trouble {
             step = hold_for_clients(&roll, trouble).unwrap_or(step);
@@ -73,7 +73,7 @@ impl RolloutInput<'_> {
         }
         step = replace_straggler(&roll, &mut history, &step).unwrap_or(step);
         if let Some(trouble) = trouble.filter(|trouble| trouble.is_final) {
-            no_way_back = self.fail(&roll, &mut history, &trouble);
+            no_rollback = self.fail(&roll, &mut history, &trouble);
             if let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step {
                 let Failure { broker, reason, message } = trouble.failure;
                 let message = format!("{message}; set spec.version to one that works");
@@ -82,7 +82,7 @@ impl RolloutInput<'_> {
         }
         self.tend_turn(&roll, &mut history, &step);
         history.is_resting = self.is_resting(&roll, &history, &step);
-        Decision { no_way_back, ..self.suspend(history, step) }
+        Decision { no_rollback, ..self.suspend(history, step) }
     }
 
     /// The decision while the platform cannot roll out: the given step, and the plan.
@@ -95,7 +95,7 @@ impl RolloutInput<'_> {
             plan.extend(history.rise(&self.wanted.version, self.cluster.level_cap()));
             plan.push(finish);
         }
-        Decision { plan, step, is_on_trial: self.is_new(&history), history, no_way_back: None }
+        Decision { plan, step, is_on_trial: self.is_new(&history), history, no_rollback: None }
     }
 
     fn release(&self) -> &Release {
@@ -146,7 +146,7 @@ impl RolloutInput<'_> {
             return None;
         }
         let is_new_image = self.is_new_image(history);
-        roll.judge(history, is_new_image)
+        roll.evaluate(history, is_new_image)
     }
 
     /// Warns other clusters, and rolls back if configured. Returns why a rollback is impossible.
@@ -246,7 +246,7 @@ impl Decision {
     pub fn report(&self, status: &mut MqttClusterStatus, now: Timestamp) {
         let history = &self.history;
         let reverted = history.reverted.as_ref().zip(history.proven.as_ref());
-        let findings = match (reverted, &self.no_way_back) {
+        let findings = match (reverted, &self.no_rollback) {
             (Some((reverted, proven)), _) => {
                 let message = explain(reverted, &proven.release);
                 vec![

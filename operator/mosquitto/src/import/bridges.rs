@@ -146,14 +146,14 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
     }
     // A CA directory contains each certificate twice: under its name and under its hash.
     let mut anchors = BTreeSet::new();
-    if let Some(folder) = remote.ca_dir.as_deref().filter(|path| !is_system(path)) {
-        let names = files.list(&folder.to_string_lossy()).unwrap_or_default();
-        let texts = names.iter().filter_map(|name| read(&folder.join(name), files).ok());
+    if let Some(dir) = remote.ca_dir.as_deref().filter(|path| !is_system(path)) {
+        let names = files.list(&dir.to_string_lossy()).unwrap_or_default();
+        let texts = names.iter().filter_map(|name| read(&dir.join(name), files).ok());
         anchors.extend(
             texts.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY")),
         );
         if anchors.is_empty() && remote.tls.ca_file.is_none() {
-            return Err(format!("{}: no readable certificate found", folder.display()));
+            return Err(format!("{}: no readable certificate found", dir.display()));
         }
     }
     if let Some(path) = remote.tls.ca_file.as_deref().filter(|path| !is_system(path)) {

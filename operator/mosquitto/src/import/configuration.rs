@@ -112,7 +112,7 @@ impl ConfSource for StandIn {
         Ok(self.0.clone())
     }
 
-    fn list(&mut self, _folder: &str) -> Result<Vec<String>, String> {
+    fn list(&mut self, _dir: &str) -> Result<Vec<String>, String> {
         Ok(Vec::new())
     }
 

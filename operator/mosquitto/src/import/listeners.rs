@@ -64,7 +64,7 @@ pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
         );
         let first = survey.model.security(first);
         leave_out(&mut kept, &why, &|index| {
-            !shares_rights(survey, &survey.model.security(index), &first)
+            !shares_permissions(survey, &survey.model.security(index), &first)
         });
     }
     let beyond: Vec<usize> = kept.iter().copied().skip(LISTENERS_MAX).collect();
@@ -83,7 +83,7 @@ fn is_refused(survey: &ConfAnalysis, index: usize) -> bool {
     })
 }
 
-fn shares_rights(survey: &ConfAnalysis, own: &Security, first: &Security) -> bool {
+fn shares_permissions(survey: &ConfAnalysis, own: &Security, first: &Security) -> bool {
     let path = |file: &Option<Setting>| file.as_ref().map(|file| file.text.clone());
     let go_auth = |security: &Security| {
         let own = GoAuth::read(&survey.model.plugins[security.go_auth?], security);

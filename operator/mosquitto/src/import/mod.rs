@@ -74,11 +74,11 @@ pub fn import(
     let (survey, is_whole) = configuration::read(path, files, &mut report)?;
     let kept = listeners::choose(&survey, &mut report);
     let database = state::read(&survey, files, options, &mut report)?;
-    let mut rights = security::read(&survey, &kept, is_whole, files, &mut report)?;
-    rights.add_owners(&database.state);
-    let policy = rights.policy(path)?;
+    let mut permissions = security::read(&survey, &kept, is_whole, files, &mut report)?;
+    permissions.add_owners(&database.state);
+    let policy = permissions.policy(path)?;
     let listeners = listeners::convert(&survey, &kept, &mut report);
-    let sources = go_auth::convert(&rights.sources, options.name, files, &mut report)?;
+    let sources = go_auth::convert(&permissions.sources, options.name, files, &mut report)?;
     let cluster =
         cluster::build(&survey, &listeners, &sources.entries, &policy, options, &mut report)?;
     let mut manifests = Manifests {
@@ -89,7 +89,7 @@ pub fn import(
         secrets: sources.secrets,
     };
     tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
-    users::add(&mut manifests, &policy, rights.has_certificates, &mut report);
+    users::add(&mut manifests, &policy, permissions.has_certificates, &mut report);
     acls::add(&mut manifests, &policy, &mut report)?;
     let (users, acls) = (manifests.users.len(), manifests.acls.len());
     report

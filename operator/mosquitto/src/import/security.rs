@@ -15,7 +15,7 @@ use crate::Difference::{Gap, Note, Wider};
 use crate::{Error, Report};
 
 /// Mosquitto 2.1 plugins that make no access decisions.
-const WITHOUT_RIGHTS: [&str; 1] = ["mosquitto_sparkplug_aware"];
+const WITHOUT_PERMISSIONS: [&str; 1] = ["mosquitto_sparkplug_aware"];
 
 /// A file with its text.
 #[derive(Default)]
@@ -74,7 +74,7 @@ pub(super) fn read(
     let document = Text::read(security.dynamic_security.as_ref(), files)?;
     let has_other_plugin = has_unknown_plugin(survey, kept, report);
     let lacks_backends = sources.is_empty() && go_auth.is_some_and(|own| !own.mosquitto_acl);
-    let has_unknown_rights = has_other_plugin || !is_whole || lacks_backends;
+    let has_unknown_permissions = has_other_plugin || !is_whole || lacks_backends;
     let has = |way| {
         kept.iter().any(|index| survey.translation.config.listeners[*index].authentication == [way])
     };
@@ -82,7 +82,7 @@ pub(super) fn read(
     if document.is_some() {
         report.add(Gap, "The imported MqttUsers and MqttAcls are read-only over $CONTROL. spec.policy.dynamicSecurityAdministrators enables that API for further clients");
         report.add(Note, "In dynamic security ACLs, %u and %c are treated as placeholders, as in Mosquitto 2.1 and later");
-    } else if has_unknown_rights && acl.is_none() {
+    } else if has_unknown_permissions && acl.is_none() {
         report.add(
             Gap,
             "No imported file contains ACLs, so no client may publish or receive. Write MqttAcls",
@@ -126,7 +126,7 @@ pub(super) fn read(
         );
     }
     let has_unlisted = sources.is_empty()
-        && (has_certificates || believes || has_unknown_rights || go_auth.is_some());
+        && (has_certificates || believes || has_unknown_permissions || go_auth.is_some());
     Ok(AccessPolicy { records: read.records, has_certificates, sources, has_unlisted })
 }
 
@@ -165,7 +165,7 @@ fn has_unknown_plugin(survey: &ConfAnalysis, kept: &[usize], report: &mut Report
              (docs/migrate/plugins.md). The users, ACLs and data of these plugins are not imported",
             &item,
         );
-        if is_used && !WITHOUT_RIGHTS.contains(&plugin.file_stem()) {
+        if is_used && !WITHOUT_PERMISSIONS.contains(&plugin.file_stem()) {
             report.about(
                 Wider,
                 "These plugins may have refused something that the imported files allow",

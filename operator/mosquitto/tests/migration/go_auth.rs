@@ -80,8 +80,8 @@ fn the_acl_file_reaches_the_users_of_sources() {
     let policy = policy(&there.manifests);
     let writes = |name| {
         let user = ExternalUser { source: "postgres".to_owned(), ..ExternalUser::default() };
-        let rights = policy.authorizer(Some(&user.stored_name(name)), "c");
-        ["all/a", "all/x", "own/a", "own/key-bob/x"].map(|topic| rights.allows(Publish, topic))
+        let permissions = policy.authorizer(Some(&user.stored_name(name)), "c");
+        ["all/a", "all/x", "own/a", "own/key-bob/x"].map(|topic| permissions.allows(Publish, topic))
     };
     assert_eq!(writes("bob"), [true, false, true, false]);
     assert_eq!(writes("eve"), [true, true, false, false]);

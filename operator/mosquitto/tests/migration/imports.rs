@@ -80,8 +80,10 @@ fn patterns_within_a_level_are_written_out_or_named() {
     let there =
         imported(&[("conf", WITH_FILES), ("passwords", &passwords(&["a", "b"])), ("acl", &acl)]);
     assert_admitted(&there.manifests);
-    let rights = policy(&there.manifests).authorizer(Some("a"), "c");
-    assert!(rights.allows(Publish, "dev-a/state") && !rights.allows(Publish, "dev-b/state"));
+    let permissions = policy(&there.manifests).authorizer(Some("a"), "c");
+    assert!(
+        permissions.allows(Publish, "dev-a/state") && !permissions.allows(Publish, "dev-b/state")
+    );
     assert_says(&there.report, Gap, &["dev-%c/#", "is now l/m/#"]);
 }
 
@@ -142,7 +144,7 @@ fn limits_are_carried_over_and_unknown_lines_are_gaps() {
 }
 
 #[test]
-fn unknown_rights_become_no_rights() {
+fn unknown_permissions_become_no_permissions() {
     let users = passwords(&["a"]);
     let plugged = |plugin| {
         format!("listener 1883\nallow_anonymous true\npassword_file passwords\nplugin {plugin}\n")

@@ -47,7 +47,7 @@ pub(crate) struct World {
     pub(crate) counters: Counters,
     pub(crate) trusted_root: Option<String>,
     pub(crate) retire: Vec<String>,
-    pub(crate) is_founded: bool,
+    pub(crate) is_bootstrapped: bool,
     pub(crate) secrets: Secrets,
     /// The Secrets as each broker has loaded them.
     pub(crate) loaded: Vec<Secrets>,
@@ -72,7 +72,7 @@ impl World {
             counters: Counters::default(),
             trusted_root: None,
             retire: Vec::new(),
-            is_founded: false,
+            is_bootstrapped: false,
             secrets: Secrets::new(),
             loaded: Vec::new(),
             silent: None,
@@ -92,7 +92,7 @@ impl World {
         while self.pass().is_err() {}
         self.loaded = vec![self.secrets.clone(); 3];
         self.device.get_or_insert_with(|| self.secrets["user"].clone());
-        self.is_founded = true;
+        self.is_bootstrapped = true;
         self
     }
 
@@ -170,7 +170,8 @@ impl World {
     }
 
     pub(crate) fn keep(&self) -> Result<operator_pki::ReconciledCa, operator_pki::PkiError> {
-        let [own, in_force, admin] = ["ca", "in-force", "admin"].map(|name| self.secrets.get(name));
+        let [own, in_effect, admin] =
+            ["ca", "in-force", "admin"].map(|name| self.secrets.get(name));
         let wish = CaSpec {
             cluster_name: "fleet",
             cluster_id: "id",
@@ -178,10 +179,10 @@ impl World {
             source: self.given.as_ref().map_or(Source::Own, Source::Given),
             counters: self.counters,
             retire: &self.retire,
-            is_founded: self.is_founded,
+            is_bootstrapped: self.is_bootstrapped,
             in_use: operator_pki::CasInUse::default(),
         };
-        keep_authority(CaSecrets { own, in_force, admin }, &wish, self.now)
+        keep_authority(CaSecrets { own, in_effect, admin }, &wish, self.now)
     }
 
     /// What a platform does, up to its first write.

@@ -53,7 +53,7 @@ impl ProxyAuth {
         Some(format!("{COOKIE}={cookie}; Path={}/; HttpOnly; SameSite=Strict", self.prefix))
     }
 
-    pub(super) fn judge<'a>(&self, request: &'a Parts) -> AuthDecision<'a> {
+    pub(super) fn evaluate<'a>(&self, request: &'a Parts) -> AuthDecision<'a> {
         let text = |name| request.headers.get(name).map(|it| it.to_str().unwrap_or_default());
         let host = text(header::HOST).unwrap_or_default();
         // Allow any port, for SSH tunnels. Reject other host names to prevent DNS rebinding.
@@ -150,11 +150,11 @@ mod tests {
             ("POST ~/v1/login", &[("origin", "null")], "Forbidden"),
             ("GET ~/", &[own, ("host", "localhost.example:7"), ("origin", "")], "Forbidden"),
         ] {
-            let judged = format!("{:?}", gate.judge(&request(&gate, line, changes)));
-            assert!(judged.starts_with(verdict), "{line} {changes:?}: {judged}");
+            let evaluated = format!("{:?}", gate.evaluate(&request(&gate, line, changes)));
+            assert!(evaluated.starts_with(verdict), "{line} {changes:?}: {evaluated}");
         }
         gate.new_link();
         let after = request(&gate, "GET ~/v1/whoami", &[own]);
-        assert_eq!(gate.judge(&after), AuthDecision::Unauthenticated);
+        assert_eq!(gate.evaluate(&after), AuthDecision::Unauthenticated);
     }
 }

@@ -105,7 +105,7 @@ impl Proxy {
 
 async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
-    let verdict = proxy.gate.lock().judge(&head);
+    let verdict = proxy.gate.lock().evaluate(&head);
     match verdict {
         AuthDecision::Admitted(target) => {
             proxy.pass_on(Requester::Caller, &head, target, body).await

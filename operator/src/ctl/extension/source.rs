@@ -59,7 +59,7 @@ impl Source {
 
     /// Each extension comes with the directory of its manifest.
     fn of_manifest(all: &[(Value, PathBuf)], others: &[Value], name: Option<&str>) -> Result<Self> {
-        let (object, folder) = choose(all, name, |it| name_of(&it.0), "MqttExtension")?;
+        let (object, dir) = choose(all, name, |it| name_of(&it.0), "MqttExtension")?;
         let admitted = Admission::of::<MqttExtension>().admit::<MqttExtension>(object, None);
         let mut object = admitted.map_err(|refusals| {
             anyhow!("{}", Vec::from_iter(refusals.iter().map(ToString::to_string)).join("\n"))
@@ -81,7 +81,7 @@ impl Source {
         let problem = object.compile(&mut SecretFiles::default(), find).err();
         let spec =
             ordered.take().with_context(|| problem.map(|it| it.message).unwrap_or_default())?;
-        let file = given.file.map(|file| folder.join(file));
+        let file = given.file.map(|file| dir.join(file));
         Ok(Self { spec: ExtensionSpec { file, sha256: given.sha256, ..spec }, secrets })
     }
 

@@ -174,7 +174,7 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<CommandOutput> {
         properties: Properties { user: &user, ..Properties::default() },
         ..Message::default()
     };
-    let mut answer = verdict(schemas, &checks.judge(&message, &context, None));
+    let mut answer = verdict(schemas, &checks.evaluate(&message, &context, None));
     if args.topic.is_none() && answer.text.contains(": the topic ") {
         answer.text +=
             &(printable(&format!("The topic was {topic}; change it with --topic.")) + "\n");

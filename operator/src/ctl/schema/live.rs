@@ -119,7 +119,13 @@ struct Tally {
 }
 
 impl Tally {
-    fn judge(&mut self, schemas: &Schemas, seen: &WatchedMessage, payload: &[u8], username: &str) {
+    fn evaluate(
+        &mut self,
+        schemas: &Schemas,
+        seen: &WatchedMessage,
+        payload: &[u8],
+        username: &str,
+    ) {
         let Some(checks) = schemas.for_topic(&seen.topic) else { return };
         let given = &seen.properties;
         let user: Vec<_> = given.user_properties.iter().map(|[a, b]| (&**a, &**b)).collect();
@@ -144,7 +150,7 @@ impl Tally {
         let client = seen.client_id.clone().filter(|_| checks.needs_habits());
         let habits =
             client.map(|id| self.habits.entry(id).or_insert_with(|| PublishHistory::new(0)));
-        let judgement = checks.judge(&message, &context(), habits);
+        let judgement = checks.evaluate(&message, &context(), habits);
         self.tried += 1;
         self.failed += u64::from(!judgement.failures.is_empty());
         for passed in judgement.passed {
@@ -178,10 +184,10 @@ pub(super) async fn test(
     let filters = args.topic.as_ref().map_or(&*chosen.filters, std::slice::from_ref);
     let (watch, mut tally) =
         (Watch { filters, count: args.count, time: args.timeout }, Tally::default());
-    let judge = |seen: &WatchedMessage, payload: Vec<u8>| {
-        tally.judge(&chosen.schemas, seen, &payload, &args.username);
+    let evaluate = |seen: &WatchedMessage, payload: Vec<u8>| {
+        tally.evaluate(&chosen.schemas, seen, &payload, &args.username);
     };
-    let too_long = watch.run(session, cluster, judge).await?;
+    let too_long = watch.run(session, cluster, evaluate).await?;
     let Tally { tried, failed, passed, groups, .. } = tally;
     ensure!(tried > 0, "no schema covers the received messages: choose another --topic");
     let mut groups: Vec<_> = groups.into_values().collect();

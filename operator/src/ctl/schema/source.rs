@@ -59,9 +59,9 @@ impl Source {
         let (schemas, mut others): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|object| object["kind"] == KIND);
         let beside = given.iter().filter(|(path, _)| !schemas.is_empty() && path.is_file());
-        let mut folders: Vec<_> = beside.filter_map(|(path, _)| path.parent()).collect();
-        folders.dedup();
-        for path in folders.into_iter().flat_map(manifest_files::in_directory).flatten() {
+        let mut dirs: Vec<_> = beside.filter_map(|(path, _)| path.parent()).collect();
+        dirs.dedup();
+        for path in dirs.into_iter().flat_map(manifest_files::in_directory).flatten() {
             // Ignore errors in files that the user did not specify.
             let text = text::decode(read_file(&path).unwrap_or_default());
             if text.contains("ConfigMap") && given.iter().all(|(_, given)| *given != text) {

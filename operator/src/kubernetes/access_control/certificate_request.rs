@@ -132,9 +132,9 @@ pub(super) fn wake_at(
     let pause = times.min().map(|at| at.duration_since(scope.now()));
     let pause = pause.map(|pause| pause.try_into().unwrap_or_default());
     let Some(pause) = pause.filter(|pause| *pause < super::worker::CHECK_EVERY) else { return };
-    let (rights, key) = (Arc::clone(&scope.rights), key_of(cluster));
+    let (permissions, key) = (Arc::clone(&scope.permissions), key_of(cluster));
     tokio::spawn(async move {
         tokio::time::sleep(pause).await;
-        rights.wake(&key);
+        permissions.wake(&key);
     });
 }

@@ -91,7 +91,7 @@ impl Worker {
         let standing = self.driver.observe(survey, now());
         if let SyncState::Enforced { took: Some(took) } = standing {
             self.scope.metrics.policy_push_seconds.observe(took.as_secs_f64());
-            self.scope.rights.tell_cluster(&self.key);
+            self.scope.permissions.tell_cluster(&self.key);
         }
         standing
     }

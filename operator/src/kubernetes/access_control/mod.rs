@@ -143,7 +143,7 @@ pub(super) async fn run(scope: Arc<Scope>) {
     let mut running: HashMap<ClusterKey, (Arc<Notify>, Id)> = HashMap::new();
     loop {
         tokio::select! {
-            key = scope.rights.dirty.next() => {
+            key = scope.permissions.dirty.next() => {
                 let (wake, _) = running.entry(key.clone()).or_insert_with(|| {
                     let wake = Arc::new(Notify::new());
                     let scope = Arc::clone(&scope);
@@ -170,7 +170,7 @@ pub(super) async fn run(scope: Arc<Scope>) {
                 for key in ended {
                     running.remove(&key);
                     if worker::has_work(&scope, &key) {
-                        scope.rights.wake(&key);
+                        scope.permissions.wake(&key);
                     }
                 }
             }

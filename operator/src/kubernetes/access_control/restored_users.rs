@@ -22,7 +22,7 @@ pub(super) struct Restored {
     is_under_way: bool,
 }
 
-fn is_founded(cluster: &MqttCluster) -> bool {
+fn is_bootstrapped(cluster: &MqttCluster) -> bool {
     cluster.status.as_ref().is_some_and(|status| status.founded)
 }
 
@@ -39,7 +39,7 @@ impl Restored {
         prepared: &PreparedCluster,
     ) -> bool {
         let before = std::mem::replace(&mut self.handover, handover::for_users(scope, prepared));
-        let is_awaited = prepared.cluster.awaits_backup && !is_founded(cluster);
+        let is_awaited = prepared.cluster.awaits_backup && !is_bootstrapped(cluster);
         self.is_under_way |= is_awaited || self.is_unsettled();
         before.as_ref().map(Arc::as_ptr) != self.handover.as_ref().map(Arc::as_ptr)
     }
@@ -50,7 +50,7 @@ impl Restored {
     }
 
     /// Decides whether the compiled policy may replace the restored one.
-    pub(super) fn judge(&mut self, objects: &Objects, all: &AllCredentials) {
+    pub(super) fn evaluate(&mut self, objects: &Objects, all: &AllCredentials) {
         self.is_held = self.is_under_way && self.is_issuing(objects, all);
     }
 
@@ -73,7 +73,7 @@ impl Restored {
     ) {
         self.is_under_way = self.is_held;
         let Some(open) = &self.handover else { return };
-        if !is_founded(cluster) || self.is_issuing(objects, all) {
+        if !is_bootstrapped(cluster) || self.is_issuing(objects, all) {
             return;
         }
         let settled = {

@@ -183,7 +183,7 @@ impl Worker {
             pause = Some(match outcome {
                 Outcome::Again(pause) => pause,
                 Outcome::Unprepared => self.scope.backoff.next_within(&failures, UNPREPARED_RETRY),
-                Outcome::Over => return self.scope.rights.forget(&self.key),
+                Outcome::Over => return self.scope.permissions.forget(&self.key),
             });
         }
     }
@@ -203,8 +203,8 @@ impl Worker {
         self.integrate(&cluster, &prepared, &objects).await;
         self.driver.declare_revoked(&cluster);
         // The revision depends on the feature level, which a restarted operator learns from the brokers.
-        let is_founded = cluster.status.as_ref().is_some_and(|status| status.founded);
-        let is_provisional = is_founded && self.driver.compiled().is_none();
+        let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.founded);
+        let is_provisional = is_bootstrapped && self.driver.compiled().is_none();
         if self.driver.compiled().is_none() {
             let _permit = self.permit().await;
             self.credentials.adopt(&self.scope, &objects.users);
@@ -212,7 +212,7 @@ impl Worker {
         // First, so that the API server has work during the compilation.
         self.issue(&prepared, &objects);
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
-        self.restored.judge(&objects, &self.credentials);
+        self.restored.evaluate(&objects, &self.credentials);
         if !is_provisional {
             self.tell_cluster(&objects);
         }
@@ -372,10 +372,10 @@ impl Worker {
         self.config_maps.follow(api, integrations, &self.wake).await;
         let secret = |name: &str| given_secret(&self.scope, &self.key, name);
         let config_map = |name: &str| self.config_maps.get(name);
-        let folder = Path::new(Placement::KUBERNETES_FOLDER);
+        let dir = Path::new(Placement::KUBERNETES_DIR);
         let mut wanted = self.modules.follow(self.driver.stock(), |module| {
             let find = Find { secret: &secret, config_map: &config_map, module };
-            DesiredRecords::of(&prepared.cluster, integrations, folder, find)
+            DesiredRecords::of(&prepared.cluster, integrations, dir, find)
         });
         wanted.await_restored(&prepared.cluster, object, self.scope.now());
         wanted.keep_unlisted(&objects.unlisted);
@@ -392,8 +392,8 @@ impl Worker {
             rules: objects.acls.iter().map(|acl| acl.spec.rules.len()).sum(),
             problem: self.driver.failure().map(|failure| failure.detail.clone()).or(own),
         };
-        self.scope.rights.set_policy_state(&self.key, state);
-        self.scope.rights.set_copies(&self.key, self.driver.copies());
+        self.scope.permissions.set_policy_state(&self.key, state);
+        self.scope.permissions.set_copies(&self.key, self.driver.copies());
     }
 
     /// Starts writing statuses, and finalising deleted users that no broker has any more.

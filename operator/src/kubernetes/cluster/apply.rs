@@ -67,11 +67,11 @@ pub(super) async fn apply(
     let mut outcome = Outcome::new();
     outcome.note(put(scope, &caches.service_accounts, &service_account).await);
     match &peer_discovery {
-        Some(rights) => {
-            outcome.note(put(scope, &caches.roles, &rights.role).await);
-            outcome.note(put(scope, &caches.role_bindings, &rights.binding).await);
+        Some(permissions) => {
+            outcome.note(put(scope, &caches.roles, &permissions.role).await);
+            outcome.note(put(scope, &caches.role_bindings, &permissions.binding).await);
         }
-        None => take_rights_away(scope, cluster, &mut outcome).await,
+        None => take_permissions_away(scope, cluster, &mut outcome).await,
     }
     outcome.note(put(scope, &caches.config_maps, &config_map).await);
     outcome.note(put(scope, &caches.network_policies, &network_policy).await);
@@ -105,7 +105,7 @@ async fn put_budget(
 
 /// Revokes the brokers' RBAC permissions, but only once no pod uses Kubernetes discovery: such a
 /// pod could no longer find peers whose address changes.
-async fn take_rights_away(scope: &Scope, cluster: &ValidatedCluster, outcome: &mut Outcome) {
+async fn take_permissions_away(scope: &Scope, cluster: &ValidatedCluster, outcome: &mut Outcome) {
     let is_of_cluster = |pod: &Pod| {
         pod.metadata.namespace.as_ref() == Some(&cluster.namespace)
             && pod.labels().get(INSTANCE_LABEL) == Some(&cluster.name)

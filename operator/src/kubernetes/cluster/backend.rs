@@ -53,7 +53,7 @@ pub(super) fn begin<'a>(
         },
         object: Cow::Borrowed(object),
         cluster,
-        is_founded: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
+        is_bootstrapped: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
         handover: handover::find(scope, cluster),
         now: scope.now(),
     }

@@ -133,7 +133,7 @@ pub(super) fn prepare_access_control(
         ..Certificates::default()
     };
     scope.brokers.prepare(key, &cluster, &certificates).ok()?;
-    scope.rights.wake_if_new(key, &cluster);
+    scope.permissions.wake_if_new(key, &cluster);
     Some(())
 }
 

@@ -51,7 +51,7 @@ pub(super) fn is_left(
     }
     // After a rotation to or from an external CA, the claims own both CA Secrets but name one root.
     let claims = volumes::claims_of(scope, key, &cluster.cluster_id);
-    let both = [cluster.names.ca_secret(), cluster.names.ca_in_force_secret()];
+    let both = [cluster.names.ca_secret(), cluster.names.ca_in_effect_secret()];
     let mut other = both.iter().filter(|it| **it != name).filter_map(|it| cached(scope, key, it));
     controllers.all(|owner| owner.kind == "MqttCluster")
         && other.any(|other| is_named_by(&claims, &other) && trusts_root_of(&other, secret))
@@ -87,7 +87,7 @@ pub(super) fn retained_external(
     key: &ClusterKey,
     cluster: &ValidatedCluster,
 ) -> Option<Arc<Secret>> {
-    cached(scope, key, &cluster.names.ca_in_force_secret()).filter(|secret| {
+    cached(scope, key, &cluster.names.ca_in_effect_secret()).filter(|secret| {
         ensure_controlled_by(&**secret, &cluster.uid).is_err()
             && is_named_by(&volumes::claims_of(scope, key, &cluster.cluster_id), secret)
     })

@@ -63,7 +63,7 @@ impl Orders {
 ///
 /// # Errors
 /// As [`effective_spec::find`].
-pub(super) async fn find_in_force(
+pub(super) async fn find_in_effect(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &MqttCluster,

@@ -48,12 +48,12 @@ pub(super) fn find(
             let kept = rollout_limiter::config_map(&scope.caches, key);
             // An external CA Secret that has since been deleted is reported with the certificates.
             let facts = ClusterFacts { has_authority_secret: true, ..facts };
-            let in_force = kept.and_then(|kept| {
+            let in_effect = kept.and_then(|kept| {
                 let kept = accepted_spec::recall(cluster, &kept)?;
                 with_release(&kept, validate(&kept, &facts).ok()?, &facts, history, others).ok()
             });
-            match in_force {
-                Some(in_force) => Ok(EffectiveSpec { problems, ..in_force }),
+            match in_effect {
+                Some(in_effect) => Ok(EffectiveSpec { problems, ..in_effect }),
                 None => Err(problems),
             }
         })

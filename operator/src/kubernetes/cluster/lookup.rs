@@ -33,7 +33,7 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
             assigns_users: scope.settings.assigns_users,
         },
         cluster_domain: scope.settings.cluster_domain.clone(),
-        is_founded: takes_up || cluster.status.as_ref().is_some_and(|status| status.founded),
+        is_bootstrapped: takes_up || cluster.status.as_ref().is_some_and(|status| status.founded),
         has_authority_secret: secret.is_some_and(|name| {
             scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
         }),
@@ -121,10 +121,10 @@ pub(super) fn replicas(
     scope: &Scope,
     key: &ClusterKey,
     cluster: &ValidatedCluster,
-    is_founded: bool,
+    is_bootstrapped: bool,
     brokers: &[Observed],
 ) -> u16 {
     let running = running(scope, key, cluster);
     let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
-    brokers_now(cluster, running, is_founded, statuses)
+    brokers_now(cluster, running, is_bootstrapped, statuses)
 }

@@ -82,7 +82,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     if cluster.metadata.deletion_timestamp.is_some() {
         // Owner references and the volume retention policy clean up its objects.
         scope.forget(&key);
-        scope.rights.wake(&key);
+        scope.permissions.wake(&key);
         return Ok(Action::await_change());
     }
     let before = cluster.status.clone().unwrap_or_default();
@@ -97,8 +97,8 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
         return cluster_id::issue(scope, &key, cluster).await;
     };
     let now = scope.now();
-    let (in_force, alarms) =
-        match certificate_orders::find_in_force(scope, &key, cluster, cluster_id).await {
+    let (in_effect, alarms) =
+        match certificate_orders::find_in_effect(scope, &key, cluster, cluster_id).await {
             Ok(found) => found,
             Err(problems) => {
                 brokers::prepare_access_control(scope, &key, cluster);
@@ -110,13 +110,13 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
                 ));
             }
         };
-    let founding = RestoreState::advance(scope, cluster, &in_force.cluster).await?;
-    if founding.is_blocking {
-        report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster, now))
+    let bootstrap = RestoreState::advance(scope, cluster, &in_effect.cluster).await?;
+    if bootstrap.is_blocking {
+        report::write(scope, cluster, &before, &bootstrap.explain(before.clone(), cluster, now))
             .await?;
         return Ok(Action::requeue(BUSY));
     }
-    run(scope, &key, cluster, in_force, alarms, &founding).await
+    run(scope, &key, cluster, in_effect, alarms, &bootstrap).await
 }
 
 /// Runs the reconcile steps. `alarms` describe certificates that cert-manager fails to renew.
@@ -124,11 +124,11 @@ async fn run(
     scope: &Scope,
     key: &ClusterKey,
     object: &MqttCluster,
-    in_force: EffectiveSpec,
+    in_effect: EffectiveSpec,
     alarms: Vec<String>,
-    founding: &RestoreState,
+    bootstrap: &RestoreState,
 ) -> Result<Action, Error> {
-    let cluster = Arc::clone(&in_force.cluster);
+    let cluster = Arc::clone(&in_effect.cluster);
     let mut pass = backend::begin(scope, key, object, &cluster);
     let before = object.status.clone().unwrap_or_default();
     let (generation, now) = (object.metadata.generation, pass.now);
@@ -154,7 +154,7 @@ async fn run(
     let copied = pass.copy(certificates.enrolment.as_ref()).await;
 
     let brokers = observe::observe(scope, key, &prepared).await;
-    let applied = apply_objects(&pass, &prepared, &in_force, &brokers, copied).await;
+    let applied = apply_objects(&pass, &prepared, &in_effect, &brokers, copied).await;
 
     let users = || access_control::objects(scope, key).users;
     let issued = |user: &MqttUser, reason| access_control::certificates(scope, user, reason);
@@ -162,7 +162,7 @@ async fn run(
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.behind.is_empty();
     mounts::refresh_certificates(scope, &cluster, rotation.behind).await;
-    scope.rights.wake_if_new(key, &cluster);
+    scope.permissions.wake_if_new(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
@@ -172,9 +172,9 @@ async fn run(
 
     let hindrance = blockers::find(scope, key, &cluster, &plan.brokers).await;
     let problems =
-        report::Problems { in_force, certificates: certificates.problems, applied, hindrance };
+        report::Problems { in_effect, certificates: certificates.problems, applied, hindrance };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
-    let mut after = founding.explain(problems.status(&plan, object, &base, now), object, now);
+    let mut after = bootstrap.explain(problems.status(&plan, object, &base, now), object, now);
     let outlook = lookup::outlook(scope, key, object, &cluster, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     pass.backend.passing = plan.passing(&before, &after);
@@ -199,7 +199,7 @@ async fn issue(pass: &Reconcile<'_, ApiServer<'_>>, alarms: Vec<String>) -> Cert
     let brokers = lookup::running(scope, key, cluster).max(cluster.replicas);
     // A cleanup may have deleted the ConfigMap too.
     let prepared = || scope.brokers.get(key).map(|prepared| prepared.authority);
-    let recall = || mounts::authority_in_force(scope, cluster).or_else(prepared);
+    let recall = || mounts::authority_in_effect(scope, cluster).or_else(prepared);
     let mut made = pass.issue(brokers, recall).await;
     if made.authority.is_some() {
         made.problems.extend(mounts::forget_peers(scope, key, cluster, brokers).await.err());
@@ -244,7 +244,7 @@ impl Ended {
 async fn apply_objects(
     pass: &Reconcile<'_, ApiServer<'_>>,
     prepared: &PreparedCluster,
-    in_force: &EffectiveSpec,
+    in_effect: &EffectiveSpec,
     brokers: &[operator_core::rollout::Observed],
     copied: Result<(), Error>,
 ) -> apply::Outcome {
@@ -261,17 +261,17 @@ async fn apply_objects(
         }
     };
     let authority = &prepared.authority;
-    let is_founded = pass.object.status.as_ref().is_some_and(|status| status.founded);
+    let is_bootstrapped = pass.object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
-        replicas: lookup::replicas(scope, key, cluster, is_founded, brokers),
+        replicas: lookup::replicas(scope, key, cluster, is_bootstrapped, brokers),
         configuration,
         trust: mounts::trust(authority),
-        accepted: in_force.record.clone(),
+        accepted: in_effect.record.clone(),
         existing_volume_size: lookup::volume_size(scope, cluster),
         has_default_requests: lookup::has_default_requests(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
-    match pass.copy_for_integrations(&scope.rights.copies(key)).await {
+    match pass.copy_for_integrations(&scope.permissions.copies(key)).await {
         Ok(()) => mounts::refresh_copies(scope, cluster).await,
         Err(problem) => outcome.problems.push(problem),
     }

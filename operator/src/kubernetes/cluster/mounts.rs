@@ -35,7 +35,7 @@ pub(super) fn trust(authority: &Authority) -> TrustAnchors {
 }
 
 /// The CAs last published to the brokers. They have no keys, so can verify but not issue.
-pub(super) fn authority_in_force(
+pub(super) fn authority_in_effect(
     scope: &Scope,
     cluster: &ValidatedCluster,
 ) -> Option<Arc<Authority>> {

@@ -50,7 +50,7 @@ impl Plan {
             cluster_id: cluster.cluster_id.clone(),
             brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
             voters: cluster.voters,
-            is_founded: before.founded,
+            is_bootstrapped: before.founded,
             awaits_backup: cluster.awaits_backup,
         };
         let asked: Vec<_> = brokers.iter().map(|broker| broker.for_membership(now)).collect();
@@ -59,7 +59,7 @@ impl Plan {
             (volumes::known(scope, cluster, &brokers), volumes::claims(scope, key));
         let step = membership::next_step(&desired, &asked);
         let mut membership = gate_bootstrap(step, cluster, &known, &claims);
-        let policy = scope.rights.policy_state(key);
+        let policy = scope.permissions.policy_state(key);
         let template = wanted_template(scope, cluster).filter(|_| is_applied);
         let wanted = RolloutTarget {
             brokers: usize::from(cluster.replicas),

@@ -26,7 +26,7 @@ const COUNTERS_EVERY: Duration = Duration::from_secs(60);
 /// A cluster's reconcile problems, other than the planners' waits.
 pub(super) struct Problems {
     /// The effective spec, and why the latest one was rejected.
-    pub(super) in_force: EffectiveSpec,
+    pub(super) in_effect: EffectiveSpec,
     /// Certificate errors.
     pub(super) certificates: Vec<Error>,
     /// Objects that could not be applied.
@@ -38,7 +38,7 @@ pub(super) struct Problems {
 impl Problems {
     /// Whether there are any problems.
     fn are_any(&self) -> bool {
-        !self.in_force.problems.is_empty()
+        !self.in_effect.problems.is_empty()
             || !self.certificates.is_empty()
             || !self.applied.problems.is_empty()
             || self.applied.not_grown.is_some()
@@ -67,7 +67,7 @@ impl Problems {
         now: Timestamp,
     ) -> MqttClusterStatus {
         let certificates = messages(&self.certificates, None);
-        let mut after = plan.status(&self.in_force.cluster, before, &certificates, now);
+        let mut after = plan.status(&self.in_effect.cluster, before, &certificates, now);
         let generation = cluster.metadata.generation;
         // A failed rollout stays stalled, whichever reason `Ready` reports.
         let needs_person = is_stalled(&after.conditions)
@@ -94,8 +94,8 @@ impl Problems {
                 now,
             );
         }
-        if !self.in_force.problems.is_empty() {
-            failure_status::refuse_spec(&mut after, &self.in_force.problems, generation, now);
+        if !self.in_effect.problems.is_empty() {
+            failure_status::refuse_spec(&mut after, &self.in_effect.problems, generation, now);
         }
         if needs_person {
             stall(&mut after.conditions);

@@ -128,7 +128,7 @@ impl Monitors {
             let situation = MonitoringInput {
                 spec: cluster.spec.monitoring.clone(),
                 installed: kinds.installed,
-                is_founded: cluster.status.as_ref().is_some_and(|status| status.founded),
+                is_bootstrapped: cluster.status.as_ref().is_some_and(|status| status.founded),
                 owns_dashboards: owner.as_ref() == Some(&key),
                 is_namespaced: self.namespace.is_some(),
             };

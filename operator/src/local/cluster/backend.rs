@@ -43,8 +43,8 @@ impl ClusterTask {
             },
             object: Cow::Owned(self.with_status(self.statuses.cluster.clone())),
             cluster,
-            is_founded: self.is_founded(),
-            handover: self.founding.handover.clone(),
+            is_bootstrapped: self.is_bootstrapped(),
+            handover: self.bootstrap.handover.clone(),
             now: now(),
         }
     }
@@ -160,15 +160,15 @@ impl Backend for LocalBackend<'_> {
         if self.cluster.authority_secret.as_deref() == Some(secret) {
             return format!("Secret {secret}: {source}");
         }
-        let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
-        format!("{folder}: {}", chain(&source))
+        let dir = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
+        format!("{dir}: {}", chain(&source))
     }
 
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> String {
         self.is_ca_lost.store(true, Ordering::Relaxed);
-        let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
+        let dir = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
         let confirm = format!("set spec.tls.authority.rotation.replaceLost to {id}");
-        format!("{folder}: {}", loss_told(source, "of that directory back", &confirm))
+        format!("{dir}: {}", loss_told(source, "of that directory back", &confirm))
     }
 
     /// The cluster record persists with the data directories, and records the bootstrap.

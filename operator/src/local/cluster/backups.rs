@@ -80,7 +80,7 @@ impl ClusterTask {
         let before = stored.and_then(|stored| stored.status).unwrap_or_default();
         let of_cluster = self.statuses.cluster.clone().unwrap_or_default();
         let obstacle =
-            status::obstacle(&backup, Some(&of_cluster), self.founding.handover.as_deref());
+            status::obstacle(&backup, Some(&of_cluster), self.bootstrap.handover.as_deref());
         let mut after = before.clone();
         status::advance(&mut after, &backup, obstacle.as_ref(), now());
         let mut running = status::running(&after).map(|attempt| {
@@ -129,7 +129,7 @@ impl ClusterTask {
             Identities::collect(series.cluster.clone(), &cluster.cluster_id, authority, users)
                 .with_enrolment_ca(enrolment_ca);
         let predecessor =
-            self.founding.handover.as_ref().map(|from| from.identities.cluster_id.clone());
+            self.bootstrap.handover.as_ref().map(|from| from.identities.cluster_id.clone());
         let task = BackUp {
             series,
             keep: backup.spec.keep,
@@ -141,12 +141,12 @@ impl ClusterTask {
 
     /// Opens the destination of `backup`. A volume claim maps to a state subdirectory.
     pub(super) fn destination(&self, backup: &MqttBackup) -> Result<ArchiveStore, Failure> {
-        let mut folder = self.platform.state.path("volumes");
+        let mut dir = self.platform.state.path("volumes");
         if let Some(claim) = &backup.spec.destination.volume_claim {
-            folder.push(scoped(&self.namespace, &claim.name));
-            make_private_dir(&folder)?;
+            dir.push(scoped(&self.namespace, &claim.name));
+            make_private_dir(&dir)?;
         }
         let secret = |name: &str| self.given_secret(name);
-        ArchiveStore::open(&backup.spec.destination, folder, secret, None)
+        ArchiveStore::open(&backup.spec.destination, dir, secret, None)
     }
 }

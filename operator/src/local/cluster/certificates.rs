@@ -72,11 +72,11 @@ impl ClusterTask {
 
     /// Writes the trust anchors next to the brokers' configuration.
     fn write_trust(&self, authority: &Authority) -> Result<(), StateError> {
-        let folder = self.platform.state.path(trust_dir(&self.scoped_name));
+        let dir = self.platform.state.path(trust_dir(&self.scoped_name));
         for (file, purpose) in
             [("client-ca.crt", Purpose::Client), ("admin-ca.crt", Purpose::Admin)]
         {
-            let path = folder.join(file);
+            let path = dir.join(file);
             let content = authority.trust_bundle_pem(purpose).into_bytes();
             if std::fs::read(&path).ok().as_ref() != Some(&content) {
                 write_private(&path, &content)?;
@@ -129,7 +129,7 @@ impl ClusterTask {
         .outlook(cluster, now());
         let last = self.outlook.replace((Instant::now(), outlook.clone()));
         if last.is_some_and(|(_, last)| last.warnings != outlook.warnings) {
-            self.rights.forget_written();
+            self.permissions.forget_written();
         }
         self.platform.metrics.note_certificates(&self.namespace, &cluster.name, &outlook);
         outlook

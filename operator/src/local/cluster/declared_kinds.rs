@@ -12,7 +12,7 @@ impl ClusterTask {
     /// Recompiles the objects if they or their Secrets, ConfigMaps or modules have changed.
     pub(super) fn integrate(&mut self, cluster: &ValidatedCluster) {
         let name = cluster.names.integration_secret();
-        let folder = self.platform.store.secret_dir(&self.namespace, &name);
+        let dir = self.platform.store.secret_dir(&self.namespace, &name);
         let desired = &self.desired;
         let extensions = desired.integrations.iter().filter(|it| it.kind() == "MqttExtension");
         let directories = extensions.filter_map(|it| {
@@ -22,19 +22,19 @@ impl ClusterTask {
         self.modules.directories = directories.collect();
         let secret = |name: &str| desired.secrets.get(name).map(|secret| secret.1.clone());
         let config_map = |name: &str| desired.config_maps.get(name).map(|map| map.1.clone());
-        let mut wanted = self.modules.follow(self.rights.driver().stock(), |module| {
+        let mut wanted = self.modules.follow(self.permissions.driver().stock(), |module| {
             let find = Find { secret: &secret, config_map: &config_map, module };
-            DesiredRecords::of(cluster, &desired.integrations, &folder, find)
+            DesiredRecords::of(cluster, &desired.integrations, &dir, find)
         });
         wanted.await_restored(cluster, &self.desired.cluster, now());
-        self.rights.integrate(wanted);
+        self.permissions.integrate(wanted);
         // A failed write is tried again now.
         self.integration_copies = None;
     }
 
     /// Brings the copies of their Secrets up to date.
     pub(super) async fn copy_integration_secrets(&mut self, cluster: &ValidatedCluster) {
-        let copies = self.rights.driver().copies();
+        let copies = self.permissions.driver().copies();
         if self.integration_copies.as_ref() != Some(&copies) {
             let copied = self.begin(cluster).copy_for_integrations(&copies).await;
             self.tell_copied(copied);
@@ -47,7 +47,7 @@ impl ClusterTask {
         if self.desired.integrations.is_empty() {
             return;
         }
-        let Some(report) = self.rights.driver().report(now()) else { return };
+        let Some(report) = self.permissions.driver().report(now()) else { return };
         let store = &self.platform.store;
         for object in &self.desired.integrations {
             let (namespace, name) = (self.namespace.clone(), object.name().to_owned());
@@ -83,7 +83,7 @@ impl ClusterTask {
 
     /// Whether an edit concerns an object that failed to compile, or its ConfigMap.
     pub(super) fn is_refused_integration(&self, edit: &Edit) -> bool {
-        let Some(compiled) = self.rights.driver().compiled() else { return false };
+        let Some(compiled) = self.permissions.driver().compiled() else { return false };
         let mut edited = self.desired.integrations.iter().filter(|object| match edit.kind {
             "ConfigMap" => object.config_maps().contains(edit.name.as_str()),
             kind => object.kind() == kind && object.name() == edit.name,

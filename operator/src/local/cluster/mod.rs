@@ -131,13 +131,13 @@ pub(crate) struct ClusterTask {
     admin: Option<Arc<HttpsAdmin>>,
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
-    rights: AccessControl,
+    permissions: AccessControl,
     modules: Modules,
     revocations: Revocations,
     /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
-    founding: restore::RestoreState,
+    bootstrap: restore::RestoreState,
     statuses: Statuses,
     /// Whether the manifests have changed since the last reconcile.
     is_desired_new: bool,
@@ -180,11 +180,11 @@ impl ClusterTask {
             admin: None,
             brokers: Brokers::new(exit),
             exits,
-            rights: AccessControl::new(),
+            permissions: AccessControl::new(),
             revocations: Revocations::default(),
             integration_copies: None,
             backups: backups::Backups::new(),
-            founding: restore::RestoreState::default(),
+            bootstrap: restore::RestoreState::default(),
             statuses,
             is_desired_new: true,
             edits: Vec::new(),
@@ -262,7 +262,7 @@ impl ClusterTask {
         self.brokers.exited(exited, &program);
     }
 
-    fn is_founded(&self) -> bool {
+    fn is_bootstrapped(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.founded)
     }
 

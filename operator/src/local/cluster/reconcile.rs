@@ -53,10 +53,10 @@ impl ClusterTask {
         self.copy_integration_secrets(&cluster).await;
         self.brokers.start(&program(&self.platform, &self.namespace));
         let Some(admin) = self.admin.clone() else { return AT_REST };
-        let pushed = self.rights.push(&cluster, &self.desired, &*admin, &self.brokers).await;
+        let pushed = self.permissions.push(&cluster, &self.desired, &*admin, &self.brokers).await;
         self.platform.metrics.records_sent(pushed.upserts, pushed.removals);
         self.brokers.observe(&*admin).await;
-        let is_enforced = self.rights.observe(&self.brokers);
+        let is_enforced = self.permissions.observe(&self.brokers);
         self.tend_revocations(&*admin).await;
         let found = self.found(&cluster);
         if self.remember(&found.rollout) {
@@ -77,7 +77,7 @@ impl ClusterTask {
     }
 
     fn pause(&self, found: &Observation, is_enforced: bool) -> Duration {
-        let behind = self.rights.driver().behind_for(policy_sync::now());
+        let behind = self.permissions.driver().behind_for(policy_sync::now());
         let is_settled = found.membership == Step::Aligned
             && found.rollout.step == NextStep::Done
             && is_enforced;
@@ -106,7 +106,7 @@ impl ClusterTask {
         let authority = manifest.spec.tls.authority.secret_name.as_ref();
         let facts = ClusterFacts {
             cluster_id: record.cluster_id.clone(),
-            is_founded: record.founded,
+            is_bootstrapped: record.founded,
             has_authority_secret: authority
                 .is_some_and(|name| self.desired.secrets.contains_key(name)),
             ..ClusterFacts::default()
@@ -128,11 +128,11 @@ impl ClusterTask {
 
     /// The number of brokers that should be running now.
     fn brokers_now(&self, cluster: &ValidatedCluster) -> u16 {
-        let (running, is_founded) = self.record.as_ref().map_or((0, false), |record| {
+        let (running, is_bootstrapped) = self.record.as_ref().map_or((0, false), |record| {
             // A cluster that is not bootstrapped has nothing to lose.
             (if record.founded { record.replicas } else { 0 }, record.founded)
         });
-        membership::brokers_now(cluster, running, is_founded, self.brokers.statuses())
+        membership::brokers_now(cluster, running, is_bootstrapped, self.brokers.statuses())
     }
 
     /// Stops brokers that are no longer members.
@@ -216,12 +216,12 @@ impl ClusterTask {
                 }
             },
         };
-        let is_changed = self.rights.credentials.ensure(&request, &self.desired.users, now());
+        let is_changed = self.permissions.credentials.ensure(&request, &self.desired.users, now());
         if !locked_out.borrow().is_empty() {
             self.say(&format!("warning: {}", lockout::warning(&locked_out.borrow())));
         }
-        if is_new || is_changed || self.rights.driver().compiled().is_none() {
-            self.rights.compile(cluster, &self.desired);
+        if is_new || is_changed || self.permissions.driver().compiled().is_none() {
+            self.permissions.compile(cluster, &self.desired);
         }
     }
 
@@ -248,7 +248,7 @@ impl ClusterTask {
             cluster_id: cluster.cluster_id.clone(),
             brokers: (0..cluster.replicas).map(|ordinal| cluster.names.broker(ordinal)).collect(),
             voters: cluster.voters,
-            is_founded: self.is_founded(),
+            is_bootstrapped: self.is_bootstrapped(),
             awaits_backup: cluster.awaits_backup,
         };
         let membership = membership::next_step(&desired, &asked);
@@ -256,7 +256,11 @@ impl ClusterTask {
             brokers: usize::from(cluster.replicas),
             version: self.platform.version.clone(),
             template: TEMPLATE.to_owned(),
-            policy_revision: self.rights.driver().revision().map(|revision| revision.to_string()),
+            policy_revision: self
+                .permissions
+                .driver()
+                .revision()
+                .map(|revision| revision.to_string()),
             is_membership_aligned: membership == Step::Aligned,
         };
         let rollout = self.roll(cluster, &wanted, &observed);
@@ -271,7 +275,7 @@ impl ClusterTask {
         found: &Observation,
     ) -> bool {
         if found.membership == Step::RecordFounded {
-            self.set_founded();
+            self.set_bootstrapped();
             return true;
         }
         if found.membership.is_act() {
@@ -284,7 +288,7 @@ impl ClusterTask {
                         self.platform.metrics.disruptions.with_label_values(&["Remove"]).inc();
                     }
                     if matches!(step, Step::Bootstrap { .. }) {
-                        self.set_founded();
+                        self.set_bootstrapped();
                     }
                     return true;
                 }
@@ -346,7 +350,7 @@ impl ClusterTask {
         found.ok_or_else(|| format!("unknown broker {broker}"))
     }
 
-    fn set_founded(&mut self) {
+    fn set_bootstrapped(&mut self) {
         let Some(record) = &mut self.record else { return };
         record.founded = true;
         if let Err(error) = record.save(&self.platform.state, &self.scoped_name) {

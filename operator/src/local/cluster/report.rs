@@ -62,10 +62,16 @@ impl ClusterTask {
         self.tell_edits(found, is_enforced);
         let store = self.platform.store.clone();
         let now = now();
-        self.rights.write_statuses(&store, &self.desired, is_enforced, &mut self.statuses, now);
+        self.permissions.write_statuses(
+            &store,
+            &self.desired,
+            is_enforced,
+            &mut self.statuses,
+            now,
+        );
         self.report_integrations();
         let endpoints = self.endpoints(cluster);
-        let policy = self.rights.state();
+        let policy = self.permissions.state();
         let before = self.statuses.cluster.clone().unwrap_or_default();
         let mut status = status::build(&StatusInput {
             cluster,
@@ -94,7 +100,7 @@ impl ClusterTask {
         status.console_urls =
             self.brokers.configured().filter_map(|broker| broker.ports.console_url()).collect();
         keep_transition_times(&mut status.conditions, &before.conditions);
-        status.founded = self.is_founded();
+        status.founded = self.is_bootstrapped();
         self.explain_restore(&mut status);
         let is_ready = is_true(&status.conditions, "Ready", generation);
         let problem = status
@@ -203,7 +209,7 @@ impl ClusterTask {
         let is_rolling = !matches!(found.rollout.step, NextStep::Done | NextStep::Halt { .. })
             || found.membership != Step::Aligned;
         let is_halted = matches!(found.rollout.step, NextStep::Halt { .. });
-        let (of_cluster, of_rights): (Vec<Edit>, Vec<Edit>) = std::mem::take(&mut self.edits)
+        let (of_cluster, of_permissions): (Vec<Edit>, Vec<Edit>) = std::mem::take(&mut self.edits)
             .into_iter()
             .filter(|edit| !self.is_refused_integration(edit) && !self.is_refused_secret(edit))
             .partition(|edit| edit.kind == "MqttCluster");
@@ -213,17 +219,21 @@ impl ClusterTask {
             let took = human(self.edits_noticed.elapsed());
             self.say(&format!("{}: applied after {took}", describe(&of_cluster)));
         }
-        if of_rights.is_empty() {
+        if of_permissions.is_empty() {
             return;
         }
         let took = self.edits_noticed.elapsed();
-        let brokers = self.rights.driver().enforced_by();
-        let revision =
-            self.rights.driver().revision().map(|revision| revision.short()).unwrap_or_default();
+        let brokers = self.permissions.driver().enforced_by();
+        let revision = self
+            .permissions
+            .driver()
+            .revision()
+            .map(|revision| revision.short())
+            .unwrap_or_default();
         self.platform.metrics.policy_push_seconds.observe(took.as_secs_f64());
         self.say(&format!(
             "{}: enforced by all {brokers} brokers in {} (policy {revision})",
-            describe(&of_rights),
+            describe(&of_permissions),
             human(took)
         ));
     }
@@ -238,9 +248,9 @@ impl ClusterTask {
         if self.certificates.problems.iter().any(|problem| names_it(problem)) {
             return true;
         }
-        let Some(compiled) = self.rights.driver().compiled() else { return false };
+        let Some(compiled) = self.permissions.driver().compiled() else { return false };
         let credentials =
-            compiled.users.keys().filter_map(|name| self.rights.credentials.get(name));
+            compiled.users.keys().filter_map(|name| self.permissions.credentials.get(name));
         let of_users = credentials.filter_map(|known| Some(&known.problem.as_ref()?.message));
         let integrations = compiled.integrations.values();
         let of_integrations =
@@ -250,14 +260,14 @@ impl ClusterTask {
 
     /// Reports each object that is not fully applied, once.
     fn tell_objects(&mut self) {
-        let Some(compiled) = self.rights.driver().compiled() else { return };
+        let Some(compiled) = self.permissions.driver().compiled() else { return };
         // Their state changes only on recompilation.
-        if self.told.objects_of == self.rights.compilations() {
+        if self.told.objects_of == self.permissions.compilations() {
             return;
         }
         let mut lines = BTreeSet::new();
         for (name, facts) in &compiled.users {
-            let credentials = self.rights.credentials.get(name);
+            let credentials = self.permissions.credentials.get(name);
             let issue = credentials.and_then(|known| known.problem.as_ref());
             if let Some(problem) = issue.or(facts.problems.first()) {
                 lines.insert(format!("MqttUser {name} is not applied: {problem}"));
@@ -275,7 +285,7 @@ impl ClusterTask {
             self.say(line);
         }
         self.told.objects = lines;
-        self.told.objects_of = self.rights.compilations();
+        self.told.objects_of = self.permissions.compilations();
     }
 
     async fn tell_readiness(
@@ -298,8 +308,12 @@ impl ClusterTask {
         }
         self.told.is_ready = true;
         let console = if self.told.was_ever_ready { None } else { self.console_link().await };
-        let revision =
-            self.rights.driver().revision().map(|revision| revision.short()).unwrap_or_default();
+        let revision = self
+            .permissions
+            .driver()
+            .revision()
+            .map(|revision| revision.short())
+            .unwrap_or_default();
         let text = format!(
             "Ready: all {} brokers serve and enforce policy {revision} ({} users, {} ACLs)",
             self.told.serving.len(),
@@ -314,7 +328,7 @@ impl ClusterTask {
     }
 
     fn tell_summary(&self, cluster: &ValidatedCluster, console: Option<String>) {
-        let Some(compiled) = self.rights.driver().compiled() else { return };
+        let Some(compiled) = self.permissions.driver().compiled() else { return };
         let summary = Summary {
             cluster,
             desired: &self.desired,

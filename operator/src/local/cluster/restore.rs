@@ -41,11 +41,11 @@ impl ClusterTask {
     /// Advances a restore. Returns true if the reconcile must wait for the archive's CA.
     pub(super) fn waits_for_archive(&mut self, cluster: &ValidatedCluster) -> bool {
         let mut status = self.statuses.cluster.clone().unwrap_or_default();
-        status.founded = self.is_founded();
+        status.founded = self.is_bootstrapped();
         // After a new handover, the reconcile first issues certificates from the restored CA.
         let is_issued = !self.read_handover() && self.certificates.leaves.is_some();
         let (object, handover) =
-            (Arc::clone(&self.desired.cluster), self.founding.handover.clone());
+            (Arc::clone(&self.desired.cluster), self.bootstrap.handover.clone());
         let step =
             restore::next_step(&object.spec.founded_from, &status, handover.as_deref(), false);
         let is_blocking = matches!(step, Step::Fetch(_) | Step::Refuse(_));
@@ -56,7 +56,7 @@ impl ClusterTask {
             }
             Step::Refuse(failure) => self.tell_restore(failure),
             Step::Discard => drop(std::fs::remove_file(self.handover_path())),
-            Step::Restore(..) | Step::Nothing => self.founding.report = None,
+            Step::Restore(..) | Step::Nothing => self.bootstrap.report = None,
         }
         if is_blocking {
             self.explain_restore(&mut status);
@@ -69,14 +69,14 @@ impl ClusterTask {
 
     /// Reports the restore in the `Ready` condition.
     pub(super) fn explain_restore(&self, status: &mut MqttClusterStatus) {
-        restore::explain(status, self.founding.report.as_ref(), &self.desired.cluster, now());
+        restore::explain(status, self.bootstrap.report.as_ref(), &self.desired.cluster, now());
     }
 
     /// Once the manifests are enforced, removes restored users from the handover.
     pub(super) fn close_restore(&self, is_enforced: bool) {
-        let is_founded = self.is_founded();
-        let credentials = &self.rights.credentials;
-        let open = credentials.handover.as_ref().filter(|_| is_founded && is_enforced);
+        let is_bootstrapped = self.is_bootstrapped();
+        let credentials = &self.permissions.credentials;
+        let open = credentials.handover.as_ref().filter(|_| is_bootstrapped && is_enforced);
         let Some((open, cluster)) = open.zip(self.cluster.as_ref()) else { return };
         let claimed = self.desired.users.iter().map(|user| &**user).filter(|user| {
             credentials.get(&user.name_any()).is_some_and(|known| known.problem.is_none())
@@ -95,34 +95,34 @@ impl ClusterTask {
     /// Reloads the handover. Returns whether it has changed.
     fn read_handover(&mut self) -> bool {
         let packed = std::fs::read(self.handover_path()).unwrap_or_default();
-        if packed == self.founding.packed {
+        if packed == self.bootstrap.packed {
             return false;
         }
         let handover: Option<Arc<IdentityImport>> = unpack(&packed).map(Arc::new);
         let open = handover.clone().filter(|handover| handover.is_open());
-        self.rights.credentials.restore(open);
+        self.permissions.credentials.restore(open);
         self.certificates_at = None;
-        self.founding = RestoreState { handover, packed, ..RestoreState::default() };
+        self.bootstrap = RestoreState { handover, packed, ..RestoreState::default() };
         true
     }
 
     fn work(&mut self, cluster: &ValidatedCluster, source: &BackupSource, archive: Option<&str>) {
         let manifests = Some(self.desired.noticed);
-        let is_edited = self.founding.manifests != manifests;
-        let outcome = if let Some(work) = &mut self.founding.work {
+        let is_edited = self.bootstrap.manifests != manifests;
+        let outcome = if let Some(work) = &mut self.bootstrap.work {
             work.ended()
-        } else if is_edited || self.founding.ended.is_none_or(|at| at.elapsed() >= RETRY) {
-            self.founding.manifests = manifests;
+        } else if is_edited || self.bootstrap.ended.is_none_or(|at| at.elapsed() >= RETRY) {
+            self.bootstrap.manifests = manifests;
             if is_edited {
                 self.tell_restore(restore::under_way(source));
             }
             let started = self.start_step(cluster, source, archive);
-            started.map(|work| self.founding.work = Some(work)).err().map(Err)
+            started.map(|work| self.bootstrap.work = Some(work)).err().map(Err)
         } else {
             None
         };
         let Some(outcome) = outcome else { return };
-        (self.founding.work, self.founding.ended) = (None, Some(Instant::now()));
+        (self.bootstrap.work, self.bootstrap.ended) = (None, Some(Instant::now()));
         if let Err(failure) = outcome {
             self.tell_restore(failure);
         }
@@ -156,9 +156,9 @@ impl ClusterTask {
     }
 
     fn tell_restore(&mut self, report: Failure) {
-        if self.founding.report.as_ref() != Some(&report) {
+        if self.bootstrap.report.as_ref() != Some(&report) {
             self.say(&report.message);
-            self.founding.report = Some(report);
+            self.bootstrap.report = Some(report);
         }
     }
 }

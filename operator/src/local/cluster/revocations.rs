@@ -49,7 +49,7 @@ impl ClusterTask {
     fn owe_keys(&mut self) {
         let list = self.revocations.follower.list();
         let keys = self.desired.users.iter().filter_map(|user| {
-            let known = self.rights.credentials.get(&user.name_any());
+            let known = self.permissions.credentials.get(&user.name_any());
             known.filter(|known| is_listed(known.certificate.as_ref(), list))?;
             unlisted_key(&self.platform.store.secret(&self.namespace, &user.secret_name())?, list)
         });
@@ -109,11 +109,11 @@ impl ClusterTask {
 
     /// Sends pending revocations, refreshes the revocation list, and writes the CRL.
     pub(super) async fn tend_revocations(&mut self, admin: &dyn BrokerAdmin) {
-        let source = self.rights.driver().list_source().cloned();
+        let source = self.permissions.driver().list_source().cloned();
         if let Some(source) = source
             && let Some(broker) = self.brokers.endpoint(&source.broker).cloned()
         {
-            let can_revoke = self.rights.driver().can_revoke();
+            let can_revoke = self.permissions.driver().can_revoke();
             let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
             if !pending.is_empty() && put_on_list(admin, &broker, &pending).await.is_ok() {
                 // If removal fails, the next reconcile repeats the revocation, which is idempotent.
@@ -122,7 +122,7 @@ impl ClusterTask {
             let follower = &mut self.revocations.follower;
             if follower.is_due(source.mark, now()) {
                 follower.follow(admin, &broker, source.mark, now()).await;
-                if self.rights.credentials.expire_revoked(follower.list()) {
+                if self.permissions.credentials.expire_revoked(follower.list()) {
                     self.certificates_at = None;
                     self.owe_keys();
                 }
@@ -146,7 +146,7 @@ impl ClusterTask {
         let Some(authority) = self.certificates.authority.clone() else { return };
         let mut known = std::mem::take(&mut self.revocations);
         // Users and their Secrets change only with a compilation.
-        let version = |_: &MqttUser| Some(self.rights.compilations().to_string());
+        let version = |_: &MqttUser| Some(self.permissions.compilations().to_string());
         let read = |user: &MqttUser, reason| self.certificates_of_user(&user.name_any(), reason);
         known.hold(&self.desired.users, version, read);
         self.revocations = known;

@@ -84,24 +84,24 @@ impl Summary<'_> {
         let _ = writeln!(text, "  {name:<16} {value}");
     }
 
-    fn folder(&self, secret: &str) -> String {
+    fn dir(&self, secret: &str) -> String {
         self.store.shown_secret_dir(&self.cluster.namespace, secret)
     }
 
     fn ca(&self) -> String {
         let names = ClusterNames::new(&*self.cluster.name);
-        format!("{}/ca.crt", self.folder(&names.ca_bundle_secret()))
+        format!("{}/ca.crt", self.dir(&names.ca_bundle_secret()))
     }
 
     fn credentials(&self, user: &MqttUser) -> String {
-        let folder = self.folder(&user.secret_name());
+        let dir = self.dir(&user.secret_name());
         match user.spec.authentication.x509 {
             Some(_) if user.given_secret().is_some() => {
-                format!("certificate {folder}/tls.crt, keeps its own key")
+                format!("certificate {dir}/tls.crt, keeps its own key")
             }
-            Some(_) => format!("certificate {folder}/tls.crt, key {folder}/tls.key"),
+            Some(_) => format!("certificate {dir}/tls.crt, key {dir}/tls.key"),
             None if has_hash_only(user) => "keeps its own password".to_owned(),
-            None => format!("password in {folder}/password"),
+            None => format!("password in {dir}/password"),
         }
     }
 
@@ -186,22 +186,22 @@ impl Summary<'_> {
 
     /// `between` separates username and password, and differs for curl and Mosquitto's clients.
     fn login(&self, user: &MqttUser, between: &str) -> String {
-        let folder = self.folder(&user.secret_name());
+        let dir = self.dir(&user.secret_name());
         let client_id =
             client_id(user).map(|id| format!(" -i {}", quoted(&id))).unwrap_or_default();
         match user.spec.authentication.x509 {
             Some(_) if user.given_secret().is_some() => {
-                format!("--cert {} --key \"$KEY\"{client_id}", quoted(&format!("{folder}/tls.crt")))
+                format!("--cert {} --key \"$KEY\"{client_id}", quoted(&format!("{dir}/tls.crt")))
             }
             Some(_) => {
-                let (crt, key) = (format!("{folder}/tls.crt"), format!("{folder}/tls.key"));
+                let (crt, key) = (format!("{dir}/tls.crt"), format!("{dir}/tls.key"));
                 format!("--cert {} --key {}{client_id}", quoted(&crt), quoted(&key))
             }
             None if has_hash_only(user) => {
                 format!("-u {}{between}\"$PASSWORD\"{client_id}", quoted(&user.username()))
             }
             None => {
-                let password = format!("{folder}/password");
+                let password = format!("{dir}/password");
                 let username = quoted(&user.username());
                 format!("-u {username}{between}\"$(cat {})\"{client_id}", quoted(&password))
             }

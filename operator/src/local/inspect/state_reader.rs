@@ -37,9 +37,9 @@ impl StateReader {
 
     /// The objects of a kind, in one namespace or in all.
     pub(crate) fn objects(&self, namespace: Option<&str>, plural: &str) -> Vec<Value> {
-        let mut folders = entries(&self.0.path("objects"));
-        folders.retain(|folder| namespace.is_none_or(|namespace| folder.ends_with(namespace)));
-        let files = folders.iter().flat_map(|folder| entries(&folder.join(plural)));
+        let mut dirs = entries(&self.0.path("objects"));
+        dirs.retain(|dir| namespace.is_none_or(|namespace| dir.ends_with(namespace)));
+        let files = dirs.iter().flat_map(|dir| entries(&dir.join(plural)));
         files
             .filter(|file| file.extension().is_some_and(|extension| extension == "json"))
             .filter_map(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok())

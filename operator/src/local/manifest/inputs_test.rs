@@ -5,13 +5,13 @@ use super::loader_test::{Fixture, reader, told, user};
 
 /// Four files with one user each, after a first read of `values`.
 fn project(values: &[&str]) -> Fixture {
-    let mut desk = Fixture::new(&[]);
+    let mut env = Fixture::new(&[]);
     for (file, name) in [("x/u.yaml", "a"), ("y/u.yaml", "b"), ("y/v.yaml", "c"), ("y/.w,1", "d")] {
-        desk.write(file, &user(name, ""));
+        env.write(file, &user(name, ""));
     }
-    desk.folder = reader(desk.dir.path(), values);
-    assert_eq!(desk.read().complaints, []);
-    desk
+    env.loader = reader(env.dir.path(), values);
+    assert_eq!(env.read().complaints, []);
+    env
 }
 
 fn sources(reading: &LoadResult) -> String {
@@ -34,30 +34,30 @@ fn files_and_directories_mix_and_each_file_is_read_once() {
 
 #[test]
 fn a_missing_file_keeps_its_objects_and_is_reported_unless_it_is_being_replaced() {
-    let mut desk = project(&["y/u.yaml"]);
-    desk.remove("y/u.yaml");
-    assert_eq!(desk.read().complaints, []);
-    let reading = desk.read_patiently();
+    let mut env = project(&["y/u.yaml"]);
+    env.remove("y/u.yaml");
+    assert_eq!(env.read().complaints, []);
+    let reading = env.read_patiently();
     assert!(told(&reading)[0].starts_with("u.yaml: ") && sources(&reading) == "b=u.yaml");
-    desk.write("y/u.yaml", &user("e", ""));
-    assert_eq!(sources(&desk.read_patiently()), "e=u.yaml");
+    env.write("y/u.yaml", &user("e", ""));
+    assert_eq!(sources(&env.read_patiently()), "e=u.yaml");
 }
 
 #[test]
 fn a_missing_directory_keeps_its_objects_and_does_not_block_other_edits() {
-    let mut desk = project(&["x", "y"]);
-    std::fs::remove_dir_all(desk.dir.path().join("x")).unwrap();
-    desk.remove("y/u.yaml");
-    let reading = desk.read_patiently();
+    let mut env = project(&["x", "y"]);
+    std::fs::remove_dir_all(env.dir.path().join("x")).unwrap();
+    env.remove("y/u.yaml");
+    let reading = env.read_patiently();
     assert_eq!((&*sources(&reading), told(&reading).len()), ("a=x/u.yaml c=y/v.yaml", 1));
 }
 
 #[test]
 fn a_broken_file_keeps_only_its_own_objects_after_a_restart_with_more_inputs() {
-    let mut desk = project(&["x"]);
-    desk.write("x/u.yaml", "kind: [\n");
-    desk.folder = reader(desk.dir.path(), &["x", "y"]);
-    desk.read();
-    desk.remove("y/u.yaml");
-    assert_eq!(sources(&desk.read_patiently()), "a=u.yaml c=y/v.yaml");
+    let mut env = project(&["x"]);
+    env.write("x/u.yaml", "kind: [\n");
+    env.loader = reader(env.dir.path(), &["x", "y"]);
+    env.read();
+    env.remove("y/u.yaml");
+    assert_eq!(sources(&env.read_patiently()), "a=u.yaml c=y/v.yaml");
 }

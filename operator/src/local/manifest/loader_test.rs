@@ -22,7 +22,7 @@ pub(super) fn reader(root: &Path, values: &[&str]) -> Loader {
 
 pub(super) struct Fixture {
     pub(super) dir: tempfile::TempDir,
-    pub(super) folder: Loader,
+    pub(super) loader: Loader,
     objects: Objects,
     writes: u64,
     /// The time, in milliseconds.
@@ -32,10 +32,10 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn new(files: &[(&str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let folder = reader(dir.path(), &["."]);
-        let mut desk = Self { dir, folder, objects: Objects::new(), writes: 0, now: 1_000_000 };
-        files.iter().for_each(|(name, text)| desk.write(name, text));
-        desk
+        let loader = reader(dir.path(), &["."]);
+        let mut env = Self { dir, loader, objects: Objects::new(), writes: 0, now: 1_000_000 };
+        files.iter().for_each(|(name, text)| env.write(name, text));
+        env
     }
 
     /// Writes a file, with another time stamp each time.
@@ -54,7 +54,7 @@ impl Fixture {
 
     pub(super) fn read(&mut self) -> LoadResult {
         let now = Timestamp::from_millisecond(self.now).unwrap();
-        let reading = self.folder.read(&self.objects, now);
+        let reading = self.loader.read(&self.objects, now);
         self.objects = reading.objects.clone();
         reading
     }
@@ -79,64 +79,61 @@ pub(super) fn told(reading: &LoadResult) -> Vec<String> {
 #[test]
 fn all_documents_of_all_files_are_read() {
     let users = format!("{}---\n{}", user("a", ""), user("b", "  authentication: {x509: {}}\n"));
-    let mut desk =
+    let mut env =
         Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yml", &users), ("notes.txt", "x")]);
-    let reading = desk.read();
+    let reading = env.read();
     assert!(reading.complaints.is_empty(), "{:?}", told(&reading));
     assert_eq!(reading.objects.len(), 3);
-    assert_eq!(desk.generation(Kind::User, "b"), Some(1));
+    assert_eq!(env.generation(Kind::User, "b"), Some(1));
 }
 
 #[test]
 fn an_edit_raises_the_generation_of_what_it_changes() {
     let users = format!("{}---\n{}", user("a", ""), user("b", ""));
-    let mut desk = Fixture::new(&[("users.yaml", &users)]);
-    desk.read();
-    let before = desk.objects.clone();
-    desk.write(
-        "users.yaml",
-        &format!("{}---\n{}", user("a", ""), user("b", "  suspended: true\n")),
-    );
-    let reading = desk.read();
-    assert_eq!(desk.generation(Kind::User, "a"), Some(1));
-    assert_eq!(desk.generation(Kind::User, "b"), Some(2));
+    let mut env = Fixture::new(&[("users.yaml", &users)]);
+    env.read();
+    let before = env.objects.clone();
+    env.write("users.yaml", &format!("{}---\n{}", user("a", ""), user("b", "  suspended: true\n")));
+    let reading = env.read();
+    assert_eq!(env.generation(Kind::User, "a"), Some(1));
+    assert_eq!(env.generation(Kind::User, "b"), Some(2));
     let same = before.iter().filter(|(id, old)| reading.objects[*id].object.is_same(&old.object));
     assert_eq!(same.count(), 1, "what was not edited is the very same object");
 }
 
 #[test]
-fn a_refused_edit_keeps_what_was_in_force_and_says_where_and_what_to_change() {
-    let mut desk = Fixture::new(&[("users.yaml", &user("a", ""))]);
-    desk.read();
-    desk.write("users.yaml", &user("a", "  quotas: {connections: 0}\n"));
-    let reading = desk.read();
+fn a_refused_edit_keeps_what_was_in_effect_and_says_where_and_what_to_change() {
+    let mut env = Fixture::new(&[("users.yaml", &user("a", ""))]);
+    env.read();
+    env.write("users.yaml", &user("a", "  quotas: {connections: 0}\n"));
+    let reading = env.read();
     assert_eq!(reading.objects.len(), 1);
-    assert_eq!(desk.generation(Kind::User, "a"), Some(1));
+    assert_eq!(env.generation(Kind::User, "a"), Some(1));
     let told = told(&reading);
     assert_eq!(told.len(), 1, "{told:?}");
     assert!(told[0].starts_with("users.yaml:6: MqttUser a: spec.quotas.connections: "), "{told:?}");
-    desk.write("users.yaml", &user("a", "  quotas: {connections: 7}\n"));
-    assert!(desk.read().complaints.is_empty());
-    assert_eq!(desk.generation(Kind::User, "a"), Some(2));
+    env.write("users.yaml", &user("a", "  quotas: {connections: 7}\n"));
+    assert!(env.read().complaints.is_empty());
+    assert_eq!(env.generation(Kind::User, "a"), Some(2));
 }
 
 #[test]
 fn an_unknown_field_is_refused_with_its_line() {
-    let mut desk = Fixture::new(&[("users.yaml", &user("a", "  grups: [x]\n"))]);
-    let told = told(&desk.read());
+    let mut env = Fixture::new(&[("users.yaml", &user("a", "  grups: [x]\n"))]);
+    let told = told(&env.read());
     assert_eq!(told.len(), 1, "{told:?}");
     assert!(told[0].starts_with("users.yaml:6: MqttUser a: spec.grups"), "{told:?}");
 }
 
 #[test]
 fn a_file_that_is_no_yaml_keeps_its_objects_and_stops_no_other() {
-    let mut desk = Fixture::new(&[("a.yaml", &user("a", "")), ("b.yaml", &user("b", ""))]);
-    desk.read();
-    desk.write("a.yaml", "kind: [\n");
-    desk.write("b.yaml", &user("b", "  suspended: true\n"));
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("a.yaml", &user("a", "")), ("b.yaml", &user("b", ""))]);
+    env.read();
+    env.write("a.yaml", "kind: [\n");
+    env.write("b.yaml", &user("b", "  suspended: true\n"));
+    let reading = env.read();
     assert_eq!(reading.objects.len(), 2);
-    assert_eq!(desk.generation(Kind::User, "b"), Some(2));
+    assert_eq!(env.generation(Kind::User, "b"), Some(2));
     let told = told(&reading);
     assert!(told[0].starts_with("a.yaml:") && told[0].contains("invalid YAML"), "{told:?}");
 }
@@ -144,8 +141,8 @@ fn a_file_that_is_no_yaml_keeps_its_objects_and_stops_no_other() {
 #[test]
 fn a_bad_document_does_not_stop_its_neighbours() {
     let text = format!("{}---\nkind: MqttUser\n---\n{}", user("a", ""), user("b", ""));
-    let mut desk = Fixture::new(&[("users.yaml", &text)]);
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("users.yaml", &text)]);
+    let reading = env.read();
     assert_eq!(reading.objects.len(), 2);
     let told = told(&reading);
     assert!(told[0].starts_with("users.yaml:"), "{told:?}");
@@ -154,37 +151,37 @@ fn a_bad_document_does_not_stop_its_neighbours() {
 
 #[test]
 fn duplicate_keys_are_errors() {
-    let mut desk = Fixture::new(&[("users.yaml", &user("a", "  groups: [x]\n  groups: [y]\n"))]);
-    let told = told(&desk.read());
+    let mut env = Fixture::new(&[("users.yaml", &user("a", "  groups: [x]\n  groups: [y]\n"))]);
+    let told = told(&env.read());
     assert!(told[0].starts_with("users.yaml:7:") && told[0].contains("duplicate"), "{told:?}");
 }
 
 #[test]
 fn deleted_files_and_documents_take_their_objects_with_them() {
     let users = format!("{}---\n{}", user("a", ""), user("b", ""));
-    let mut desk = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &users)]);
-    desk.read();
-    desk.write("users.yaml", &user("a", ""));
-    assert_eq!(desk.read_patiently().objects.len(), 2);
-    desk.remove("users.yaml");
-    assert_eq!(desk.read_patiently().objects.len(), 1);
+    let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &users)]);
+    env.read();
+    env.write("users.yaml", &user("a", ""));
+    assert_eq!(env.read_patiently().objects.len(), 2);
+    env.remove("users.yaml");
+    assert_eq!(env.read_patiently().objects.len(), 1);
 }
 
 #[test]
 fn a_file_that_is_away_empty_or_half_written_for_a_moment_deletes_nothing() {
     let users = format!("{}---\n{}", user("a", "  authentication: {x509: {}}\n"), user("b", ""));
-    let mut desk = Fixture::new(&[("users.yaml", &users)]);
-    let before = desk.read().objects;
+    let mut env = Fixture::new(&[("users.yaml", &users)]);
+    let before = env.read().objects;
     let in_a_line = &users[..users.find("authentication").unwrap() + 3];
     let after_a = &users[..users.find("---").unwrap()];
     for half in [None, Some(""), Some(in_a_line), Some(after_a), Some("---\n")] {
         match half {
-            None => desk.remove("users.yaml"),
-            Some(text) => desk.write("users.yaml", text),
+            None => env.remove("users.yaml"),
+            Some(text) => env.write("users.yaml", text),
         }
         for _ in 0..2 {
-            desk.now += 400;
-            let reading = desk.read();
+            env.now += 400;
+            let reading = env.read();
             assert!(reading.is_doubtful, "{half:?}");
             assert!(reading.complaints.is_empty(), "{half:?}: {:?}", told(&reading));
             let same = before.iter().filter(|(identity, old)| {
@@ -192,27 +189,27 @@ fn a_file_that_is_away_empty_or_half_written_for_a_moment_deletes_nothing() {
             });
             assert_eq!(same.count(), 2, "{half:?}");
         }
-        desk.write("users.yaml", &users);
-        assert!(!desk.read().is_doubtful);
-        desk.now += 5_000;
-        assert_eq!(desk.read().objects.len(), 2);
+        env.write("users.yaml", &users);
+        assert!(!env.read().is_doubtful);
+        env.now += 5_000;
+        assert_eq!(env.read().objects.len(), 2);
     }
-    desk.write("users.yaml", "");
-    assert_eq!(desk.read_patiently().objects.len(), 2, "first the file is believed to be empty,");
-    desk.now += 1_000;
-    assert_eq!(desk.read().objects.len(), 0, "then its users to be deleted");
+    env.write("users.yaml", "");
+    assert_eq!(env.read_patiently().objects.len(), 2, "first the file is believed to be empty,");
+    env.now += 1_000;
+    assert_eq!(env.read().objects.len(), 0, "then its users to be deleted");
 }
 
 #[test]
 fn a_file_without_a_last_line_break_is_read_a_second_later() {
-    let mut desk = Fixture::new(&[("users.yaml", user("a", "").trim_end())]);
-    assert_eq!(desk.read().objects.len(), 1, "a new one at once");
-    desk.write("users.yaml", user("a", "  suspended: true").trim_end());
-    assert!(desk.read().is_doubtful);
-    assert_eq!(desk.generation(Kind::User, "a"), Some(1));
-    desk.now += 1_000;
-    assert!(!desk.read().is_doubtful);
-    assert_eq!(desk.generation(Kind::User, "a"), Some(2));
+    let mut env = Fixture::new(&[("users.yaml", user("a", "").trim_end())]);
+    assert_eq!(env.read().objects.len(), 1, "a new one at once");
+    env.write("users.yaml", user("a", "  suspended: true").trim_end());
+    assert!(env.read().is_doubtful);
+    assert_eq!(env.generation(Kind::User, "a"), Some(1));
+    env.now += 1_000;
+    assert!(!env.read().is_doubtful);
+    assert_eq!(env.generation(Kind::User, "a"), Some(2));
 }
 
 #[test]
@@ -228,12 +225,12 @@ fn the_items_of_a_list_as_kubectl_prints_it_are_objects() {
         let items = items.concat();
         format!("apiVersion: v1\nitems:\n{items}kind: List\nmetadata:\n  resourceVersion: \"\"\n")
     };
-    let mut desk = Fixture::new(&[("users.yaml", &list(&[item("a", ""), item("b", "")]))]);
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("users.yaml", &list(&[item("a", ""), item("b", "")]))]);
+    let reading = env.read();
     assert!(reading.complaints.is_empty(), "{:?}", told(&reading));
     assert_eq!(reading.objects.len(), 2);
-    desk.write("users.yaml", &list(&[item("a", ""), item("b", "    grups: []\n")]));
-    let reading = desk.read();
+    env.write("users.yaml", &list(&[item("a", ""), item("b", "    grups: []\n")]));
+    let reading = env.read();
     let told = told(&reading);
     assert!(
         told[0].starts_with("users.yaml:15 (document 2): MqttUser iot_b: spec.grups"),
@@ -244,73 +241,70 @@ fn the_items_of_a_list_as_kubectl_prints_it_are_objects() {
 
 #[test]
 fn a_list_that_is_none_says_what_to_change_and_deletes_nothing() {
-    let mut desk = Fixture::new(&[("a.yaml", &user("a", ""))]);
-    desk.read();
+    let mut env = Fixture::new(&[("a.yaml", &user("a", ""))]);
+    env.read();
     let wrong = [
         ("apiVersion: v1\nkind: List\n", "a.yaml:1: items of a List must be an array"),
         ("apiVersion: v1\nkind: List\nitems:\n", "a.yaml:3: items of a List must be an array"),
         ("kind: List\nitems: []\n", "a.yaml:1: apiVersion of a List must be v1"),
     ];
     for (text, message) in wrong {
-        desk.write("a.yaml", text);
-        let reading = desk.read_patiently();
+        env.write("a.yaml", text);
+        let reading = env.read_patiently();
         assert!(told(&reading)[0].starts_with(message), "{:?}", told(&reading));
         assert_eq!((reading.objects.len(), reading.complaints[0].is_refusal), (1, true));
     }
-    desk.write("a.yaml", "apiVersion: v1\nkind: List\nitems: []\n");
-    assert!(desk.read_patiently().objects.is_empty());
+    env.write("a.yaml", "apiVersion: v1\nkind: List\nitems: []\n");
+    assert!(env.read_patiently().objects.is_empty());
 }
 
 #[test]
 fn a_user_that_is_missing_after_a_restart_is_waited_for_while_its_cluster_is_there() {
     let users = format!("{}---\n{}", user("a", ""), user("b", ""));
-    let mut desk = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &users)]);
-    desk.read();
-    let restart = |desk: &mut Fixture, files: &[(&str, &str)]| {
-        let before = std::mem::take(&mut desk.objects);
-        *desk = Fixture::new(files);
-        desk.objects = before;
-        desk.folder = reader(desk.dir.path(), &["."]).read_before();
-        desk.read()
+    let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &users)]);
+    env.read();
+    let restart = |env: &mut Fixture, files: &[(&str, &str)]| {
+        let before = std::mem::take(&mut env.objects);
+        *env = Fixture::new(files);
+        env.objects = before;
+        env.loader = reader(env.dir.path(), &["."]).read_before();
+        env.read()
     };
-    let reading = restart(&mut desk, &[("cluster.yaml", CLUSTER)]);
+    let reading = restart(&mut env, &[("cluster.yaml", CLUSTER)]);
     assert_eq!((reading.objects.len(), reading.is_doubtful), (3, true));
-    let reading = restart(&mut desk, &[("cluster.yaml", CLUSTER), ("users.yaml", "kind: [\n")]);
+    let reading = restart(&mut env, &[("cluster.yaml", CLUSTER), ("users.yaml", "kind: [\n")]);
     assert_eq!((reading.objects.len(), reading.is_doubtful), (3, false), "a slip deletes nothing");
-    desk.write("users.yaml", &user("a", ""));
-    assert_eq!(desk.read_patiently().objects.len(), 2);
-    let reading = restart(&mut desk, &[]);
+    env.write("users.yaml", &user("a", ""));
+    assert_eq!(env.read_patiently().objects.len(), 2);
+    let reading = restart(&mut env, &[]);
     assert_eq!((reading.objects.len(), reading.is_doubtful), (0, false), "all is gone, and kept");
 }
 
 #[test]
 fn a_link_that_leads_nowhere_for_a_while_deletes_nothing() {
-    let mut desk = Fixture::new(&[("cluster.yaml", CLUSTER), ("away.txt", &user("a", ""))]);
-    let link = desk.dir.path().join("users.yaml");
+    let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("away.txt", &user("a", ""))]);
+    let link = env.dir.path().join("users.yaml");
     std::os::unix::fs::symlink("away.txt", &link).unwrap();
-    assert_eq!(desk.read().objects.len(), 2);
-    desk.remove("away.txt");
-    let reading = desk.read();
+    assert_eq!(env.read().objects.len(), 2);
+    env.remove("away.txt");
+    let reading = env.read();
     assert_eq!(reading.objects.len(), 2);
     let told = told(&reading);
     assert!(told[0].starts_with("users.yaml") && told[0].contains("cannot read"), "{told:?}");
-    desk.write("away.txt", &user("b", ""));
-    assert_eq!(desk.generation(Kind::User, "a"), Some(1));
-    let reading = desk.read_patiently();
+    env.write("away.txt", &user("b", ""));
+    assert_eq!(env.generation(Kind::User, "a"), Some(1));
+    let reading = env.read_patiently();
     assert!(reading.complaints.is_empty());
-    assert_eq!(
-        (desk.generation(Kind::User, "a"), desk.generation(Kind::User, "b")),
-        (None, Some(1))
-    );
+    assert_eq!((env.generation(Kind::User, "a"), env.generation(Kind::User, "b")), (None, Some(1)));
     std::fs::remove_file(&link).unwrap();
-    assert_eq!(desk.read_patiently().objects.len(), 1);
+    assert_eq!(env.read_patiently().objects.len(), 1);
 }
 
 #[test]
-fn of_two_objects_with_one_name_the_first_is_in_force() {
-    let mut desk =
+fn of_two_objects_with_one_name_the_first_is_in_effect() {
+    let mut env =
         Fixture::new(&[("a.yaml", &user("a", "")), ("b.yaml", &user("a", "  suspended: true\n"))]);
-    let told = told(&desk.read());
+    let told = told(&env.read());
     assert!(
         told[0].starts_with("b.yaml") && told[0].contains("already defined in a.yaml"),
         "{told:?}"
@@ -319,12 +313,12 @@ fn of_two_objects_with_one_name_the_first_is_in_force() {
 
 #[test]
 fn unknown_kinds_are_noted_and_near_misses_corrected() {
-    let mut desk = Fixture::new(&[
+    let mut env = Fixture::new(&[
         ("a.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: x}\n"),
         ("b.yaml", "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MQTTUser\nmetadata: {name: x}\n"),
         ("c.yaml", "apiVersion: mqtt.dunlin.io/v1\nkind: MqttUser\nmetadata: {name: x}\n"),
     ]);
-    let reading = desk.read();
+    let reading = env.read();
     let told = told(&reading);
     assert!(told[0].contains("kind Service is ignored"), "{told:?}");
     assert!(!reading.complaints[0].is_refusal);
@@ -334,10 +328,10 @@ fn unknown_kinds_are_noted_and_near_misses_corrected() {
 
 #[test]
 fn a_misspelt_kind_of_ours_deletes_nothing() {
-    let mut desk = Fixture::new(&[("a.yaml", &user("a", ""))]);
-    desk.read();
-    desk.write("a.yaml", &user("a", "").replace("MqttUser", "MqttUsr"));
-    let reading = desk.read_patiently();
+    let mut env = Fixture::new(&[("a.yaml", &user("a", ""))]);
+    env.read();
+    env.write("a.yaml", &user("a", "").replace("MqttUser", "MqttUsr"));
+    let reading = env.read_patiently();
     assert_eq!(reading.objects.len(), 1);
     assert!(reading.complaints[0].is_refusal, "{:?}", told(&reading));
     assert!(told(&reading)[0].contains("unknown kind MqttUsr"), "{:?}", told(&reading));
@@ -347,8 +341,8 @@ fn a_misspelt_kind_of_ours_deletes_nothing() {
 fn fields_that_mean_nothing_here_are_said_in_one_line() {
     let text = CLUSTER
         .replace("0.1.0", "0.1.0, image: {pullPolicy: Always}, resources: {limits: {cpu: '1'}}");
-    let mut desk = Fixture::new(&[("cluster.yaml", &text)]);
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("cluster.yaml", &text)]);
+    let reading = env.read();
     assert_eq!(reading.objects.len(), 1);
     let told = told(&reading);
     assert_eq!(told.len(), 1);
@@ -359,8 +353,8 @@ fn fields_that_mean_nothing_here_are_said_in_one_line() {
 fn secrets_are_read_from_both_fields() {
     let good = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\ndata: {a: aGk=}\nstringData: {b: plain}\n";
     let bad = "apiVersion: v1\nkind: Secret\nmetadata: {name: t}\ndata: {a: '%%'}\n";
-    let mut desk = Fixture::new(&[("s.yaml", good), ("t.yaml", bad)]);
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("s.yaml", good), ("t.yaml", bad)]);
+    let reading = env.read();
     let told = told(&reading);
     assert_eq!(told.len(), 1);
     assert!(told[0].contains("data.a: must be base64"), "{told:?}");
@@ -371,23 +365,23 @@ fn secrets_are_read_from_both_fields() {
 }
 
 #[test]
-fn rules_about_changes_compare_with_what_is_in_force() {
-    let mut desk = Fixture::new(&[("users.yaml", &user("a", ""))]);
-    desk.read();
-    desk.write("users.yaml", &user("a", "").replace("fleet", "other"));
-    let told = told(&desk.read());
+fn rules_about_changes_compare_with_what_is_in_effect() {
+    let mut env = Fixture::new(&[("users.yaml", &user("a", ""))]);
+    env.read();
+    env.write("users.yaml", &user("a", "").replace("fleet", "other"));
+    let told = told(&env.read());
     assert!(told[0].contains("clusterRef can't change"), "{told:?}");
 }
 
 #[test]
 fn a_bridge_that_is_missing_after_a_restart_is_waited_for() {
     let bridge = user("far", "  remote: {address: 'mqtt://far'}\n").replace("User", "Bridge");
-    let mut desk = Fixture::new(&[("cluster.yaml", CLUSTER), ("far.yaml", &bridge)]);
-    desk.read();
-    desk.remove("far.yaml");
-    desk.folder = reader(desk.dir.path(), &["."]).read_before();
-    assert_eq!(desk.read().objects.len(), 2);
-    assert_eq!(desk.read_patiently().objects.len(), 1);
+    let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("far.yaml", &bridge)]);
+    env.read();
+    env.remove("far.yaml");
+    env.loader = reader(env.dir.path(), &["."]).read_before();
+    assert_eq!(env.read().objects.len(), 2);
+    assert_eq!(env.read_patiently().objects.len(), 1);
 }
 
 #[test]
@@ -402,8 +396,8 @@ fn aliases_that_multiply_in_many_documents_end_the_reading_of_that_file_alone() 
         user(&format!("u{n}"), "").replace("{name: fleet}", "{name: &n fleet}\n  # *n") + "---\n"
     };
     let users = (0..20).map(modest).collect::<String>();
-    let mut desk = Fixture::new(&[("a.yaml", &bomb.repeat(3000)), ("b.yaml", &(users + CLUSTER))]);
-    let reading = desk.read();
+    let mut env = Fixture::new(&[("a.yaml", &bomb.repeat(3000)), ("b.yaml", &(users + CLUSTER))]);
+    let reading = env.read();
     let told = told(&reading);
     assert!(told.len() == 9 && told[8].contains("split the file"), "{told:#?}");
     assert_eq!(reading.objects.len(), 21);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_extension::{MODULE_BYTES_MAX, ModuleMetadata, rehearse};
+use broker_extension::{MODULE_BYTES_MAX, ModuleMetadata, run_dry};
 use flate2::read::GzDecoder;
 use operator_core::kinds::extension::{DIGEST_MISMATCH, INVALID_MODULE, START_FAILED};
 use operator_core::kinds::{Module, ModuleRequest, Source};
@@ -29,7 +29,7 @@ static LOADING: Semaphore = Semaphore::const_new(1);
 pub(super) async fn attempt(
     order: Arc<ModuleRequest>,
     held: Option<Module>,
-    folder: Option<PathBuf>,
+    dir: Option<PathBuf>,
 ) -> Result<Module, Problem> {
     let mut fetched = Vec::new();
     if held.is_none() {
@@ -43,7 +43,7 @@ pub(super) async fn attempt(
         let bytes = match (&held, &order.source) {
             (Some(held), _) => held.bytes().map_err(|why| problem(INVALID_MODULE, &why))?,
             (None, Source::ConfigMap(bytes)) => bytes.clone(),
-            (None, Source::File(file)) => read(folder.as_deref(), file)?,
+            (None, Source::File(file)) => read(dir.as_deref(), file)?,
             (None, Source::Url(..)) => fetched,
             (None, Source::Image { .. }) => unpack(fetched)?,
         };
@@ -77,9 +77,9 @@ fn try_out(order: &ModuleRequest, bytes: &[u8], held: Option<Module>) -> Result<
         ModuleMetadata::check_digest(bytes, given).map_err(told)?;
     }
     let program = broker_wasm::load(bytes).map_err(invalid)?;
-    if order.is_rehearsed() {
+    if order.is_dry_run() {
         let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-        rehearse(&*program, &order.spec, order.secrets.clone(), now_ms)
+        run_dry(&*program, &order.spec, order.secrets.clone(), now_ms)
             .map_err(|why| problem(START_FAILED, &why))?;
     }
     let mut module = match held {
@@ -90,9 +90,9 @@ fn try_out(order: &ModuleRequest, bytes: &[u8], held: Option<Module>) -> Result<
     Ok(module)
 }
 
-fn read(folder: Option<&Path>, file: &str) -> Result<Vec<u8>, Problem> {
+fn read(dir: Option<&Path>, file: &str) -> Result<Vec<u8>, Problem> {
     let advice = "file is supported only in local mode: use configMapRef, url or image";
-    let path = folder.ok_or_else(|| problem(InvalidSpec, advice))?.join(file);
+    let path = dir.ok_or_else(|| problem(InvalidSpec, advice))?.join(file);
     // A pipe would never open.
     if !path.is_file() {
         return Err(failed(format!("there is no file {}: build the module", path.display())));

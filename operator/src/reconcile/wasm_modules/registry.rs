@@ -64,12 +64,12 @@ impl Registry<'_> {
     /// The content with this digest, or without one that of the tag.
     async fn get(
         &mut self,
-        folder: &str,
+        dir: &str,
         digest: Option<Digest>,
         bytes_max: usize,
     ) -> Result<Vec<u8>, Problem> {
         let name = digest.map_or_else(|| self.image.tag.clone(), |it| format!("sha256:{it}"));
-        let url = parse(&format!("{}{folder}/{name}", self.base))?;
+        let url = parse(&format!("{}{dir}/{name}", self.base))?;
         let mut reply = self.web.get(&url, ACCEPT, self.granted.as_deref(), bytes_max).await?;
         // A redirect target must not be able to request the credentials.
         if reply.status == StatusCode::UNAUTHORIZED && reply.url.origin() == url.origin() {

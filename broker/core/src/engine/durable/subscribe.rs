@@ -43,10 +43,10 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
-        (rulings, served): (&[HookResult], &Served),
+        (hook_results, served): (&[HookResult], &Served),
     ) {
         let mut filters = Vec::new();
-        for (position, filter) in ruled_subscriptions(subscribe, rulings).enumerate() {
+        for (position, filter) in ruled_subscriptions(subscribe, hook_results).enumerate() {
             filters.push(match position < self.config.sessions.subscriptions_max as usize {
                 true if served.contains_key(&position) => Err(served[&position]),
                 true => filter.and_then(|filter| {
@@ -185,12 +185,12 @@ impl Proposals<'_> {
         id: ConnectionId,
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
-        rulings: &[HookResult],
+        hook_results: &[HookResult],
         served: &Served,
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
-            let ruled = ruled_filter(filter, rulings.get(position));
+            let ruled = ruled_filter(filter, hook_results.get(position));
             let filter = match served.get(&position).map_or(ruled, |code| Err(*code)) {
                 Ok(filter) => filter,
                 Err(reason_code) => {

@@ -81,9 +81,9 @@ impl Engine {
             hooked.steps += RELEASE_STEPS;
             let now = hooked.now;
             if self.connections.get(id).is_some_and(|connection| connection.is_open())
-                && let Some(ruling) = self.show_first(now, slot_of(id))
+                && let Some(hook_result) = self.show_first(now, slot_of(id))
             {
-                self.release(now, slot_of(id), ruling);
+                self.release(now, slot_of(id), hook_result);
             }
         }
     }
@@ -96,16 +96,16 @@ impl Engine {
             return Some(HookResult::Pass);
         };
         let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
-        let ruling = self.ask_hooks(now, slot, Ticket::Delivery, subject);
-        if ruling.is_none() {
+        let hook_result = self.ask_hooks(now, slot, Ticket::Delivery, subject);
+        if hook_result.is_none() {
             self.connections.hooked.as_mut()?.set_shown(slot, bytes);
         }
-        ruling
+        hook_result
     }
 
     /// Sends or withholds the connection's first held message.
-    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, ruling: HookResult) {
-        let Some(held) = self.take_first(now, slot, &ruling) else { return };
+    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, hook_result: HookResult) {
+        let Some(held) = self.take_first(now, slot, &hook_result) else { return };
         let Some(session) = self.connections.at(slot).and_then(|it| it.session) else { return };
         let Some(client) = self.sessions.get(session) else { return };
         let header = held.header;
@@ -113,7 +113,7 @@ impl Engine {
         if header.packet_id.is_some_and(|id| header.dup && !client.in_flight.is_unanswered(id)) {
             return self.pump(now, session);
         }
-        let loss = match ruling.refusal() {
+        let loss = match hook_result.refusal() {
             Some((code, why)) => Some((
                 code.is_error().then_some(DropReason::ExtensionRefused),
                 TracedDrop::Withheld(why.redacted()),
@@ -126,7 +126,7 @@ impl Engine {
             }
             None => None,
         };
-        let message = match &ruling {
+        let message = match &hook_result {
             HookResult::Message(made) => &made.0,
             _ => &*held.message,
         };
@@ -162,9 +162,10 @@ impl Engine {
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
-        ruling: &HookResult,
+        hook_result: &HookResult,
     ) -> Option<HeldDelivery> {
-        let is_for_later = matches!(ruling, HookResult::Refused(remark) if remark.is_transient);
+        let is_for_later =
+            matches!(hook_result, HookResult::Refused(remark) if remark.is_transient);
         let held = &mut self.connections.hooked_mut(slot)?.held;
         let first = held.pop_front_if(|first| !is_for_later || first.header.qos == QoS::AtMostOnce);
         let has_more = !held.is_empty();

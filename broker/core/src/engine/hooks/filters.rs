@@ -20,27 +20,28 @@ impl Engine {
         slot: ConnectionSlot,
         subjects: impl Iterator<Item = HookEvent<'a>>,
     ) -> Handled<Vec<HookResult>> {
-        let earlier = self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.rulings));
-        let mut rulings = earlier.unwrap_or_default();
+        let earlier =
+            self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.hook_results));
+        let mut hook_results = earlier.unwrap_or_default();
         let written: Vec<_> =
             subjects.take(self.config.sessions.subscriptions_max as usize).collect();
         // Shared subscriptions are presented again without `$share/GROUP/`.
         let shared =
             || written.iter().enumerate().filter_map(|(at, it)| Some((at, unshared(*it)?)));
         let real = shared().map(|(_, (_, subject))| subject);
-        for subject in written.iter().copied().chain(real).skip(rulings.len()) {
-            let Some(ruling) = self.ask_hooks(now, slot, Ticket::Packet, subject) else {
-                self.connections.hooked_client(slot).rulings = rulings;
+        for subject in written.iter().copied().chain(real).skip(hook_results.len()) {
+            let Some(hook_result) = self.ask_hooks(now, slot, Ticket::Packet, subject) else {
+                self.connections.hooked_client(slot).hook_results = hook_results;
                 return Err(Interrupt::Blocked(PauseReason::Extension));
             };
-            rulings.push(ruling);
+            hook_results.push(hook_result);
         }
         for (second, (first, (text, _))) in (written.len()..).zip(shared()) {
             // Leaves `Pass` behind, so that a retry of the packet changes nothing.
-            let real = std::mem::replace(&mut rulings[second], HookResult::Pass);
-            merge(text, &mut rulings[first], real);
+            let real = std::mem::replace(&mut hook_results[second], HookResult::Pass);
+            merge(text, &mut hook_results[first], real);
         }
-        Ok(rulings)
+        Ok(hook_results)
     }
 }
 
@@ -79,9 +80,9 @@ impl Connections {
         &mut self,
         slot: ConnectionSlot,
         id: PacketId,
-        rulings: &[HookResult],
+        hook_results: &[HookResult],
     ) {
-        if let Some((_, text)) = rulings.iter().find_map(HookResult::refusal) {
+        if let Some((_, text)) = hook_results.iter().find_map(HookResult::refusal) {
             self.remark(slot, Some(id), text.reveal());
         }
     }
@@ -90,9 +91,9 @@ impl Connections {
 /// Applies a hook result to a filter.
 pub(in crate::engine) fn ruled_filter<'a>(
     filter: &'a str,
-    ruling: Option<&'a HookResult>,
+    hook_result: Option<&'a HookResult>,
 ) -> Result<&'a str, ReasonCode> {
-    match ruling {
+    match hook_result {
         Some(HookResult::Filter(other, _)) => Ok(other),
         Some(HookResult::Refused(remark)) => Err(remark.code),
         _ => Ok(filter),
@@ -102,11 +103,11 @@ pub(in crate::engine) fn ruled_filter<'a>(
 /// Applies the hook results to a SUBSCRIBE's filters. Hooks cannot raise the requested QoS.
 pub(in crate::engine) fn ruled_subscriptions<'a>(
     subscribe: &Subscribe<'a>,
-    rulings: &'a [HookResult],
+    hook_results: &'a [HookResult],
 ) -> impl Iterator<Item = Result<SubscribeFilter<'a>, ReasonCode>> + use<'a> {
     subscribe.filters.iter().enumerate().map(|(position, mut one)| {
-        one.filter = ruled_filter(one.filter, rulings.get(position))?;
-        if let Some(HookResult::Filter(_, qos)) = rulings.get(position) {
+        one.filter = ruled_filter(one.filter, hook_results.get(position))?;
+        if let Some(HookResult::Filter(_, qos)) = hook_results.get(position) {
             one.options.qos = one.options.qos.min(*qos);
             // [MQTT-3.8.3-4]
             one.options.no_local &= !crate::topic::is_shared(one.filter);

@@ -34,19 +34,19 @@ impl Engine {
     }
 
     /// Supplies a result that [`Hooks::ask`] deferred, and resumes any work still waiting for it.
-    pub fn ruled(&mut self, now: Millis, ticket: Ticket, ruling: HookResult) {
+    pub fn ruled(&mut self, now: Millis, ticket: Ticket, hook_result: HookResult) {
         let is_open = |id| self.connections.get(id).is_some_and(|state| state.is_open());
         match ticket {
-            Ticket::Connect(id) => self.connect_ruled(now, id, &ruling),
+            Ticket::Connect(id) => self.connect_ruled(now, id, &hook_result),
             Ticket::Packet(id) if is_open(id) => {
-                self.connections.hooked_client(slot_of(id)).rulings.push(ruling);
+                self.connections.hooked_client(slot_of(id)).hook_results.push(hook_result);
                 self.resume(now, id, PauseReason::Extension);
             }
             Ticket::Delivery(id) if is_open(id) => {
                 self.connections.hooked.get_or_insert_default().set_shown(slot_of(id), 0);
-                self.release(now, slot_of(id), ruling);
+                self.release(now, slot_of(id), hook_result);
             }
-            Ticket::Due(number) => self.due_ruled(now, number, ruling),
+            Ticket::Due(number) => self.due_ruled(now, number, hook_result),
             Ticket::Packet(_) | Ticket::Delivery(_) | Ticket::Nobody => {}
         }
     }
@@ -109,18 +109,18 @@ impl Engine {
             connection: self.connections.link(slot),
             ticket: ticket(connection.id),
             now,
-            is_pressed: !takes_turns && self.gating.is_spent(),
+            is_over_budget: !takes_turns && self.gating.is_spent(),
         };
         let remembered = Some(slot).filter(|_| self.connections.wants(|it| it.memory));
         let (Some(hooks), memory) = self.gating.hooks_with(remembered) else {
             return Some(HookResult::Pass);
         };
-        let (ruling, steps) = hooks.ask(&question, memory);
+        let (hook_result, steps) = hooks.ask(&question, memory);
         match (subject, &mut self.connections.hooked) {
             (HookEvent::Deliver(_), Some(hooked)) => hooked.steps += steps,
             _ => self.gating.steps += steps,
         }
-        ruling
+        hook_result
     }
 
     /// Calls the hooks for a message that has no connection.
@@ -132,19 +132,26 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Option<HookResult> {
         let (subject, username) = (HookEvent::Publish(publish), name_of(username));
-        let is_pressed = self.gating.is_spent();
-        let question =
-            HookCall { subject, client_id, username, connection: None, ticket, now, is_pressed };
+        let is_over_budget = self.gating.is_spent();
+        let question = HookCall {
+            subject,
+            client_id,
+            username,
+            connection: None,
+            ticket,
+            now,
+            is_over_budget,
+        };
         let Some(hooks) = &mut self.gating.hooks else { return Some(HookResult::Pass) };
-        let (ruling, steps) = hooks.ask(&question, None);
+        let (hook_result, steps) = hooks.ask(&question, None);
         self.gating.steps += steps;
-        ruling
+        hook_result
     }
 
     /// Clears the hook results of a packet that has been handled, whether used or not.
-    pub(super) fn forget_rulings(&mut self, id: ConnectionId) {
+    pub(super) fn forget_hook_results(&mut self, id: ConnectionId) {
         if let Some(client) = self.connections.hooked_mut(slot_of(id)) {
-            (client.rulings, client.decision) = (Vec::new(), None);
+            (client.hook_results, client.decision) = (Vec::new(), None);
         }
     }
 

@@ -131,7 +131,7 @@ impl Engine {
         else {
             return Some(false);
         };
-        if connection.publish_rights.contains(&route.stamp) {
+        if connection.publish_permissions.contains(&route.stamp) {
             return Some(true);
         }
         let (client, topic) = (&session.authorizer, &*route.topic);
@@ -151,7 +151,7 @@ impl Engine {
             return Some(false);
         }
         if !client.reads_flags() {
-            connection.publish_rights = [route.stamp, connection.publish_rights[0]];
+            connection.publish_permissions = [route.stamp, connection.publish_permissions[0]];
         }
         Some(true)
     }

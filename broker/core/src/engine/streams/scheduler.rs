@@ -173,7 +173,7 @@ impl Readers {
     }
 
     /// Handles an ACL change. A member is offered the messages that it declined again.
-    pub(in crate::engine) fn rights_changed(&mut self, slot: SessionSlot) {
+    pub(in crate::engine) fn permissions_changed(&mut self, slot: SessionSlot) {
         self.wake_if(slot, |reader| {
             reader.member.iter_mut().for_each(|member| member.wants_join = true);
             true

@@ -45,8 +45,9 @@ pub(super) enum SendResult {
     Waits(WaitFor),
 }
 
-fn may_have(rights: &Authorizer, topic: &str, is_past: bool) -> bool {
-    rights.allows(Action::Receive, topic) && (!is_past || rights.allows(Action::Replay, topic))
+fn may_have(permissions: &Authorizer, topic: &str, is_past: bool) -> bool {
+    permissions.allows(Action::Receive, topic)
+        && (!is_past || permissions.allows(Action::Replay, topic))
 }
 
 impl Engine {
@@ -190,13 +191,13 @@ impl Proposals<'_> {
         packet_id: PacketId,
         dup: bool,
     ) -> Option<bool> {
-        let (rights, publish) = (&self.sessions.get(slot)?.authorizer, message.publish()?);
+        let (permissions, publish) = (&self.sessions.get(slot)?.authorizer, message.publish()?);
         let Some((_, reader)) = self.readers.find(slot, text) else {
             // A delivery that has begun is completed. [MQTT-3.10.4-3]
             let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
             return has_begun.then(|| {
-                rights.allows(Action::Subscribe, publish.topic)
-                    && may_have(rights, publish.topic, true)
+                permissions.allows(Action::Subscribe, publish.topic)
+                    && may_have(permissions, publish.topic, true)
             });
         };
         let value = |of| Some(publish.properties.user_properties.iter().find(|it| it.0 == of)?.1);
@@ -206,8 +207,8 @@ impl Proposals<'_> {
                 value(TRY).map_or(Some(0), |it| it.parse::<u32>().ok()?.checked_sub(1))?;
             reader.member.as_mut()?.leaves_queue(id, failures, packet_id)?;
         }
-        let may_read = rights.allows_subscription(&state.selection.filter, state.options.qos);
-        Some(may_read && may_have(rights, publish.topic, id <= state.past_id))
+        let may_read = permissions.allows_subscription(&state.selection.filter, state.options.qos);
+        Some(may_read && may_have(permissions, publish.topic, id <= state.past_id))
     }
 }
 

@@ -123,7 +123,7 @@ impl Engine {
         now: Millis,
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
-        rulings: &[HookResult],
+        hook_results: &[HookResult],
     ) -> Served {
         let mut served = Served::new();
         let filters =
@@ -135,7 +135,7 @@ impl Engine {
             };
             if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
                 served.insert(place, ReasonCode::NotAuthorized);
-            } else if rulings.get(place).and_then(HookResult::refusal).is_none() {
+            } else if hook_results.get(place).and_then(HookResult::refusal).is_none() {
                 self.end_reader(now, slot, text);
                 served.insert(place, ReasonCode::Success);
             }

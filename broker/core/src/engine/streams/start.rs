@@ -138,9 +138,10 @@ impl Engine {
             let state = ReaderState { options, id, ..earlier.state.clone() };
             return Ok(Plan { state, goes_on: true, has_begun: true });
         }
-        let rights = self.sessions.get(slot).map(|session| &session.authorizer);
+        let permissions = self.sessions.get(slot).map(|session| &session.authorizer);
         if is_replay
-            && !rights.is_some_and(|rights| rights.allows(Action::Replay, &selection.filter))
+            && !permissions
+                .is_some_and(|permissions| permissions.allows(Action::Replay, &selection.filter))
         {
             self.counters.subscriptions_denied += 1;
             self.deliveries().tell_denied(slot, Action::Replay, &selection.filter);

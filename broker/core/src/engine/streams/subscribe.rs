@@ -96,11 +96,12 @@ impl Engine {
         now: Millis,
         (id, slot): (ConnectionId, SessionSlot),
         [sent, inner]: [&Subscribe<'_>; 2],
-        rulings: &[HookResult],
+        hook_results: &[HookResult],
     ) -> Handled<Served> {
         let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
         if opening.plans.is_none() {
-            let filters = sent.filters.iter().zip(ruled_subscriptions(inner, rulings)).enumerate();
+            let filters =
+                sent.filters.iter().zip(ruled_subscriptions(inner, hook_results)).enumerate();
             let count_max = self.config.sessions.subscriptions_max as usize;
             let mut room = READERS_MAX.min(count_max).saturating_sub(self.readers.of(slot).count());
             let mut plans = BTreeMap::new();

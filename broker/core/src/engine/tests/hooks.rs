@@ -48,14 +48,14 @@ impl Open {
     }
 
     /// Answers the one question that is open.
-    fn rule(&self, rig: &mut Rig, ruling: HookResult) {
+    fn rule(&self, rig: &mut Rig, hook_result: HookResult) {
         let [ticket] = self.tickets()[..] else { panic!("not exactly one question is open") };
-        rule(rig, ticket, ruling);
+        rule(rig, ticket, hook_result);
     }
 }
 
-fn rule(rig: &mut Rig, ticket: Ticket, ruling: HookResult) {
-    rig.engine.ruled(rig.now, ticket, ruling);
+fn rule(rig: &mut Rig, ticket: Ticket, hook_result: HookResult) {
+    rig.engine.ruled(rig.now, ticket, hook_result);
     rig.settle();
 }
 
@@ -85,7 +85,7 @@ fn topics(rig: &mut Rig, to: ConnectionId) -> String {
 }
 
 #[test]
-fn a_ruling_counts_for_its_own_packet_also_when_the_extension_is_gone() {
+fn a_hook_result_counts_for_its_own_packet_also_when_the_extension_is_gone() {
     let (mut rig, open, to, from) = hooked(Rig::new());
     (1..=2).for_each(|id| send(&mut rig, from, &format!("in/{id}"), AtLeastOnce, id));
     let [first] = open.tickets()[..] else { panic!() };
@@ -101,7 +101,7 @@ fn a_ruling_counts_for_its_own_packet_also_when_the_extension_is_gone() {
 }
 
 #[test]
-fn a_late_ruling_does_nothing_to_the_next_connection_in_the_slot() {
+fn a_late_hook_result_does_nothing_to_the_next_connection_in_the_slot() {
     let (mut rig, open, to, from) = hooked(Rig::new());
     send(&mut rig, from, "in/old", AtMostOnce, 0);
     let [late] = open.tickets()[..] else { panic!() };
@@ -115,7 +115,7 @@ fn a_late_ruling_does_nothing_to_the_next_connection_in_the_slot() {
 }
 
 #[test]
-fn wills_keep_their_order_whichever_ruling_comes_first() {
+fn wills_keep_their_order_whichever_hook_result_comes_first() {
     let (mut rig, open, to, _) = hooked(Rig::new());
     for topic in ["in/1", "in/2", "in/3"] {
         let client = rig.connect(Connect { will: Some(will(topic, 0)), ..connect("gone") });
@@ -223,7 +223,7 @@ fn a_resent_message_of_qos_2_arrives_once_and_its_exchange_ends() {
 }
 
 #[test]
-fn few_delayed_messages_wait_for_a_ruling_at_a_time() {
+fn few_delayed_messages_wait_for_a_hook_result_at_a_time() {
     let config = EngineConfig { delayed: super::delayed::LIMITS, ..EngineConfig::default() };
     let config = config.with(|it| (it.delayed.messages_max, it.delayed.bytes_max) = (100, 1 << 20));
     let (mut rig, open, to, from) = hooked(Rig::with(config, open_policy()));

@@ -95,7 +95,7 @@ fn a_shared_filter_is_mounted_behind_its_share_name_and_delayed_topics_behind_th
 }
 
 #[test]
-fn rights_are_asked_for_whole_topics() {
+fn permissions_are_asked_for_whole_topics() {
     let acls = [
         (AclType::PublishClientSend, "m/no", false),
         (AclType::PublishClientSend, "a", false),

@@ -15,7 +15,7 @@ use crate::state::{DelayLimits, Operation, SessionLimits};
 use crate::topic::{Rewrite, RewriteAction};
 use crate::types::{ConnectionId, Millis, NodeId, QoS};
 
-fn rights() -> Policy {
+fn permissions() -> Policy {
     let acls = [
         (AclType::PublishClientReceive, "t", false),
         (AclType::PublishClientSend, "new/secret", false),
@@ -28,11 +28,11 @@ fn limits() -> SessionLimits {
 }
 
 fn rig(config: EngineConfig, is_durable: bool) -> Rig {
-    let mut rig = Rig::with(EngineConfig { node: NodeId(1), ..config }, rights());
+    let mut rig = Rig::with(EngineConfig { node: NodeId(1), ..config }, permissions());
     if is_durable {
         rig.join(NodeId(1), Default::default(), Default::default());
         let state = rig.state.as_mut().unwrap();
-        (state.limits, state.policy) = (limits(), rights());
+        (state.limits, state.policy) = (limits(), permissions());
     }
     rig
 }
@@ -55,7 +55,7 @@ fn fates(rig: &mut Rig, publish: &Publish<'_>) -> BTreeMap<String, DeliveryOutco
     };
     assert_eq!(rig.engine.inspect().show_receivers(rig.now, &probe, 0, &mut visit), None);
     if let Some(state) = &rig.state {
-        state.store.show_absent_receivers(rig.now, &probe, &rights(), &mut visit);
+        state.store.show_absent_receivers(rig.now, &probe, &permissions(), &mut visit);
     }
     assert_eq!(format!("{:?}", rig.engine.counters()), before);
     fates

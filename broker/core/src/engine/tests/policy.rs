@@ -49,7 +49,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn new_rights_hold_at_once_and_the_connection_stays() {
+fn new_permissions_hold_at_once_and_the_connection_stays() {
     let mut rig = rig();
     let (a, b) = (rig.connect(as_user("a", "u")), rig.connect(as_user("b", "v")));
     rig.subscribe(a, "t/1", AtMostOnce);

@@ -50,7 +50,7 @@ fn who_may_not_read_a_sys_topic_gets_none() {
 }
 
 #[test]
-fn no_client_writes_below_sys_whatever_its_rights_but_a_bridge_its_state() {
+fn no_client_writes_below_sys_whatever_its_permissions_but_a_bridge_its_state() {
     let acls = ["$SYS/#", "$SYS", "$SYSTEM/#"].map(|t| (AclType::PublishClientSend, t, true));
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u"], &acls));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });

@@ -18,7 +18,7 @@ fn rewriting() -> EngineConfig {
 }
 
 #[test]
-fn a_publish_goes_to_the_other_topic_by_its_rights_also_by_alias_as_will_and_delayed() {
+fn a_publish_goes_to_the_other_topic_by_its_permissions_also_by_alias_as_will_and_delayed() {
     let no = [
         (AclType::PublishClientSend, "data/no/#", false),
         (AclType::PublishClientSend, "in/#", false),
@@ -52,7 +52,7 @@ fn a_publish_goes_to_the_other_topic_by_its_rights_also_by_alias_as_will_and_del
 }
 
 #[test]
-fn a_subscription_is_made_and_ended_under_the_other_filter_by_its_rights() {
+fn a_subscription_is_made_and_ended_under_the_other_filter_by_its_permissions() {
     let no = [(AclType::SubscribePattern, "data/no/#", false)];
     let mut rig = Rig::with(rewriting(), policy(&["u"], &no));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });

@@ -34,7 +34,7 @@ impl Gate for ByPayload {
         topic.starts_with("t/").then(|| Box::new(()) as Checks)
     }
 
-    fn judge(
+    fn evaluate(
         &mut self,
         _: &Checks,
         arrival: &GateInput<'_>,
@@ -240,7 +240,7 @@ fn a_will_passes_the_gate() {
 }
 
 #[test]
-fn a_delayed_message_is_refused_at_once_and_is_judged_by_the_gate_of_its_time() {
+fn a_delayed_message_is_refused_at_once_and_is_evaluated_by_the_gate_of_its_time() {
     let (mut rig, to, from) = gated(Rig::with(config(), open_policy()));
     rig.engine.set_gate(None);
     send(&mut rig, from, "$delayed/1/t/a", AtMostOnce, 0, "bad early");

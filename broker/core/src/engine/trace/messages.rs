@@ -63,7 +63,7 @@ impl<'a> Source<'a> {
 
     fn who(self) -> TracedClient<'a> {
         let client_id = Some(self.1).filter(|id| !id.is_empty());
-        TracedClient { client_id, username: self.2, rights: None }
+        TracedClient { client_id, username: self.2, permissions: None }
     }
 }
 
@@ -82,7 +82,7 @@ impl<'a> Probe<'a> {
         who: TracedClient<'_>,
         direction: TraceDirection,
         publish: &Publish<'_>,
-        ruling: impl Fn() -> TraceOutcome,
+        hook_result: impl Fn() -> TraceOutcome,
     ) {
         let of_client = who.client_id.map_or(0, |client_id| self.taps.of_client(client_id));
         let marks = of_client | self.taps.of_topic(publish.topic);
@@ -95,7 +95,7 @@ impl<'a> Probe<'a> {
             retain: publish.retain,
             packet_id: publish.packet_id.map(PacketId::get),
             bytes: Some(publish.payload.len() as u64),
-            ..who.event(direction, TracePacket::Publish, ruling())
+            ..who.event(direction, TracePacket::Publish, hook_result())
         });
     }
 
@@ -109,7 +109,7 @@ impl<'a> Probe<'a> {
     ) {
         let who = self.client(slot);
         self.taps.count(now, who.client_id, publish);
-        self.message(who, In, publish, || who.ruling(Allowed, Action::Publish, publish.topic));
+        self.message(who, In, publish, || who.hook_result(Allowed, Action::Publish, publish.topic));
         if publish.qos != QoS::AtMostOnce && route.durable.shards != 0 {
             let why = "queued for durable sessions";
             self.outward(TracedClient::default(), publish, || TraceOutcome::new(Queued, why));
@@ -139,7 +139,7 @@ impl<'a> Probe<'a> {
             ReasonCode::NotAuthorized => {
                 let real =
                     config.delay_of(publish.topic).filter(|_| config.is_delayed(publish.topic));
-                who.ruling(
+                who.hook_result(
                     Refused,
                     Action::Publish,
                     real.as_ref().map_or(publish.topic, |it| &it.1),
@@ -174,7 +174,7 @@ impl<'a> Probe<'a> {
     }
 
     /// Traces a broker-originated message that validation transformed or rejected.
-    pub(in crate::engine) fn judged(
+    pub(in crate::engine) fn evaluated(
         &mut self,
         source: Source<'_>,
         publish: &Publish<'_>,
@@ -196,11 +196,11 @@ impl<'a> Probe<'a> {
         let (who, PublishHeader { dup, qos, retain, packet_id }) = (self.receiver(slot), header);
         let publish = Publish { qos, retain, packet_id, ..*outgoing.publish };
         self.message(who, Out, &publish, || {
-            let mut ruling = who.ruling(Allowed, Action::Receive, publish.topic);
+            let mut hook_result = who.hook_result(Allowed, Action::Receive, publish.topic);
             if let Some(group) = &outgoing.share {
-                ruling = ruling.after(&format!("as a member of {group}"));
+                hook_result = hook_result.after(&format!("as a member of {group}"));
             }
-            if dup { ruling.after("sent again") } else { ruling }
+            if dup { hook_result.after("sent again") } else { hook_result }
         });
     }
 
@@ -218,9 +218,9 @@ impl<'a> Probe<'a> {
         &mut self,
         who: TracedClient<'_>,
         publish: &Publish<'_>,
-        ruling: impl Fn() -> TraceOutcome,
+        hook_result: impl Fn() -> TraceOutcome,
     ) {
-        self.message(who, Out, &Publish { packet_id: None, ..*publish }, ruling);
+        self.message(who, Out, &Publish { packet_id: None, ..*publish }, hook_result);
     }
 
     /// Traces a dropped delivery to a session or, with `None`, to a group.
@@ -283,7 +283,9 @@ impl<'a> Probe<'a> {
     fn lost_for(&mut self, who: TracedClient<'_>, publish: &Publish<'_>, lost: TracedDrop<'_>) {
         self.outward(who, publish, || {
             let why: &str = match lost {
-                TracedDrop::Denied => return who.ruling(Refused, Action::Receive, publish.topic),
+                TracedDrop::Denied => {
+                    return who.hook_result(Refused, Action::Receive, publish.topic);
+                }
                 TracedDrop::NoMember(group) => {
                     &format!("{group} has no member that can receive it")
                 }

@@ -80,7 +80,7 @@ fn probe(
 struct TracedClient<'a> {
     client_id: Option<&'a str>,
     username: Option<&'a str>,
-    rights: Option<&'a Authorizer>,
+    permissions: Option<&'a Authorizer>,
 }
 
 impl<'a> TracedClient<'a> {
@@ -88,7 +88,7 @@ impl<'a> TracedClient<'a> {
         session.map_or_else(Self::default, |session| Self {
             client_id: Some(session.client_id.as_str()),
             username: session.identity.username.as_deref(),
-            rights: Some(&session.authorizer),
+            permissions: Some(&session.authorizer),
         })
     }
 
@@ -96,7 +96,7 @@ impl<'a> TracedClient<'a> {
         self,
         direction: TraceDirection,
         packet: TracePacket,
-        ruling: TraceOutcome,
+        hook_result: TraceOutcome,
     ) -> TraceEvent {
         TraceEvent {
             at_ms: 0,
@@ -110,20 +110,20 @@ impl<'a> TracedClient<'a> {
             retain: false,
             packet_id: None,
             bytes: None,
-            verdict: ruling.verdict,
-            why: shortened(&ruling.why),
-            role: ruling.role,
+            verdict: hook_result.verdict,
+            why: shortened(&hook_result.why),
+            role: hook_result.role,
             origin: None,
             payload: None,
         }
     }
 
     /// Explains which ACL caused an authorisation decision.
-    fn ruling(self, verdict: TraceVerdict, action: Action, topic: &str) -> TraceOutcome {
+    fn hook_result(self, verdict: TraceVerdict, action: Action, topic: &str) -> TraceOutcome {
         let is_allowed = verdict == TraceVerdict::Allowed;
         let verb = if is_allowed { "allowed" } else { "denied" };
-        let Some(rights) = self.rights else { return TraceOutcome::new(verdict, verb) };
-        let explanation = rights.explain(action, topic);
+        let Some(permissions) = self.permissions else { return TraceOutcome::new(verdict, verb) };
+        let explanation = permissions.explain(action, topic);
         let role = match &explanation.because {
             Because::SourceDecides if verdict != TraceVerdict::None => {
                 return TraceOutcome::new(
@@ -135,7 +135,7 @@ impl<'a> TracedClient<'a> {
             _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
                 return TraceOutcome::new(verdict, "denied: the client may no longer subscribe");
             }
-            _ if explanation.is_allowed && !is_allowed && rights.reads_flags() => {
+            _ if explanation.is_allowed && !is_allowed && permissions.reads_flags() => {
                 return TraceOutcome::new(
                     verdict,
                     "denied by the login's ACL for this QoS or RETAIN flag",

@@ -91,8 +91,8 @@ impl<'a> Probe<'a> {
             }
             None => words(fault, PacketType::ConnAck, self.config),
         };
-        let ruling = || TraceOutcome::new(TraceVerdict::Refused, why.as_str());
-        self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, ruling()));
+        let hook_result = || TraceOutcome::new(TraceVerdict::Refused, why.as_str());
+        self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, hook_result()));
     }
 
     /// Traces a close by the broker.
@@ -111,8 +111,8 @@ impl<'a> Probe<'a> {
 
     fn ended(&mut self, id: ConnectionId, direction: TraceDirection, why: impl Fn() -> String) {
         let Some((who, marks)) = self.traced(slot_of(id)) else { return };
-        let ruling = || TraceOutcome::new(TraceVerdict::None, why());
-        self.taps.record(marks, None, || who.event(direction, TracePacket::Close, ruling()));
+        let hook_result = || TraceOutcome::new(TraceVerdict::None, why());
+        self.taps.record(marks, None, || who.event(direction, TracePacket::Close, hook_result()));
     }
 
     fn packet(&mut self, slot: ConnectionSlot, direction: TraceDirection, packet: &Packet<'_>) {
@@ -120,9 +120,9 @@ impl<'a> Probe<'a> {
         // The broker's texts explain only its own codes.
         let config = (direction == Out).then_some(self.config);
         self.taps.record(marks, None, || {
-            let (kind, packet_id, ruling) = describe(packet, config);
+            let (kind, packet_id, hook_result) = describe(packet, config);
             let packet_id = packet_id.map(PacketId::get);
-            TraceEvent { packet_id, ..who.event(direction, kind, ruling) }
+            TraceEvent { packet_id, ..who.event(direction, kind, hook_result) }
         });
     }
 
@@ -148,16 +148,18 @@ impl<'a> Probe<'a> {
                 let filter = inner.unwrap_or(filter);
                 let own = config.own_filter(listener, filter);
                 let filter = own.as_deref().unwrap_or(filter);
-                let verdict = match who.rights {
-                    Some(rights) if rights.is_asked(action, filter) => TraceVerdict::None,
-                    Some(rights) if rights.allows(action, filter) => TraceVerdict::Allowed,
+                let verdict = match who.permissions {
+                    Some(permissions) if permissions.is_asked(action, filter) => TraceVerdict::None,
+                    Some(permissions) if permissions.allows(action, filter) => {
+                        TraceVerdict::Allowed
+                    }
                     _ => TraceVerdict::Refused,
                 };
                 TraceEvent {
                     topic: Some(shortened(inner.map_or(filter, |_| whole))),
                     qos: qos.map(QoS::as_u8),
                     packet_id: Some(packet_id.get()),
-                    ..who.event(In, packet, who.ruling(verdict, action, filter))
+                    ..who.event(In, packet, who.hook_result(verdict, action, filter))
                 }
             });
         }

@@ -52,13 +52,13 @@ impl Engine {
     ) -> Handled<Option<Box<Decision>>> {
         if self.gating.has_waited
             && let Some(client) = self.connections.hooked_mut(slot)
-            && let Some(ruling) = client.rulings.pop()
+            && let Some(hook_result) = client.hook_results.pop()
         {
-            return Ok(Decision::ruled(client.decision.take(), ruling));
+            return Ok(Decision::ruled(client.decision.take(), hook_result));
         }
         self.check_budget(now, slot)?;
         let decision =
-            checks.and_then(|it| self.judge(now, session, publish, it, Purpose::Publish));
+            checks.and_then(|it| self.evaluate(now, session, publish, it, Purpose::Publish));
         match &decision {
             Some(decision) => self.report_of(now, session, decision, publish),
             None if is_hooked => {}
@@ -69,7 +69,7 @@ impl Engine {
         };
         match Decision::outcome(decision.as_deref(), now, publish, ask) {
             None => Ok(decision),
-            Some(Some(ruling)) => Ok(Decision::ruled(decision, ruling)),
+            Some(Some(hook_result)) => Ok(Decision::ruled(decision, hook_result)),
             Some(None) => {
                 self.connections.hooked_client(slot).decision = decision;
                 Err(Interrupt::Blocked(PauseReason::Extension))
@@ -94,7 +94,7 @@ impl Engine {
         {
             self.check_budget(now, slot).inspect_err(|_| self.uncount_publish(slot, publish))?;
             let real = Publish { topic: &topic, ..*publish };
-            let decision = self.judge(now, session, &real, &checks, Purpose::Delay);
+            let decision = self.evaluate(now, session, &real, &checks, Purpose::Delay);
             if let Some(decision) = decision.filter(|decision| decision.is_refusal()) {
                 self.report_of(now, session, &decision, &real);
                 return Ok(Admitted::Decided(decision));
@@ -104,7 +104,7 @@ impl Engine {
     }
 
     #[inline]
-    fn judge(
+    fn evaluate(
         &mut self,
         now: Millis,
         session: SessionSlot,
@@ -120,7 +120,7 @@ impl Engine {
         let username = name_of(username);
         let arrival = GateInput { publish, client_id, username, address, now, purpose };
         let memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
-        let passage = gate.judge(checks, &arrival, memory);
+        let passage = gate.evaluate(checks, &arrival, memory);
         self.gating.steps += passage.steps;
         passage.decision
     }

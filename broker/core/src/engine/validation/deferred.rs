@@ -30,7 +30,7 @@ struct Waiting {
     message: Message,
     source: (&'static str, ClientId, Option<Box<str>>),
     decision: Option<Box<Decision>>,
-    ruling: Option<HookResult>,
+    hook_result: Option<HookResult>,
 }
 
 impl Engine {
@@ -44,7 +44,7 @@ impl Engine {
     ) {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
-        let decision = self.gating.judge_alone(now, author, publish, Purpose::Publish);
+        let decision = self.gating.evaluate_alone(now, author, publish, Purpose::Publish);
         if let Some(decision) = &decision {
             self.report(&decision.failures, &Stamp::of(now, client_id, username), Some(publish));
         }
@@ -56,14 +56,25 @@ impl Engine {
         };
         match Decision::outcome(decision.as_deref(), now, publish, ask).flatten() {
             None => self.follow_due(now, publish, publisher, source, decision),
-            Some(Some(ruling)) if is_first => {
-                self.follow_due(now, publish, publisher, source, Decision::ruled(decision, ruling));
+            Some(Some(hook_result)) if is_first => {
+                self.follow_due(
+                    now,
+                    publish,
+                    publisher,
+                    source,
+                    Decision::ruled(decision, hook_result),
+                );
             }
-            Some(ruling) => {
+            Some(hook_result) => {
                 // The message came from a packet, so it fits in one.
                 let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
                 let source = (kind, ClientId::new(client_id), username.map(Box::from));
-                self.gating.due.waiting.push_back(Waiting { message, source, decision, ruling });
+                self.gating.due.waiting.push_back(Waiting {
+                    message,
+                    source,
+                    decision,
+                    hook_result,
+                });
             }
         }
     }
@@ -79,17 +90,26 @@ impl Engine {
         self.gating.due.waiting.len() < WAITING_MAX
     }
 
-    pub(in crate::engine) fn due_ruled(&mut self, now: Millis, number: u64, ruling: HookResult) {
+    pub(in crate::engine) fn due_ruled(
+        &mut self,
+        now: Millis,
+        number: u64,
+        hook_result: HookResult,
+    ) {
         let DeferredQueue { first, waiting } = &mut self.gating.due;
         if let Some(one) = number.checked_sub(*first).and_then(|at| waiting.get_mut(at as usize)) {
-            one.ruling = Some(ruling);
+            one.hook_result = Some(hook_result);
         }
-        while let Some(one) = self.gating.due.waiting.pop_front_if(|one| one.ruling.is_some()) {
+        while let Some(one) = self.gating.due.waiting.pop_front_if(|one| one.hook_result.is_some())
+        {
             self.gating.due.first += 1;
-            let Waiting { message, source: (kind, client_id, username), decision, ruling } = one;
-            let (Some(publish), Some(ruling)) = (message.publish_at(now), ruling) else { continue };
+            let Waiting { message, source: (kind, client_id, username), decision, hook_result } =
+                one;
+            let (Some(publish), Some(hook_result)) = (message.publish_at(now), hook_result) else {
+                continue;
+            };
             let source = Source(kind, client_id.as_str(), username.as_deref());
-            let decision = Decision::ruled(decision, ruling);
+            let decision = Decision::ruled(decision, hook_result);
             self.follow_due(now, &publish, Publisher::gone(&client_id), source, decision);
         }
     }
@@ -112,14 +132,14 @@ impl Engine {
             MessageAction::Changed(made) => {
                 let Some(made) = self.packet_of(now, made) else { return };
                 let why = || decision.words(publish.topic).to_string();
-                self.outputs().tap(|tap| tap.judged(source, publish, TraceVerdict::None, why));
+                self.outputs().tap(|tap| tap.evaluated(source, publish, TraceVerdict::None, why));
                 let author = Some(author).filter(|_| made.topic == publish.topic);
                 self.enter(now, &made, publisher, source, author);
             }
             MessageAction::Refuse | MessageAction::Disconnect => {
                 let (verdict, why) =
                     (self.count_refusal(&decision), || decision.reason().to_string());
-                self.outputs().tap(|tap| tap.judged(source, publish, verdict, why));
+                self.outputs().tap(|tap| tap.evaluated(source, publish, verdict, why));
             }
         }
         self.publish_further(now, also, author);

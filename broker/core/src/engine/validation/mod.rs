@@ -60,7 +60,7 @@ impl Engine {
         author: Author<'_>,
         publish: &Publish<'_>,
     ) -> Option<Box<Decision>> {
-        self.gating.judge_alone(now, author, publish, Purpose::Trial)
+        self.gating.evaluate_alone(now, author, publish, Purpose::Trial)
     }
 
     /// Counts a rejected message and returns its trace verdict. A discard is not an error.
@@ -128,7 +128,7 @@ impl ValidationState {
     }
 
     /// Validates a message that has no connection.
-    fn judge_alone(
+    fn evaluate_alone(
         &mut self,
         now: Millis,
         Author { client_id, username }: Author<'_>,
@@ -139,7 +139,7 @@ impl ValidationState {
         let checks = gate.checks(publish.topic)?;
         let username = name_of(username);
         let arrival = GateInput { publish, client_id, username, address: None, now, purpose };
-        let passage = gate.judge(&checks, &arrival, None);
+        let passage = gate.evaluate(&checks, &arrival, None);
         self.steps += passage.steps;
         passage.decision
     }

@@ -43,7 +43,7 @@ impl ReplicatedState {
                 break;
             }
         }
-        control.judge = found.is_empty().then(|| waker.clone());
+        control.evaluate = found.is_empty().then(|| waker.clone());
         found
     }
 
@@ -71,14 +71,14 @@ impl Applier<'_> {
 
     pub(in crate::state) fn await_verdict(&mut self, held: DelayedEntry) {
         if self.control.delayed.add_unjudged(held) {
-            let judge = self.control.judge.take();
-            self.control.woken.extend(judge);
+            let evaluate = self.control.evaluate.take();
+            self.control.woken.extend(evaluate);
         } else {
             self.count_full(1);
         }
     }
 
-    pub(in crate::state) fn judged(
+    pub(in crate::state) fn evaluated(
         &mut self,
         number: u64,
         is_passed: bool,

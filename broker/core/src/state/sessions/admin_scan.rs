@@ -71,7 +71,7 @@ impl ReplicatedState {
             };
             // A full queue is searched for expired messages.
             let is_full =
-                !record.has_room(probe.message.bytes() as u64, &self.in_force(probe.limits));
+                !record.has_room(probe.message.bytes() as u64, &self.in_effect(probe.limits));
             let searched = if is_full { record.queue.len() } else { 0 };
             Some(searched + probe.show(topic, holder, record.filters(), decide, visit))
         });
@@ -93,7 +93,7 @@ impl ReplicatedState {
         record: &SessionRecord,
         probe: &Probe,
     ) -> Option<DeliveryOutcome> {
-        let (bytes, limits) = (probe.message.bytes() as u64, &self.in_force(probe.limits));
+        let (bytes, limits) = (probe.message.bytes() as u64, &self.in_effect(probe.limits));
         if probe.is_state_full || self.queued_bytes().saturating_add(bytes) > limits.bytes_total_max
         {
             return Some(DeliveryOutcome::StateFull);

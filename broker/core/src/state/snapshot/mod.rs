@@ -141,7 +141,7 @@ impl ReplicatedState {
         std::mem::swap(&mut *self.wills.lock(), &mut wills);
         self.sessions.index_changed();
         drop(current);
-        control.judge.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
+        control.evaluate.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
         let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
         let streams = self.streams().replace(prepared.streams, self.feeds());
         let feeds = self.feeds().replace(prepared.feeds);

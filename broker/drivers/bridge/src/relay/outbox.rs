@@ -35,7 +35,7 @@ pub(super) struct Outgoing {
     is_released: bool,
     /// How often the connection closed while the message was in flight.
     closings: u8,
-    suspicion: PoisonDetector,
+    detector: PoisonDetector,
 }
 
 impl Outgoing {
@@ -48,7 +48,7 @@ impl Outgoing {
             packet_id: None,
             is_released: false,
             closings: 0,
-            suspicion: PoisonDetector::default(),
+            detector: PoisonDetector::default(),
         }
     }
 
@@ -57,7 +57,7 @@ impl Outgoing {
     }
 
     fn is_suspect(&self) -> bool {
-        self.suspicion.failures() > 0
+        self.detector.failures() > 0
     }
 
     fn can_testify(&self) -> bool {
@@ -162,7 +162,7 @@ impl Outbox {
     /// recovery.
     fn witness(&self) -> Option<usize> {
         let is_due = self.failures_in_line >= TRIES - 1
-            && self.waiting.front()?.suspicion.needs_witness(self.passes);
+            && self.waiting.front()?.detector.needs_witness(self.passes);
         is_due.then(|| self.waiting.iter().position(Outgoing::can_testify))?
     }
 
@@ -179,10 +179,10 @@ impl Outbox {
             .front()
             .is_none_or(|it| item.queued.number < it.queued.number || !it.is_suspect());
         self.failures_in_line = self.failures_in_line.saturating_add(is_first.into());
-        item.suspicion.fail(self.passes);
+        item.detector.fail(self.passes);
         // Notifications are expendable and must not block other messages.
-        item.suspicion.is_proved(tries)
-            || (item.is_notification && item.suspicion.failures() >= tries)
+        item.detector.is_proved(tries)
+            || (item.is_notification && item.detector.failures() >= tries)
     }
 
     /// Sends PUBREL for every packet identifier not used by a QoS 2 exchange. Waits for open
@@ -278,7 +278,7 @@ impl Relay<'_> {
             return self.finish(item, Err(NotForwarded::Refuse(reason)));
         }
         outbox.refusal = Some(ack.reason);
-        if is_firm && item.suspicion.failures() == 1 {
+        if is_firm && item.detector.failures() == 1 {
             // Try the next probe immediately.
             outbox.failures_in_line = TRIES - 1;
         } else {

@@ -10,7 +10,7 @@ use broker_remote::failure::{Failure, Result};
 
 const LEEWAY_SECONDS_DEFAULT: u32 = 30;
 
-pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<ProviderResponse> {
+pub(super) fn evaluate(config: &JwtSource, claims: &Entry, now: u64) -> Result<ProviderResponse> {
     let time = |name| claims.field(name, "a time", user_entry::number);
     let (Ok(expires_at), Ok(not_before)) = (time("exp"), time("nbf")) else { return Ok(INVALID) };
     let leeway = config.leeway_seconds.unwrap_or(LEEWAY_SECONDS_DEFAULT);

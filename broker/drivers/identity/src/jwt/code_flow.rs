@@ -214,7 +214,7 @@ async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(late)
 }
 
-/// Spec: OpenID Connect Core 1.0 section 3.1.3.7. [`claims::judge`] checks audience and times.
+/// Spec: OpenID Connect Core 1.0 section 3.1.3.7. [`claims::evaluate`] checks audience and times.
 fn check_addressee(config: &ConsoleOidc, claims: &Entry, nonce: &str) -> Result<()> {
     let text = |name| claims.0.get(name).and_then(Value::as_str);
     if !text("iss").is_some_and(|named| is_same_issuer(named, &config.issuer)) {

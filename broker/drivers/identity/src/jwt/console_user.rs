@@ -23,7 +23,7 @@ pub struct ConsoleUser {
 impl ConsoleUser {
     pub(super) fn from_claims(config: &JwtSource, claims: &Entry, now: u64) -> Result<Self> {
         let refuse = |why: &str| Err(Failure::User(why.to_owned()));
-        let identity = match claims::judge(config, claims, now)? {
+        let identity = match claims::evaluate(config, claims, now)? {
             ProviderResponse::Accepted(identity) => identity,
             ProviderResponse::Refused(Refusal::TokenExpired) => {
                 return refuse("the ID token has expired; check the clocks");

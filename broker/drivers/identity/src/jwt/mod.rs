@@ -100,7 +100,7 @@ impl Jwt {
     }
 
     /// Validates the token locally.
-    async fn judge(&self, token: &str, claims: &Entry, now: u64) -> Result<ProviderResponse> {
+    async fn evaluate(&self, token: &str, claims: &Entry, now: u64) -> Result<ProviderResponse> {
         if self.config.trusts_service() {
             return Ok(ProviderResponse::Accepted(Identity::named(claims::name_or_digest(
                 &self.config,
@@ -113,7 +113,7 @@ impl Jwt {
         if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
             return Ok(INVALID);
         }
-        claims::judge(&self.config, claims, now)
+        claims::evaluate(&self.config, claims, now)
     }
 }
 
@@ -140,7 +140,7 @@ impl ProviderClient for Jwt {
             let Some((token, claims)) = self.token(question) else {
                 return Ok(ProviderResponse::NotMine);
             };
-            let mut answer = match self.judge(token, &claims, now).await? {
+            let mut answer = match self.evaluate(token, &claims, now).await? {
                 ProviderResponse::Accepted(identity) => {
                     self.restrictions(claims).accept(identity)?
                 }
@@ -151,7 +151,7 @@ impl ProviderClient for Jwt {
                 if !database.knows(&identity.name).await? {
                     return Ok(ProviderResponse::Refused(Refusal::Denied));
                 }
-                database.add_rights(identity).await?;
+                database.add_permissions(identity).await?;
             }
             if let Some(service) = &self.service {
                 let (name, is_named) = (&identity.name.clone(), !self.config.trusts_service());
@@ -163,7 +163,7 @@ impl ProviderClient for Jwt {
                     ProviderResponse::Accepted(limits) => narrow(identity, limits)?,
                     refusal => return Ok(refusal),
                 }
-                service.add_rights(user, identity).await?;
+                service.add_permissions(user, identity).await?;
             }
             Ok(answer)
         })

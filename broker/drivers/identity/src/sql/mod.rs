@@ -94,7 +94,7 @@ impl Sql {
     }
 
     /// Runs the mosquitto-go-auth superuser and ACL queries.
-    pub(crate) async fn add_rights(&self, identity: &mut Identity) -> Result<()> {
+    pub(crate) async fn add_permissions(&self, identity: &mut Identity) -> Result<()> {
         if let Some(text) = &self.config.superuser_query {
             identity.is_superuser = self.counts(text, &identity.name).await?;
         }
@@ -130,7 +130,7 @@ impl ProviderClient for Sql {
             let Some(entry) = merge(rows)? else { return Ok(ProviderResponse::NotMine) };
             let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
-                self.add_rights(identity).await?;
+                self.add_permissions(identity).await?;
             }
             Ok(answer)
         })

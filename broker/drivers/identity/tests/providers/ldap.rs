@@ -94,7 +94,7 @@ async fn groups_are_found_in_a_subtree_by_a_filter_and_through_a_cycle() {
 }
 
 #[tokio::test]
-async fn the_attributes_of_go_auth_give_rights() {
+async fn the_attributes_of_go_auth_give_permissions() {
     let Some(slapd) = directory() else { return };
     edit(&slapd, PUMPS, "add", "description", "a/#");
     edit(&slapd, PUMPS, "add", "ou", "5");

@@ -40,7 +40,7 @@ async fn a_hash_in_redis_is_a_user() {
 }
 
 #[tokio::test]
-async fn the_keys_of_go_auth_give_rights() {
+async fn the_keys_of_go_auth_give_permissions() {
     let Some(redis) = Redis::start() else { return };
     let hash = hash("pw");
     redis.commands(&format!(
@@ -86,7 +86,7 @@ async fn each_tls_mode_checks_what_it_promises() {
     for (key, expected) in [("key.pem", "NotMine"), ("log", "Unavailable…no usable private key")]
     {
         let [certificate_file, key_file] =
-            ["cert.pem", key].map(|n| Some(redis.server.folder().join(n)));
+            ["cert.pem", key].map(|n| Some(redis.server.dir().join(n)));
         let tls = RemoteTls { certificate_file, key_file, ..redis.server.tls() };
         expect(&at("127.0.0.1", tls), "a", expected).await;
     }

@@ -82,23 +82,24 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
     expect(&dialect.with(|sql| sql.query = flood.into()), "pump", "Unusable…more than").await;
 }
 
-async fn the_queries_of_go_auth_give_rights(dialect: &Dialect) {
-    let rights = |sql: &mut SqlSource| {
+async fn the_queries_of_go_auth_give_permissions(dialect: &Dialect) {
+    let permissions = |sql: &mut SqlSource| {
         let count = QUERY.replace('*', "count(*)");
         sql.superuser_query = Some(format!("{count} AND group_name IS NULL"));
         sql.acl_query = Some("SELECT topic FROM acls WHERE username = $1 AND rw = $2".into());
     };
-    let pump = identity(&dialect.with(rights), "pump", None).await;
+    let pump = identity(&dialect.with(permissions), "pump", None).await;
     assert_eq!(
         grants(&pump),
         ["r/%u PublishClientReceive", "s SubscribePattern", "w PublishClientSend"]
     );
     assert!(
-        !pump.is_superuser && identity(&dialect.with(rights), "o'hara", None).await.is_superuser
+        !pump.is_superuser
+            && identity(&dialect.with(permissions), "o'hara", None).await.is_superuser
     );
 
     let counting = dialect.config(|sql| {
-        rights(sql);
+        permissions(sql);
         sql.query = QUERY.replace('*', "count(*)");
     });
     let [postgresql, mysql] = counting.map(|sql| sql.map(Box::new));
@@ -122,10 +123,10 @@ async fn connections_are_verified_and_come_back(
     ] {
         expect(&dialect.with(|sql| sql.tls = mode(tls)), "pump", expected).await;
     }
-    let socket = server.folder().join(socket).display().to_string();
+    let socket = server.dir().join(socket).display().to_string();
     expect(&dialect.with(|sql| sql.address = socket), "pump", "pump…").await;
 
-    let file = server.folder().join("secret");
+    let file = server.dir().join("secret");
     let driver = dialect.with(|sql| sql.password = Some(Secret::File { file: file.clone() }));
     expect(&driver, "pump", "Unavailable…/secret").await;
     std::fs::write(&file, "wrong").unwrap();
@@ -145,7 +146,7 @@ async fn postgresql_answers_with_its_rows() {
     postgres.sql("CREATE EXTENSION citext; CREATE EXTENSION pgcrypto");
     let dialect = Dialect { base: postgres.source(QUERY), is_mysql: false };
     rows_become_answers_and_names_stay_values(&dialect).await;
-    the_queries_of_go_auth_give_rights(&dialect).await;
+    the_queries_of_go_auth_give_permissions(&dialect).await;
     for groups in ["ARRAY['b', NULL, 'a']", r#"'["a","b"]'::jsonb"#, "'a, b'::citext"] {
         expect(&dialect.selecting(&format!("{groups} AS groups")), "pump", "pump [a|b]").await;
     }
@@ -179,7 +180,7 @@ async fn postgresql_answers_with_its_rows() {
 /// Gives a server a certificate that `openssl` makes as `cert.pem`, for `key.pem`.
 fn certify(server: &mut Server, lines: &str) {
     let mut shell = std::process::Command::new("sh");
-    let output = shell.args(["-ec", lines]).current_dir(server.folder()).output().unwrap();
+    let output = shell.args(["-ec", lines]).current_dir(server.dir()).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     server.restart();
 }
@@ -257,7 +258,7 @@ async fn mariadb_answers_with_its_rows() {
     );
     let dialect = Dialect { base: mariadb.source(QUERY), is_mysql: true };
     rows_become_answers_and_names_stay_values(&dialect).await;
-    the_queries_of_go_auth_give_rights(&dialect).await;
+    the_queries_of_go_auth_give_permissions(&dialect).await;
     let typed = dialect.selecting("username, JSON_ARRAY('a', 'b') AS `GROUPS`");
     expect(&typed, "PUMP ", "pump [a|b]").await;
     expect(&dialect.selecting("@@max_statement_time = 60 AS enabled"), "pump", "pump []").await;

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::REQUESTS_MAX;
-use super::connection::{AnyCall, Call, Server, failure, misfit, too_old};
+use super::connection::{AnyCall, Call, Server, failure, too_old, violation};
 use super::idempotence::ClusterId;
 use crate::Result;
 
@@ -156,7 +156,7 @@ impl Cluster {
             let question = MetadataRequest::default().with_topics(Some(vec![wanted]));
             let answer = self.offer(question).await?.ok_or_else(too_old)?;
             *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
-            let found = answer.topics.first().ok_or_else(|| misfit("the topic is missing"))?;
+            let found = answer.topics.first().ok_or_else(|| violation("the topic is missing"))?;
             let is_late = Instant::now() > deadline;
             match ResponseError::try_from_code(found.error_code) {
                 None if !found.partitions.is_empty() => {

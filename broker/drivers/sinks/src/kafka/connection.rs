@@ -63,7 +63,7 @@ impl<C: Call> AnyCall for C {
     }
 
     fn write(&self, frame: &mut BytesMut, version: i16) -> Result<()> {
-        self.encode(frame, version).map_err(misfit)
+        self.encode(frame, version).map_err(violation)
     }
 }
 
@@ -72,8 +72,8 @@ pub(super) struct Reply(Bytes, i16);
 
 impl Reply {
     pub(super) fn read<C: Call>(mut self) -> Result<C::Answer> {
-        C::Answer::decode(&mut Capped(self.0.clone()), self.1).map_err(misfit)?;
-        C::Answer::decode(&mut self.0, self.1).map_err(misfit)
+        C::Answer::decode(&mut Capped(self.0.clone()), self.1).map_err(violation)?;
+        C::Answer::decode(&mut self.0, self.1).map_err(violation)
     }
 }
 
@@ -178,7 +178,7 @@ impl Connection {
             .with_client_id(Some(CLIENT_ID.into()));
         let mut frame = BytesMut::new();
         frame.put_u32(0);
-        header.encode(&mut frame, key.request_header_version(version)).map_err(misfit)?;
+        header.encode(&mut frame, key.request_header_version(version)).map_err(violation)?;
         question.write(&mut frame, version)?;
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
@@ -225,7 +225,7 @@ pub(super) fn failure(error: ResponseError, details: Option<&str>) -> Failure {
     }
 }
 
-pub(super) fn misfit(cause: impl std::fmt::Display) -> Failure {
+pub(super) fn violation(cause: impl std::fmt::Display) -> Failure {
     Failure::Source(format!("invalid Kafka protocol message: {cause}"))
 }
 

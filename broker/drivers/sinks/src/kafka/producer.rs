@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::cluster::{Cluster, topic_name};
-use super::connection::{failure, misfit};
+use super::connection::{failure, violation};
 use super::idempotence::{ClusterId, Key, Ledger, ProducerState, SequencedBatch};
 use super::{Entry, REQUESTS_MAX, TopicPartition, at_topic, size};
 use crate::{Outcome, Result};
@@ -194,7 +194,7 @@ impl Producer {
         leader.throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let result =
-            result.ok_or_else(|| ProduceError::Lasting(misfit("the partition is missing")))?;
+            result.ok_or_else(|| ProduceError::Lasting(violation("the partition is missing")))?;
         let code = match Code::try_from_code(result.error_code) {
             None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
             Some(code) => code,
@@ -270,7 +270,7 @@ impl Producer {
         let records: Vec<_> = entries.iter().copied().zip(0..).map(record).collect();
         let options = RecordEncodeOptions { version: 2, compression: self.compression };
         let mut bytes = BytesMut::new();
-        RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(misfit)?;
+        RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(violation)?;
         Ok(bytes.freeze())
     }
 }

@@ -97,7 +97,7 @@ impl Protocol for Server {
             let refusal = match written {
                 Ok(refusal) => refusal,
                 Err(Error::Server(error)) if !is_unavailable(&error) => {
-                    Some(judge(error.code, &error.message, is_about_data(&error)))
+                    Some(evaluate(error.code, &error.message, is_about_data(&error)))
                 }
                 Err(error) => return Err(outage(error)),
             };
@@ -130,7 +130,7 @@ async fn write(
                 && level != "Note"
                 && (LOSS_WARNINGS.contains(&code) || DATA_ERRORS.contains(&code))
             {
-                return Ok(Some(judge(code, &String::from_utf8_lossy(&text), true)));
+                return Ok(Some(evaluate(code, &String::from_utf8_lossy(&text), true)));
             }
         }
     }
@@ -153,7 +153,7 @@ fn bytes(row: &[Cell]) -> usize {
     row.iter().map(|cell| PARAMETER_OVERHEAD + content(cell)).sum()
 }
 
-fn judge(code: u16, message: &str, is_firm: bool) -> Outcome {
+fn evaluate(code: u16, message: &str, is_firm: bool) -> Outcome {
     match REFUSED.contains(&code) {
         true => Outcome::refused(describe(code, message)),
         false => Outcome::doubted(describe(code, message), is_firm),

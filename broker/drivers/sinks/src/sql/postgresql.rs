@@ -99,7 +99,7 @@ impl Server {
             return Ok(outcome);
         }
         // Deferred constraints are checked here.
-        judge(client.batch_execute(commit).await)
+        evaluate(client.batch_execute(commit).await)
     }
 }
 
@@ -111,7 +111,7 @@ async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Out
         {
             return Err(Failure::User(reason(error)));
         }
-        return judge(plan);
+        return evaluate(plan);
     }
     let types = widened(statement.params(), &job.values);
     if types != statement.params() {
@@ -125,7 +125,7 @@ async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Out
             }
         };
     }
-    judge(write(client, &statement, job).await)
+    evaluate(write(client, &statement, job).await)
 }
 
 /// Privileges and the `ON CONFLICT` target are checked only during planning.
@@ -171,7 +171,7 @@ async fn execute(
     client.execute_typed(text, &typed).await
 }
 
-fn judge(result: Result<(), Error>) -> Result<Outcome> {
+fn evaluate(result: Result<(), Error>) -> Result<Outcome> {
     let Err(error) = result else { return Ok(Outcome::Delivered) };
     if let Some(error) = error.as_db_error().filter(|error| is_among(error, &[LIMIT_EXCEEDED])) {
         return Ok(Outcome::doubted(describe(error), false));

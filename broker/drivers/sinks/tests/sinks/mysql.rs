@@ -62,7 +62,7 @@ async fn a_lenient_server_cuts_no_value_short() {
 async fn rows_wait_through_faults_of_the_set_up_and_the_server() {
     let Some((mut db, sink)) = start() else { return };
     let batch = rows(INSERT, "[1,1], [2,2]");
-    for (harm, mend, fault) in [
+    for (harm, repair, fault) in [
         (
             "REVOKE INSERT ON fleet.* FROM broker",
             "GRANT INSERT ON fleet.* TO broker",
@@ -73,7 +73,7 @@ async fn rows_wait_through_faults_of_the_set_up_and_the_server() {
         db.sql(harm);
         assert_like(sink.probe(&[INSERT]).await, fault);
         expect(&sink, &batch, &[fault]).await;
-        db.sql(mend);
+        db.sql(repair);
         sink.probe(&[INSERT]).await.unwrap();
     }
     db.sql("SET GLOBAL read_only = 1");

@@ -101,7 +101,7 @@ async fn values_take_the_types_of_their_columns() {
 async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     let Some((mut db, sink)) = start() else { return };
     let batch = rows(INSERT, "[1,1], [2,2]");
-    for (harm, mend, [check, fault]) in [
+    for (harm, repair, [check, fault]) in [
         ("ALTER TABLE t RENAME body TO b", "ALTER TABLE t RENAME b TO body", ["Setup…body"; 2]),
         (
             "REVOKE pg_write_all_data FROM broker",
@@ -112,7 +112,7 @@ async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
         db.sql(harm);
         assert_like(sink.probe(&[INSERT]).await, check);
         expect(&sink, &batch, &[fault]).await;
-        db.sql(mend);
+        db.sql(repair);
         sink.probe(&[INSERT, "INSERT INTO t VALUES (0, 'probe')"]).await.unwrap();
     }
     assert_eq!(db.sql("SELECT count(*) FROM t; ALTER USER broker PASSWORD 'new'"), "0");

@@ -67,7 +67,7 @@ pub(crate) async fn deliver(sink: &Sink, request: Request) {
 
 /// Writes the file with the sink's password.
 pub(crate) fn password(server: &Server, text: &str) -> Option<Secret> {
-    let file = server.folder().join("password");
+    let file = server.dir().join("password");
     std::fs::write(&file, format!("{text}\r\n")).unwrap();
     Some(Secret::File { file })
 }

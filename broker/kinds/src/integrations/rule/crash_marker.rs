@@ -81,8 +81,8 @@ mod tests {
 
     #[test]
     fn only_the_message_that_a_broker_died_at_three_times_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let open = || CrashMarker::open(folder.path(), "r");
+        let dir = tempfile::tempdir().unwrap();
+        let open = || CrashMarker::open(dir.path(), "r");
         for _ in 0..DEATHS_MAX {
             let trail = open();
             assert!(trail.begin(7) && trail.begin(8));
@@ -91,6 +91,6 @@ mod tests {
         assert_eq!([7, 8, 9].map(|number| trail.begin(number)), [true, false, true]);
         trail.rest();
         drop(trail);
-        assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }
 }

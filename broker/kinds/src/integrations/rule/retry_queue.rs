@@ -115,9 +115,8 @@ impl<T> RetryQueue<T> {
 
     /// Whether the oldest suspect has failed so often that other rows may overtake it.
     pub(super) fn wants_witness(&self, doubt: &AmbiguousError, evidence: &TargetHistory) -> bool {
-        self.suspects.front().is_some_and(|(_, suspicion)| {
-            suspicion.needs_witness(evidence.passes)
-                && suspicion.failures() >= self.tries(doubt) - 1
+        self.suspects.front().is_some_and(|(_, detector)| {
+            detector.needs_witness(evidence.passes) && detector.failures() >= self.tries(doubt) - 1
         })
     }
 
@@ -148,12 +147,12 @@ impl<T> RetryQueue<T> {
         }
         let mut progress = Progress { has_settled: has_passed, has_passed, ..Progress::default() };
         let mut again = Vec::new();
-        for ((row, mut suspicion), outcome) in sent.into_iter().zip(outcomes) {
+        for ((row, mut detector), outcome) in sent.into_iter().zip(outcomes) {
             let is_doubted = matches!(outcome, Outcome::Doubted(_));
-            match self.verdict(row.0, &mut suspicion, outcome, evidence, &mut progress) {
+            match self.verdict(row.0, &mut detector, outcome, evidence, &mut progress) {
                 Some(refusal) => self.refused.extend(refusal.map(|reason| (row.0, reason))),
-                None if turn == Attempt::Suspect => self.suspects.push_front((row, suspicion)),
-                None if is_doubted => self.suspects.push_back((row, suspicion)),
+                None if turn == Attempt::Suspect => self.suspects.push_front((row, detector)),
+                None if is_doubted => self.suspects.push_back((row, detector)),
                 None => again.push(row),
             }
         }
@@ -165,7 +164,7 @@ impl<T> RetryQueue<T> {
     fn verdict(
         &mut self,
         row: Origin,
-        suspicion: &mut PoisonDetector,
+        detector: &mut PoisonDetector,
         outcome: Outcome,
         evidence: &TargetHistory,
         progress: &mut Progress,
@@ -183,13 +182,13 @@ impl<T> RetryQueue<T> {
             }
             Outcome::Doubted(doubt) => doubt,
         };
-        if *suspicion == PoisonDetector::default()
+        if *detector == PoisonDetector::default()
             && (doubt.is_singled_out || doubt.is_firm && row.number <= evidence.witnessed_until)
         {
-            *suspicion = PoisonDetector::WITNESSED;
+            *detector = PoisonDetector::WITNESSED;
         }
-        suspicion.fail(evidence.passes);
-        if !suspicion.is_proved(self.tries(&doubt)) {
+        detector.fail(evidence.passes);
+        if !detector.is_proved(self.tries(&doubt)) {
             progress.doubt.get_or_insert(doubt);
             return None;
         }

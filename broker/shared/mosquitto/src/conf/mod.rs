@@ -32,7 +32,7 @@ pub trait ConfSource {
     ///
     /// # Errors
     /// The directory cannot be read.
-    fn list(&mut self, folder: &str) -> Result<Vec<String>, String>;
+    fn list(&mut self, dir: &str) -> Result<Vec<String>, String>;
 
     /// Resolves a hostname to one address.
     ///
@@ -115,7 +115,7 @@ impl Reader<'_> {
                     self.faults.push(ConfError::LineTooLong { at, max: LINE_BYTES_MAX });
                 }
                 None => {}
-                Some(("include_dir", folder)) => self.include(&at, folder, included.is_some()),
+                Some(("include_dir", dir)) => self.include(&at, dir, included.is_some()),
                 Some((name, value)) => {
                     let (name, value) = (name.to_owned(), value.to_owned());
                     self.lines.push(Line { at, file: number, name, value });
@@ -124,19 +124,19 @@ impl Reader<'_> {
         }
     }
 
-    fn include(&mut self, at: &Position, folder: &str, is_included: bool) {
+    fn include(&mut self, at: &Position, dir: &str, is_included: bool) {
         if is_included {
             return self.faults.push(ConfError::NestedInclude { at: at.clone() });
         }
-        if folder.is_empty() {
+        if dir.is_empty() {
             return self
                 .faults
                 .push(ConfError::NoValue { at: at.clone(), name: "include_dir".into() });
         }
-        let names = match self.source.list(folder) {
+        let names = match self.source.list(dir) {
             Ok(names) => include_order(names),
             Err(reason) => {
-                let (at, path) = (Some(at.clone()), folder.to_owned());
+                let (at, path) = (Some(at.clone()), dir.to_owned());
                 return self.faults.push(ConfError::Unreadable { at, path, reason });
             }
         };
@@ -144,7 +144,7 @@ impl Reader<'_> {
             return self.faults.push(ConfError::TooManyFiles { at: at.clone(), max: FILES_MAX });
         }
         for name in names {
-            self.file(&format!("{}/{name}", folder.trim_end_matches('/')), Some(at));
+            self.file(&format!("{}/{name}", dir.trim_end_matches('/')), Some(at));
         }
     }
 }

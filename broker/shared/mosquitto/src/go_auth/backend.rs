@@ -50,7 +50,7 @@ pub(super) enum Permissions {
 pub(super) struct Backend {
     pub(super) source: RawProvider,
     pub(super) checks: Checks,
-    pub(super) rights: Permissions,
+    pub(super) permissions: Permissions,
 }
 
 #[derive(Clone, Copy)]
@@ -60,19 +60,19 @@ enum Database {
 }
 
 impl Backend {
-    /// Returns `None` on error. Without `decides_rights`, the backend only checks passwords.
+    /// Returns `None` on error. Without `decides_permissions`, the backend only checks passwords.
     pub(super) fn read(
         options: &mut Options<'_>,
         name: &str,
-        decides_rights: bool,
+        decides_permissions: bool,
     ) -> Option<Self> {
         let faults = options.faults.len();
         let prefix = if name == "postgres" { "pg" } else { name };
         let mut checks = Checks::read(options, prefix);
-        checks.superuser &= decides_rights;
-        checks.acl &= decides_rights;
+        checks.superuser &= decides_permissions;
+        checks.acl &= decides_permissions;
         let source = RawProvider { name: name.to_owned(), ..RawProvider::default() };
-        let mut own = Self { source, checks, rights: Permissions::None };
+        let mut own = Self { source, checks, permissions: Permissions::None };
         match name {
             "postgres" => {
                 own.source.postgresql = Some(own.sql(options, Database::Postgres, prefix))
@@ -101,14 +101,14 @@ impl Backend {
     /// Keeps an authorisation option if the backend is registered for its check.
     fn asked(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
         let text = text.filter(|_| is_registered)?;
-        self.rights = Permissions::Asked;
+        self.permissions = Permissions::Asked;
         Some(text.to_owned())
     }
 
     /// The plugin allows everything if a backend checks topics, but lacks the option for it.
-    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, rights: Permissions) {
+    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, permissions: Permissions) {
         if self.checks.acl {
-            self.rights = rights;
+            self.permissions = permissions;
             options.warn_of_open_topics(missing);
         }
     }
@@ -140,7 +140,7 @@ impl Backend {
                 (nodes.unwrap_or_else(|| options.required("redis_cluster_addresses")).into(), 0);
         }
         if self.checks.superuser || self.checks.acl {
-            self.rights = Permissions::Asked;
+            self.permissions = Permissions::Asked;
         }
         RedisSource {
             address,

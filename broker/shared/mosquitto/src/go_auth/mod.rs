@@ -50,7 +50,8 @@ impl GoAuth {
             .filter_map(|name| Backend::read(&mut options, name, own_acl.is_none()))
             .collect();
         let files = Files::read(&mut options, &names, &backends, own_acl.is_some());
-        let is_open = files.is_open || backends.iter().any(|own| own.rights == Permissions::Open);
+        let is_open =
+            files.is_open || backends.iter().any(|own| own.permissions == Permissions::Open);
         let mosquitto_acl = is_open || own_acl.is_some();
         let acl = own_acl.map(|own| own.text.as_str()).or(files.acl.filter(|_| !is_open));
         let policy = PolicyPaths {
@@ -59,14 +60,14 @@ impl GoAuth {
             go_auth: Some(GoAuthPolicy { mosquitto_acl, ..files.policy }),
             ..PolicyPaths::default()
         };
-        let has_rights = mosquitto_acl
+        let has_permissions = mosquitto_acl
             || acl.is_some()
             || files.source.is_some()
-            || backends.iter().any(|own| own.checks.user && own.rights != Permissions::None);
+            || backends.iter().any(|own| own.checks.user && own.permissions != Permissions::None);
         let sources = sources(&mut options, files, backends);
         if options.faults.is_empty() {
             options.warn_of_unread();
-            if !has_rights {
+            if !has_permissions {
                 let why = "no user would have any permissions, because a backend authorises only \
                     the users that it authenticates; add acl_file";
                 options.refuse("backends", why);
@@ -149,17 +150,17 @@ fn sources(
             ..RawProvider::default()
         });
     }
-    for Backend { mut source, checks, rights } in backends {
+    for Backend { mut source, checks, permissions } in backends {
         if !checks.user {
-            if rights == Permissions::Asked && !(asks_service && source.http.is_some()) {
+            if permissions == Permissions::Asked && !(asks_service && source.http.is_some()) {
                 let why = "grants no permissions, because it is not registered to check users";
                 options.warn("backends", &format!("{} {why}", source.name));
             }
             continue;
         }
-        source
-            .groups
-            .extend((rights == Permissions::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()));
+        source.groups.extend(
+            (permissions == Permissions::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()),
+        );
         sources.push(source);
     }
     // A token must not reach the other backends as a username.

@@ -24,7 +24,7 @@ use crate::error::{ConfError, ConfErrors};
 use crate::model::{Built, Listener, MosquittoConfig};
 use persistence::Persistence;
 
-pub use persistence::DATA_FOLDER;
+pub use persistence::DATA_DIR;
 
 /// Command-line options that supplement the file.
 #[derive(Debug, Clone, Copy)]

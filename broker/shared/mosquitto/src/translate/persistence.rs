@@ -7,7 +7,7 @@ use crate::conf::Position;
 use crate::model::{MosquittoConfig, Plugin, PluginKind, Setting};
 
 /// The broker's data directory, inside Mosquitto's persistence directory.
-pub const DATA_FOLDER: &str = "dunlin";
+pub const DATA_DIR: &str = "dunlin";
 /// Mosquitto's default database file names.
 const PERSISTENCE_FILE: &str = "mosquitto.db";
 const SQLITE_FILE: &str = "mosquitto.sqlite3";
@@ -17,7 +17,7 @@ const SQLITE_FILE: &str = "mosquitto.sqlite3";
 pub(super) struct Persistence<'a> {
     /// The line that enables persistence.
     at: &'a Position,
-    folder: &'a Path,
+    dir: &'a Path,
     /// The path relative to the persistence directory.
     file: &'a Path,
     is_sqlite: bool,
@@ -37,38 +37,38 @@ impl<'a> Persistence<'a> {
     /// Returns `None` if persistence is disabled.
     pub(super) fn of(config: &'a MosquittoConfig) -> Option<Self> {
         let location = config.global.text("persistence_location");
-        let folder = Path::new(location.unwrap_or_default());
+        let dir = Path::new(location.unwrap_or_default());
         let of_plugin = sqlite_plugin(config).and_then(|plugin| {
             let named = plugin.option("db_file").map(|file| file.text.as_str());
             let file = Path::new(location.map(|_| SQLITE_FILE).or(named)?);
-            Some(Self { at: &plugin.at, folder, file, is_sqlite: true })
+            Some(Self { at: &plugin.at, dir, file, is_sqlite: true })
         });
         of_plugin.or_else(|| {
             let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
             // Mosquitto concatenates the two, so even an absolute path is inside the directory.
             let file = Path::new(location.map_or(file, |_| file.trim_start_matches('/')));
-            Some(Self { at: &built_in(config)?.at, folder, file, is_sqlite: false })
+            Some(Self { at: &built_in(config)?.at, dir, file, is_sqlite: false })
         })
     }
 
     pub(super) fn database(self) -> PathBuf {
-        self.folder.join(self.file)
+        self.dir.join(self.file)
     }
 
     fn data_dir(self) -> PathBuf {
         let usual = if self.is_sqlite { SQLITE_FILE } else { PERSISTENCE_FILE };
         match self.file.file_name().filter(|_| self.file != Path::new(usual)) {
-            None => self.folder.join(DATA_FOLDER),
+            None => self.dir.join(DATA_DIR),
             // This name distinguishes brokers that share the directory.
             Some(name) => {
-                self.database().with_file_name(format!("{DATA_FOLDER}-{}", name.to_string_lossy()))
+                self.database().with_file_name(format!("{DATA_DIR}-{}", name.to_string_lossy()))
             }
         }
     }
 
     /// The data directory of releases that ignored `persistence_file`, if it differs.
     pub(super) fn earlier_data_dir(self) -> Option<PathBuf> {
-        Some(self.folder.join(DATA_FOLDER)).filter(|it| !self.is_sqlite && *it != self.data_dir())
+        Some(self.dir.join(DATA_DIR)).filter(|it| !self.is_sqlite && *it != self.data_dir())
     }
 }
 
@@ -83,12 +83,12 @@ impl Translator<'_> {
         }
         let persistence = persistence?;
         let (database, data_dir) = (persistence.database(), persistence.data_dir());
-        let [file, folder] = [&database, &data_dir].map(|it| it.file_name().unwrap_or_default());
+        let [file, dir] = [&database, &data_dir].map(|it| it.file_name().unwrap_or_default());
         let message = format!(
             "persistence: retained messages and sessions are stored in Dunlin's own format; {} is \
              never written, and is read only at startup if there is no `{}` directory next to it",
             file.display(),
-            folder.display()
+            dir.display()
         );
         self.warn(Some(persistence.at), message);
         let named = sqlite_plugin(config).and_then(|plugin| plugin.option("db_file"));

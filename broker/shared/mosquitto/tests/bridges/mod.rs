@@ -141,7 +141,7 @@ fn the_host_of_a_cloud_service_brings_its_limits() {
 }
 
 #[test]
-fn the_local_session_decides_whether_messages_wait_for_the_far_side() {
+fn the_local_session_decides_whether_messages_wait_for_the_remote_broker() {
     let drops = |lines| bridge(&format!("address h\n{lines}")).drop_while_disconnected;
     let kept = "cleansession true\nlocal_cleansession false";
     let all = ["", "cleansession true", kept, "local_cleansession true"];

@@ -236,7 +236,7 @@ impl Authorizer {
 
     /// Whether both have the same identity and rule content. A session with unchanged permissions
     /// needs no recheck after a policy change.
-    pub fn has_same_rights(&self, other: &Self) -> bool {
+    pub fn has_same_permissions(&self, other: &Self) -> bool {
         self.rules.key() == other.rules.key()
             && self.identity == other.identity
             && self.acl == other.acl

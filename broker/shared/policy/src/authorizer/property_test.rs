@@ -257,11 +257,11 @@ fn equal_roles_share_one_rule_set_and_a_change_elsewhere_keeps_it() {
     let next = policy.apply(&policy.change(vec![other], vec![]).unwrap()).unwrap();
     let again = next.authorizer(Some("a"), "c");
     assert!(std::sync::Arc::ptr_eq(&a.rules, &again.rules));
-    assert!(a.has_same_rights(&again));
+    assert!(a.has_same_permissions(&again));
     let opened =
         Role { acls: vec![acl_of(AclType::PublishClientSend, "b", true)], ..Role::new("r") };
     let next = next.apply(&next.change(vec![Record::Role(opened)], vec![]).unwrap()).unwrap();
-    assert!(!next.authorizer(Some("a"), "c").has_same_rights(&a));
+    assert!(!next.authorizer(Some("a"), "c").has_same_permissions(&a));
     assert!(!a.allows(Action::Publish, "b"));
     assert!(next.authorizer(Some("a"), "c").allows(Action::Publish, "b"));
 }

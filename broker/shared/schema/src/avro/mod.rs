@@ -48,15 +48,15 @@ impl Avro {
         let datum =
             object.and_then(|(named, datum)| self.fingerprints.contains(named).then_some(datum));
         // A plain datum can start with any bytes, so other markers only explain a failure.
-        read::datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(|misfit| {
+        read::datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(|violation| {
             if datum.is_some() || meter.has_refused() {
-                misfit
+                violation
             } else if payload.starts_with(CONTAINER) {
                 fault("is an Avro container file, but must be a single datum")
             } else if object.is_some() {
                 fault("has the single-object header of another schema")
             } else {
-                or_json(payload, "Avro", misfit)
+                or_json(payload, "Avro", violation)
             }
         })
     }

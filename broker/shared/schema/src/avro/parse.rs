@@ -49,9 +49,9 @@ pub(super) fn table(source: &str) -> Result<Table, CompileError> {
     });
     for field in records.flatten() {
         let Some((pointer, value)) = &field.default else { continue };
-        check_default(&table, field.of, value, &meter).map_err(|misfit| {
-            let misfit = in_field(&field.name, misfit);
-            mistake(pointer, format!("the default of {misfit}"))
+        check_default(&table, field.of, value, &meter).map_err(|violation| {
+            let violation = in_field(&field.name, violation);
+            mistake(pointer, format!("the default of {violation}"))
         })?;
     }
     Ok(table)

@@ -112,8 +112,9 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
     fn record(&mut self, fields: &[Field], depth: usize) -> Result<Value, ValidationError> {
         let mut map = KEEPS.then(Map::new);
         for field in fields {
-            let value =
-                self.value(field.of, depth).map_err(|misfit| in_field(&field.name, misfit))?;
+            let value = self
+                .value(field.of, depth)
+                .map_err(|violation| in_field(&field.name, violation))?;
             if let Some(map) = &mut map {
                 *self.meter.entry(map, Arc::clone(&field.name))? = value;
             }
@@ -134,8 +135,9 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         let mut map = KEEPS.then(Map::new);
         self.blocks(|reader| {
             let key = reader.bytes().and_then(|key| utf8(key, reader.meter));
-            let key = key.map_err(|misfit| in_field("key", misfit))?;
-            let value = reader.value(of, depth).map_err(|misfit| in_field("value", misfit))?;
+            let key = key.map_err(|violation| in_field("key", violation))?;
+            let value =
+                reader.value(of, depth).map_err(|violation| in_field("value", violation))?;
             if let Some(map) = &mut map {
                 *reader.meter.entry(map, reader.meter.key(key)?)? = value;
             }
@@ -163,7 +165,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
             // Elements such as `null` take no bytes, so only the meter bounds their count.
             let before = self.input.0.len();
             for _ in 0..count.unsigned_abs() {
-                element(self).map_err(|misfit| in_element(index, misfit))?;
+                element(self).map_err(|violation| in_element(index, violation))?;
                 index += 1;
             }
             // A reader that skips the block by its size would otherwise see different values.

@@ -138,7 +138,7 @@ impl Writer<'_> {
         }
         for (index, (key, value)) in elements.enumerate() {
             key.map_or(Ok(()), |key| self.bytes(key.as_bytes()))?;
-            self.value(of, value, depth).map_err(|misfit| in_element(index, misfit))?;
+            self.value(of, value, depth).map_err(|violation| in_element(index, violation))?;
         }
         self.long(0)
     }
@@ -161,13 +161,13 @@ impl Writer<'_> {
                 }
                 (None | Some(Value::Undefined), None) => {
                     let written = self.value(field.of, &Value::Null, depth);
-                    written.map_err(|misfit| {
-                        if self.meter.has_refused() { misfit } else { fault("is required") }
+                    written.map_err(|violation| {
+                        if self.meter.has_refused() { violation } else { fault("is required") }
                     })
                 }
                 (Some(member), _) => self.value(field.of, member, depth),
             };
-            written.map_err(|misfit| in_field(&field.name, misfit))?;
+            written.map_err(|violation| in_field(&field.name, violation))?;
         }
         Ok(())
     }
@@ -186,14 +186,14 @@ impl Writer<'_> {
                     continue;
                 }
                 self.long(index as i64)?;
-                let Err(misfit) = self.value(branch, value, depth) else { return Ok(()) };
+                let Err(violation) = self.value(branch, value, depth) else { return Ok(()) };
                 if self.meter.has_refused() {
-                    return Err(misfit);
+                    return Err(violation);
                 }
                 self.meter.step(40)?;
                 self.out.truncate(start);
-                if wants_exact || !misfit.field.is_empty() {
-                    closest.get_or_insert(misfit);
+                if wants_exact || !violation.field.is_empty() {
+                    closest.get_or_insert(violation);
                 }
             }
         }

@@ -93,8 +93,8 @@ impl<'a> Run<'a> {
         // Work is charged in advance, so any cost beyond the limit is for work that never runs.
         let (owed, room) = (self.owed.get(), self.limit.get().saturating_sub(self.paid.get()));
         self.owed.set(owed.min(room));
-        if let Err(misfit) = self.settle() {
-            stop(misfit);
+        if let Err(violation) = self.settle() {
+            stop(violation);
         }
         if owed > room {
             stop(ValidationError::new("", "takes too many steps"));
@@ -130,8 +130,8 @@ impl<'a> Run<'a> {
 }
 
 #[cold]
-fn stop(misfit: ValidationError) -> ! {
-    resume_unwind(Box::new(misfit))
+fn stop(violation: ValidationError) -> ! {
+    resume_unwind(Box::new(violation))
 }
 
 /// A [`Tree`], with a [`Run`] in every node.

@@ -46,9 +46,9 @@ impl Builder<'_> {
             self.meter.step(10 + key.len() / 8)?;
             if !member.is_null() {
                 let name = &key[..key.floor_char_boundary(KEY_BYTES_MAX)];
-                self.set(&mut message, of, key, member, depth).map_err(|misfit| {
+                self.set(&mut message, of, key, member, depth).map_err(|violation| {
                     let ValidationError { field, fault } =
-                        in_field(&name.escape_debug().to_string(), misfit);
+                        in_field(&name.escape_debug().to_string(), violation);
                     match of.get_field_by_name(key) {
                         Some(_) => ValidationError { field, fault },
                         None => {
@@ -115,16 +115,17 @@ impl Builder<'_> {
                 let keys = entry.map_entry_key_field().kind();
                 let (values, mut all) = (entry.map_entry_value_field().kind(), HashMap::new());
                 for (index, (key, member)) in members.iter().enumerate() {
-                    let located = |part, misfit| in_element(index, in_field(part, misfit));
-                    let key = self.key(&keys, key).map_err(|misfit| located("key", misfit))?;
+                    let located = |part, violation| in_element(index, in_field(part, violation));
+                    let key =
+                        self.key(&keys, key).map_err(|violation| located("key", violation))?;
                     let member = self.single(&values, member, deeper(depth)?);
-                    all.insert(key, member.map_err(|misfit| located("value", misfit))?);
+                    all.insert(key, member.map_err(|violation| located("value", violation))?);
                 }
                 Ok(Encoded::Map(all))
             }
             (_, Value::Array(items)) if is_list => {
                 let all = items.iter().enumerate().map(|(index, item)| {
-                    self.single(kind, item, depth).map_err(|misfit| in_element(index, misfit))
+                    self.single(kind, item, depth).map_err(|violation| in_element(index, violation))
                 });
                 all.collect::<Result<_, _>>().map(Encoded::List)
             }

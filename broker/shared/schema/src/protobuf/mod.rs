@@ -68,7 +68,8 @@ impl Protobuf {
     }
 
     fn walk(&self, payload: &[u8], meter: &Meter) -> Result<DecodeCost, ValidationError> {
-        validate::check(self, payload, meter).map_err(|misfit| or_json(payload, "Protobuf", misfit))
+        validate::check(self, payload, meter)
+            .map_err(|violation| or_json(payload, "Protobuf", violation))
     }
 }
 

@@ -99,8 +99,8 @@ impl Walk<'_> {
                 continue;
             };
             let before = Input(&start.0[..start.0.len() - input.0.len()]);
-            if let Err(misfit) = self.field(field, wire, input, depth) {
-                return Err(self.locate(field, wire, before, misfit));
+            if let Err(violation) = self.field(field, wire, input, depth) {
+                return Err(self.locate(field, wire, before, violation));
             }
             if let Some(position) = field.required {
                 seen[position] = true;
@@ -118,13 +118,13 @@ impl Walk<'_> {
         field: &Field,
         wire: u8,
         mut before: Input,
-        mut misfit: ValidationError,
+        mut violation: ValidationError,
     ) -> ValidationError {
         if field.is_repeated && wire == wire_type(field.shape) {
             let mut index = 0;
             while let Ok(Some(key)) = key(&mut before, None) {
                 if before.0.is_empty() {
-                    misfit = in_element(index, misfit);
+                    violation = in_element(index, violation);
                     break;
                 }
                 if self.skip(&mut before, key, 0).is_err() {
@@ -133,7 +133,7 @@ impl Walk<'_> {
                 index += usize::from(key.0 == field.number);
             }
         }
-        in_field(&field.name, misfit)
+        in_field(&field.name, violation)
     }
 
     fn field(

@@ -29,7 +29,7 @@ fn with_metrics(timestamp: u64, metrics: &str) -> Vec<u8> {
 /// The reason, or `fits`.
 fn verdict(topic: &str, payload: &[u8]) -> String {
     let checked = Sparkplug.check(topic, payload, &meter());
-    checked.map_or_else(|misfit| misfit.to_string(), |()| "fits".to_owned())
+    checked.map_or_else(|violation| violation.to_string(), |()| "fits".to_owned())
 }
 
 /// Each line is `INPUT => VERDICT`.
@@ -209,10 +209,10 @@ fn aware(filter: &str, action: FailureAction, births: Kept) -> Schemas {
 
 #[test]
 fn only_the_broker_keeps_sparkplug_births_and_only_those_that_it_delivers() {
-    let judge = |action, topic: &str, payload: &[u8]| {
+    let evaluate = |action, topic: &str, payload: &[u8]| {
         let checks = aware("spBv1.0/plant/#", action, Kept("", Vec::new())).for_topic(topic);
         let message = Message { topic, payload, retain: payload.is_empty(), ..Message::default() };
-        let judgement = checks.unwrap().judge(&message, &Context::default(), None);
+        let judgement = checks.unwrap().evaluate(&message, &Context::default(), None);
         assert!(judgement.also.iter().all(|made| made.retain && made.payload == payload));
         let kept: Vec<_> = judgement.also.into_iter().map(|made| made.topic).collect();
         (matches!(judgement.verdict, Disposition::Refuse(_)), kept)
@@ -220,13 +220,20 @@ fn only_the_broker_keeps_sparkplug_births_and_only_those_that_it_delivers() {
     let (good, bad) = (with_metrics(1, BD_SEQ), with_metrics(1, "{}"));
     for topic in [NBIRTH, DBIRTH] {
         let certificate = format!("$sparkplug/certificates/{topic}");
-        assert_eq!(judge(FailureAction::Refuse, topic, &good), (false, vec![certificate.clone()]));
-        assert_eq!(judge(FailureAction::Refuse, topic, &bad), (true, vec![]));
-        assert_eq!(judge(FailureAction::Flag, topic, &bad), (false, vec![certificate.clone()]));
-        assert_eq!(judge(FailureAction::Flag, &certificate, &good), (true, vec![]));
-        assert_eq!(judge(FailureAction::Refuse, &certificate, b""), (false, vec![]), "it deletes");
+        assert_eq!(
+            evaluate(FailureAction::Refuse, topic, &good),
+            (false, vec![certificate.clone()])
+        );
+        assert_eq!(evaluate(FailureAction::Refuse, topic, &bad), (true, vec![]));
+        assert_eq!(evaluate(FailureAction::Flag, topic, &bad), (false, vec![certificate.clone()]));
+        assert_eq!(evaluate(FailureAction::Flag, &certificate, &good), (true, vec![]));
+        assert_eq!(
+            evaluate(FailureAction::Refuse, &certificate, b""),
+            (false, vec![]),
+            "it deletes"
+        );
     }
-    assert_eq!(judge(FailureAction::Refuse, NDATA, &good), (false, vec![]));
+    assert_eq!(evaluate(FailureAction::Refuse, NDATA, &good), (false, vec![]));
 }
 
 #[test]
@@ -239,7 +246,7 @@ fn a_flagged_behaviour_neither_forges_a_sparkplug_certificate_nor_loses_a_birth(
     let certificate = format!("{CERTIFICATES}{NBIRTH}");
     let [first, second, forged] = [NBIRTH, NBIRTH, certificate.as_str()].map(|topic| {
         let message = Message { topic, payload, ..Message::default() };
-        schemas.for_topic(topic).unwrap().judge(&message, &Context::default(), Some(&mut habits))
+        schemas.for_topic(topic).unwrap().evaluate(&message, &Context::default(), Some(&mut habits))
     });
     assert_eq!((first.is_flagged, first.also.len()), (false, 1));
     assert_eq!((second.is_flagged, second.also.len()), (true, 1));

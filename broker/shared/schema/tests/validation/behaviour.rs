@@ -7,7 +7,7 @@ use super::*;
 
 fn passes(schemas: &Schemas, habits: &mut PublishHistory, message: &Message) -> bool {
     let checks = schemas.for_topic(message.topic).unwrap();
-    checks.judge(message, &Context::default(), Some(habits)).verdict == Disposition::Pass
+    checks.evaluate(message, &Context::default(), Some(habits)).verdict == Disposition::Pass
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_message_may_not_repeat_the_topic_and_payload_of_the_one_before_it() {
         ["1", "", "", "1"].map(|payload| Message { retain: true, ..message("a", payload) });
     assert!(retained.iter().all(|message| passes(&schemas, &mut habits, message)));
     assert!(passes(&schemas, &mut PublishHistory::new(7), &retained[0]));
-    assert_eq!(judge(&schemas, &retained[0]).verdict, Disposition::Pass);
+    assert_eq!(evaluate(&schemas, &retained[0]).verdict, Disposition::Pass);
 }
 
 #[test]
@@ -36,7 +36,8 @@ fn the_most_messages_hold_for_each_schema_and_across_edits() {
         ["a", "b", "a", "b"].map(|topic| passes(&after, &mut habits, &message(topic, "1")));
     assert_eq!(passed, [true, true, true, false]);
     let checks = after.for_topic("a").unwrap();
-    let reason = refusal(checks.judge(&message("a", "1"), &Context::default(), Some(&mut habits)));
+    let reason =
+        refusal(checks.evaluate(&message("a", "1"), &Context::default(), Some(&mut habits)));
     assert_eq!(reason, "schema a: the connection has published more than 2 messages");
 }
 

@@ -58,8 +58,8 @@ fn message<'a>(topic: &'a str, payload: &'a str) -> Message<'a> {
     Message { topic, payload: payload.as_bytes(), qos: 1, client_id: "pump", ..Message::default() }
 }
 
-fn judge(schemas: &Schemas, message: &Message) -> SchemaReport {
-    schemas.for_topic(message.topic).unwrap().judge(message, &Context::default(), None)
+fn evaluate(schemas: &Schemas, message: &Message) -> SchemaReport {
+    schemas.for_topic(message.topic).unwrap().evaluate(message, &Context::default(), None)
 }
 
 #[track_caller]

@@ -23,7 +23,7 @@ fn a_message_that_fits_passes_without_a_second_look() {
 fn each_action_has_its_verdict() {
     let reason = format!("schema s: {TOO_HOT}");
     let hot = Message { retain: true, ..message("in", HOT) };
-    let by = |on_failure: &str| judge(&set([schema("s", "in", &[UP_TO_200, on_failure])]), &hot);
+    let by = |on_failure: &str| evaluate(&set([schema("s", "in", &[UP_TO_200, on_failure])]), &hot);
     assert_eq!(by("").verdict, Disposition::Refuse(reason.clone()));
     assert_eq!(by(&action("disconnect")).verdict, Disposition::Disconnect(reason.clone()));
 
@@ -52,7 +52,7 @@ fn all_failures_count_in_the_order_of_names_and_the_first_of_the_strictest_decid
         spec.topics.push("#".to_owned());
         Schema::compile(&spec).unwrap()
     }));
-    let judgement = judge(&schemas, &message("in", HOT));
+    let judgement = evaluate(&schemas, &message("in", HOT));
     assert_eq!(failed(&judgement), names);
     assert!(judgement.failures.iter().all(|failure| failure.outcome == SchemaOutcome::Refused));
     assert_eq!(refusal(judgement), format!("schema s30: {TOO_HOT}"));
@@ -61,9 +61,9 @@ fn all_failures_count_in_the_order_of_names_and_the_first_of_the_strictest_decid
 #[test]
 fn an_empty_retained_payload_passes_untouched() {
     let schemas = set([schema("s", "in", &[UP_TO_200, &sql("SELECT 1 AS a")])]);
-    let judgement = judge(&schemas, &Message { retain: true, ..message("in", "") });
+    let judgement = evaluate(&schemas, &Message { retain: true, ..message("in", "") });
     assert_eq!((judgement.verdict, judgement.passed), (Disposition::Pass, vec![]));
-    refusal(judge(&schemas, &message("in", "")));
+    refusal(evaluate(&schemas, &message("in", "")));
 }
 
 #[test]
@@ -71,7 +71,8 @@ fn a_device_can_neither_forge_nor_hide_a_mark() {
     let schemas = set([schema("s", "in", &[UP_TO_200, &action("flag")])]);
     let user = &[("schema-failure", "none"), ("site", "north"), ("original-topic", "x")];
     let properties = Properties { user, ..Properties::default() };
-    let forged = |payload| made(judge(&schemas, &Message { properties, ..message("in", payload) }));
+    let forged =
+        |payload| made(evaluate(&schemas, &Message { properties, ..message("in", payload) }));
     assert_eq!(forged(GOOD).user_pairs(), [("site", "north")]);
     let reason = format!("schema s: {TOO_HOT}");
     assert_eq!(forged(HOT).user_pairs(), [("site", "north"), ("schema-failure", &*reason)]);
@@ -81,7 +82,7 @@ fn a_device_can_neither_forge_nor_hide_a_mark() {
 fn a_devices_text_stays_in_its_level() {
     let schemas = set([schema("s", "#", &[UP_TO_200, &divert("${clientid}/${username}/bad")])]);
     let from = |client_id, username| {
-        made(judge(&schemas, &Message { client_id, username, ..message("in", HOT) })).topic
+        made(evaluate(&schemas, &Message { client_id, username, ..message("in", HOT) })).topic
     };
     assert_eq!(from("pümp", None), "pümp//bad");
     assert_eq!(from("$SYS/#", Some("+%2F\n")), "%24SYS%2F%23/%2B%252F%0A/bad");
@@ -92,7 +93,7 @@ fn a_message_is_refused_if_its_diversion_leads_to_no_other_valid_topic() {
     let deep = "a/".repeat(200) + "a";
     for (topic, target) in [("$aws/x", "${topic}/bad"), ("bad", "bad"), (&*deep, "bad/${topic}")] {
         let schemas = set([schema("s", topic, &[UP_TO_200, &divert(target)])]);
-        assert!(refusal(judge(&schemas, &message(topic, HOT))).contains("divert"), "{topic}");
+        assert!(refusal(evaluate(&schemas, &message(topic, HOT))).contains("divert"), "{topic}");
     }
 }
 
@@ -100,7 +101,7 @@ fn a_message_is_refused_if_its_diversion_leads_to_no_other_valid_topic() {
 fn a_diverted_message_must_pass_the_schemas_of_its_new_topic() {
     let with = |filter: &str, keys: &[&str]| {
         let diverting = schema("a", "#", &[UP_TO_200, &divert("bad")]);
-        judge(&set([diverting, schema("b", filter, keys)]), &message("in", HOT))
+        evaluate(&set([diverting, schema("b", filter, keys)]), &message("in", HOT))
     };
     for on_failure in [action("refuse"), action("disconnect"), divert("worse")] {
         assert_eq!(refusal(with("bad", &[UP_TO_200, &on_failure])), format!("schema b: {TOO_HOT}"));
@@ -119,14 +120,14 @@ fn a_diverted_message_must_pass_the_schemas_of_its_new_topic() {
 fn a_broken_schema_refuses_whatever_its_action() {
     let broken = Schema::broken(&spec("s", "in", &[UP_TO_200, &action("flag")]), "too new");
     assert_eq!(broken.problem(), Some("too new"));
-    assert!(refusal(judge(&set([broken]), &message("in", GOOD))).contains("can't compile"));
+    assert!(refusal(evaluate(&set([broken]), &message("in", GOOD))).contains("can't compile"));
 }
 
 #[test]
 fn a_reason_is_short_and_printable_whatever_a_device_calls_its_fields() {
     let closed = "versions = [{ version = 1, json_schema.source = 'additionalProperties: false' }]";
     let payload = format!(r#"{{"\u0000\uffff{}": 1}}"#, "é".repeat(5_000));
-    let reason = refusal(judge(&set([schema("s", "in", &[closed])]), &message("in", &payload)));
+    let reason = refusal(evaluate(&set([schema("s", "in", &[closed])]), &message("in", &payload)));
     assert!(reason.len() < 420 && broker_sql::is_mqtt_string(&reason), "{reason:?}");
 }
 
@@ -135,7 +136,7 @@ fn all_schemas_of_a_message_share_one_meter() {
     let costly = sql("SELECT str(length([1..9000])) AS mqtt.content_type");
     let by = |count: usize| {
         let all = (0..count).map(|number| schema(&format!("s{number}"), "in", &[&costly]));
-        judge(&set(all), &message("in", GOOD))
+        evaluate(&set(all), &message("in", GOOD))
     };
     assert_eq!(made(by(2)).content_type.unwrap(), "9000");
     let many = by(100);

@@ -5,7 +5,7 @@ use broker_sql::Properties;
 use super::*;
 
 fn transformed(text: &str, message: &Message) -> SchemaReport {
-    judge(&set([schema("s", "in", &[UP_TO_200, &sql(text)])]), message)
+    evaluate(&set([schema("s", "in", &[UP_TO_200, &sql(text)])]), message)
 }
 
 #[test]
@@ -69,11 +69,11 @@ fn an_error_or_a_value_that_no_packet_can_carry_is_a_failure_of_the_schema() {
 fn each_reads_the_result_of_the_one_before_and_a_failure_diverts_the_message_as_it_came() {
     let add = || schema("a", "in", &[&sql("SELECT payload.t + 1 AS t")]);
     let double = schema("b", "in", &[&sql("SELECT payload.t * 2 AS t")]);
-    assert_eq!(made(judge(&set([double, add()]), &message("in", GOOD))).payload, br#"{"t":42}"#);
+    assert_eq!(made(evaluate(&set([double, add()]), &message("in", GOOD))).payload, br#"{"t":42}"#);
 
     let failing = |on_failure: &str| {
         let second = schema("b", "in", &[&sql("SELECT 1 / 0 AS t"), on_failure]);
-        made(judge(&set([add(), second]), &message("in", GOOD))).payload
+        made(evaluate(&set([add(), second]), &message("in", GOOD))).payload
     };
     assert_eq!(failing(&divert("bad")), GOOD.as_bytes());
     assert_eq!(failing(&action("flag")), br#"{"t":21}"#);
@@ -84,10 +84,10 @@ fn a_moved_message_must_pass_the_schemas_of_its_new_topic_which_do_not_transform
     let moving = schema("a", "in", &[&sql("SELECT payload.t * 2 AS t, 'out' AS mqtt.topic")]);
     let schemas =
         set([moving, schema("b", "out", &[UP_TO_200, &sql("SELECT 0 AS t"), &divert("bad")])]);
-    let judgement = judge(&schemas, &message("in", GOOD));
+    let judgement = evaluate(&schemas, &message("in", GOOD));
     assert_eq!(judgement.passed.len(), 2);
     assert_eq!(made(judgement).payload, br#"{"t":40}"#);
-    let reason = refusal(judge(&schemas, &message("in", r#"{"t":150}"#)));
+    let reason = refusal(evaluate(&schemas, &message("in", r#"{"t":150}"#)));
     assert_eq!(reason, format!("schema b: {TOO_HOT}"));
 }
 
@@ -96,7 +96,7 @@ fn protobuf_becomes_json_and_json_becomes_protobuf() {
     let properties = Properties { content_type: Some("given"), ..Properties::default() };
     let by = |keys: &[&str], payload| {
         let schemas = set([schema("s", "in", keys), schema("reading", "other", &[READING])]);
-        let made = made(judge(&schemas, &Message { properties, ..message("in", payload) }));
+        let made = made(evaluate(&schemas, &Message { properties, ..message("in", payload) }));
         (String::from_utf8(made.payload).unwrap(), made.content_type)
     };
     let json = (r#"{"t":21}"#.to_owned(), Some("application/json".to_owned()));
@@ -128,7 +128,7 @@ fn the_deepest_transformation_fits_the_stack_of_a_worker() {
         let deepest = depths.find_map(|spec| Schema::compile(&spec).ok()).unwrap();
         let (schemas, payload) =
             (set([deepest, schema("deep", "other", &[endless])]), payload.clone());
-        let work = move || judge(&schemas, &message("in", &payload)).verdict;
+        let work = move || evaluate(&schemas, &message("in", &payload)).verdict;
         // The rest of 2 MiB is for the worker's own calls.
         let thread = std::thread::Builder::new().stack_size(3 << 19).spawn(work).unwrap();
         assert_ne!(thread.join().unwrap(), Disposition::Pass);

@@ -29,8 +29,8 @@ fn the_reason_is_that_of_a_version_that_can_read_the_payload() {
     let json = self::spec("s", "in", &[UP_TO_200]).versions.remove(0);
     spec.versions.push(broker_config::SchemaVersion { version: 2, ..json });
     // A string in the place of the number.
-    let misfit = Schema::compile(&spec).unwrap().check("in", b"\x0a\x01a").unwrap_err();
-    assert_eq!(misfit.field.redacted(), "t");
+    let violation = Schema::compile(&spec).unwrap().check("in", b"\x0a\x01a").unwrap_err();
+    assert_eq!(violation.field.redacted(), "t");
 }
 
 #[test]
@@ -38,8 +38,8 @@ fn an_old_device_gets_the_reason_of_its_own_version() {
     let mut spec = spec("s", "in", &[UP_TO_200]);
     let renamed = "versions = [{ version = 2, json_schema.source = 'required: [celsius]' }]";
     spec.versions.append(&mut self::spec("s", "in", &[renamed]).versions);
-    let misfit = Schema::compile(&spec).unwrap().check("in", HOT.as_bytes()).unwrap_err();
-    assert_eq!(misfit.to_string(), TOO_HOT);
+    let violation = Schema::compile(&spec).unwrap().check("in", HOT.as_bytes()).unwrap_err();
+    assert_eq!(violation.to_string(), TOO_HOT);
 }
 
 #[test]
@@ -78,10 +78,10 @@ fn only_a_transitive_level_looks_beyond_the_neighbour() {
 }
 
 #[test]
-fn a_new_number_is_compared_with_the_schema_in_force_and_a_correction_is_not() {
-    let in_force = versioned("backward", &[(5, 20)]);
+fn a_new_number_is_compared_with_the_schema_in_effect_and_a_correction_is_not() {
+    let in_effect = versioned("backward", &[(5, 20)]);
     let accepts =
-        |versions: &[_]| versioned("backward", versions).compatibility(Some(&in_force)).is_ok();
+        |versions: &[_]| versioned("backward", versions).compatibility(Some(&in_effect)).is_ok();
     assert!(accepts(&[(5, 10)]) && accepts(&[(6, 30)]) && accepts(&[(4, 10), (5, 20)]));
     assert!(!accepts(&[(6, 10)]), "the edit removes the old version");
     assert!(!accepts(&[(5, 10), (6, 10)]), "the edit corrects it");

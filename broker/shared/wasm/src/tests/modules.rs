@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_config::ExtensionSpec;
 use broker_extension::abi::{IMPORTS, Verdict};
-use broker_extension::{Field, Hook, HookOutput, MODULE_BYTES_MAX, Number, rehearse};
+use broker_extension::{Field, Hook, HookOutput, MODULE_BYTES_MAX, Number, run_dry};
 use test_kit::guest::{self, Module, hook, padded, wasm};
 
 use super::{Bench, assert_has, event};
@@ -132,11 +132,11 @@ fn initialize_runs_before_start_and_both_have_more_fuel_than_a_hook() {
 }
 
 #[test]
-fn a_rehearsal_finds_a_start_that_no_broker_could_finish() {
+fn a_dry_run_finds_a_start_that_no_broker_could_finish() {
     let mut spec = ExtensionSpec::default();
     spec.allow.http = vec!["login.example".into()];
     let run = |module: &[u8], spec: &ExtensionSpec| {
-        rehearse(&*load(module).unwrap(), spec, BTreeMap::new(), 0)
+        run_dry(&*load(module).unwrap(), spec, BTreeMap::new(), 0)
     };
     let needs_unit = hook(
         "start",

@@ -81,7 +81,7 @@ async fn canary(ctl: &Ctl, up: &LocalUp, servers: &Servers) -> Result<()> {
     leaks.search("the broker's log", &log);
     leaks.search("the operator's log", &up.printed());
     ctl.says("report -f report.tgz", 0, &[])?;
-    let report = run("tar", &["-xzOf", &ctl.folder().join("report.tgz").to_string_lossy()])?;
+    let report = run("tar", &["-xzOf", &ctl.dir().join("report.tgz").to_string_lossy()])?;
     leaks.search("the report", &report);
     ensure!(leaks.0.is_empty(), "{:#?}", leaks.0);
     for part in ["_extension_failures_total", "SQLSTATE 28000", "typo-1.yaml"] {

@@ -117,14 +117,14 @@ fn brokers_that_find_each_other_by_the_api_server_have_that_right_and_a_token() 
     let start = text.find("[peers.discovery").expect("discovery");
     let discovery: Vec<_> = text[start..].lines().take_while(|line| !line.is_empty()).collect();
     let built = build(&cluster, &facts);
-    let rights = built.peer_discovery.expect("rights");
+    let permissions = built.peer_discovery.expect("rights");
     let pod = built.stateful_set.spec.unwrap().template.spec.unwrap();
     assert_eq!(pod.automount_service_account_token, Some(false), "the broker's container alone");
     let mounts = pod.containers[0].volume_mounts.as_ref().unwrap();
     let all = [
         discovery.join("\n") + "\n",
-        yaml(&rights.role),
-        yaml(&rights.binding),
+        yaml(&permissions.role),
+        yaml(&permissions.binding),
         yaml(&pod.volumes.as_ref().unwrap()[1]),
         yaml(&mounts[2]),
     ];

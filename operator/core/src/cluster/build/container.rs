@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use operator_api::cluster::Discovery;
 
-use super::peer_discovery::{TOKEN_FOLDER, TOKEN_VOLUME};
+use super::peer_discovery::{TOKEN_DIR, TOKEN_VOLUME};
 use crate::capacity::{memory_limit, start_minutes};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::configuration::Placement;
@@ -25,7 +25,7 @@ pub(super) const DATA_VOLUME: &str = "data";
 pub(super) const SETTINGS_VOLUME: &str = "settings";
 
 pub(super) fn build(cluster: &ValidatedCluster) -> Container {
-    let config = format!("{}/broker.toml", Placement::KUBERNETES_FOLDER);
+    let config = format!("{}/broker.toml", Placement::KUBERNETES_DIR);
     let args = ["run", "--config", &config, "--name", "$(POD_NAME)"];
     Container {
         name: CONTAINER_NAME.into(),
@@ -53,11 +53,11 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Container {
 
 fn mounts(cluster: &ValidatedCluster) -> Vec<VolumeMount> {
     let mut mounts = vec![
-        mount(DATA_VOLUME, Placement::KUBERNETES_DATA_FOLDER, false),
-        mount(SETTINGS_VOLUME, Placement::KUBERNETES_FOLDER, true),
+        mount(DATA_VOLUME, Placement::KUBERNETES_DATA_DIR, false),
+        mount(SETTINGS_VOLUME, Placement::KUBERNETES_DIR, true),
     ];
     if cluster.discovery == Discovery::Kubernetes {
-        mounts.push(mount(TOKEN_VOLUME, TOKEN_FOLDER, true));
+        mounts.push(mount(TOKEN_VOLUME, TOKEN_DIR, true));
     }
     mounts
 }

@@ -27,7 +27,7 @@ mod stateful_set;
 mod build_test;
 
 pub use config_map::{ACCEPTED, TrustAnchors};
-pub(super) use peer_discovery::TOKEN_FOLDER;
+pub(super) use peer_discovery::TOKEN_DIR;
 pub use peer_discovery::{PeerDiscoveryRbac, has_token};
 pub use requests::has_default_requests;
 pub(crate) use security::pod_security;

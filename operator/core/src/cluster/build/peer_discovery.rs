@@ -14,7 +14,7 @@ use crate::cluster::ValidatedCluster;
 pub(super) const TOKEN_VOLUME: &str = "api-token";
 /// The standard directory for a pod's token and the API server's CA. The broker configuration
 /// refers to it.
-pub(in crate::cluster) const TOKEN_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+pub(in crate::cluster) const TOKEN_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Only the broker's group can read the token and the CA.
 const FILE_MODE: i32 = 0o440;
 /// The token's lifetime. The kubelet renews it before it expires.

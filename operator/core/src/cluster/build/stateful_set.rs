@@ -159,8 +159,8 @@ fn settings(cluster: &ValidatedCluster) -> Volume {
         from_secret(names.server_secret(), "tls/server", false, &["tls.crt", "tls.key"]),
     ];
     sources.extend((0..REPLICAS_MAX).map(|ordinal| {
-        let folder = format!("tls/peer/{ordinal}");
-        from_secret(names.peer_secret(ordinal), &folder, true, &["tls.crt", "tls.key", "ca.crt"])
+        let dir = format!("tls/peer/{ordinal}");
+        from_secret(names.peer_secret(ordinal), &dir, true, &["tls.crt", "tls.key", "ca.crt"])
     }));
     let of_sources = (!SecretFiles::of(cluster).is_empty()).then(|| names.copies_secret());
     // The integration Secret is always listed, so that adding the first sink restarts no broker.
@@ -189,11 +189,11 @@ fn from_config_map(name: String, items: &[(&str, &str)]) -> VolumeProjection {
     }
 }
 
-fn from_secret(name: String, folder: &str, optional: bool, keys: &[&str]) -> VolumeProjection {
+fn from_secret(name: String, dir: &str, optional: bool, keys: &[&str]) -> VolumeProjection {
     VolumeProjection {
         secret: Some(SecretProjection {
             name,
-            items: Some(keys.iter().map(|key| item(key, &format!("{folder}/{key}"))).collect()),
+            items: Some(keys.iter().map(|key| item(key, &format!("{dir}/{key}"))).collect()),
             optional: optional.then_some(true),
         }),
         ..VolumeProjection::default()

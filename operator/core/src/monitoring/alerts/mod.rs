@@ -31,7 +31,7 @@ pub struct Subject<'a> {
     /// Its name.
     pub name: &'a str,
     /// Whether it has ever had a quorum. This suppresses alerts during initial set-up.
-    pub is_founded: bool,
+    pub is_bootstrapped: bool,
     /// The lifetime of its brokers' certificates.
     pub leaf_lifetime: Duration,
     /// The size of a broker's volume.
@@ -84,7 +84,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
         + "{{ with $labels.group }}, group {{ . }}{{ end }}"
         + "{{ with $labels.reason }}, reason {{ . }}{{ end }}";
     let mut alerts = Vec::new();
-    if subject.is_founded {
+    if subject.is_bootstrapped {
         alerts.extend(consensus());
         alerts.extend(changes());
         alerts.push(rotation());

@@ -10,7 +10,7 @@ use crate::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
 use crate::validation::{HookReason, Memory};
 
 #[test]
-fn each_message_of_the_past_needs_both_rights_and_a_live_one_needs_no_replay() {
+fn each_message_of_the_past_needs_both_permissions_and_a_live_one_needs_no_replay() {
     for session in [connect("r"), returning("r")] {
         let mut rig = broker();
         let topics = ["t/open", "t/secret", "t/fleeting"];
@@ -104,7 +104,7 @@ impl Hooks for Guard {
         question: &HookCall<'_>,
         _: Option<&mut Memory>,
     ) -> (Option<HookResult>, u64) {
-        let ruling = match question.subject {
+        let hook_result = match question.subject {
             HookEvent::Subscribe("#", qos) => HookResult::Filter("out/#".into(), qos),
             HookEvent::Deliver(it) if (it.topic, question.client_id) == ("out/secret", "weak") => {
                 let (text, code) = ("no".into(), ReasonCode::NotAuthorized);
@@ -112,7 +112,7 @@ impl Hooks for Guard {
             }
             _ => HookResult::Pass,
         };
-        (Some(ruling), 1)
+        (Some(hook_result), 1)
     }
 }
 

@@ -14,8 +14,8 @@ mod show;
 use std::path::{Path, PathBuf};
 
 fn transcripts() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
-    let entries = std::fs::read_dir(folder).unwrap();
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
+    let entries = std::fs::read_dir(dir).unwrap();
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
@@ -84,7 +84,7 @@ const SUBJECTS: &[(&str, &[&str])] = &[
     ("protocol errors", &["< DISCONNECT 0x81", "< DISCONNECT 0x82"]),
     ("packet size", &["< DISCONNECT 0x95"]),
     ("keep alive", &["< DISCONNECT 0x8d", "> PINGREQ", "< PINGRESP"]),
-    ("rights", &["0x87"]),
+    ("acl", &["0x87"]),
 ];
 
 #[test]

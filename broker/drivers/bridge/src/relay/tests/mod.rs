@@ -160,7 +160,7 @@ fn a_refused_message_leaves_the_feed_only_when_its_dead_letter_is_stored() {
 
 /// Simulates a remote broker that acknowledges topics matching `takes`, and otherwise disconnects
 /// or rejects. Returns the accepted topics.
-fn far_side(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) -> Vec<String> {
+fn remote_broker(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) -> Vec<String> {
     let mut taken = Vec::new();
     for _ in 0..100 {
         rig.now = rig.now.plus(RETRY_MILLISECONDS / 5);
@@ -195,23 +195,26 @@ fn queue_all(rig: &mut Rig<'_>, levels: &[&str]) {
 }
 
 #[test]
-fn messages_wait_while_the_far_side_takes_none() {
+fn messages_wait_while_the_remote_broker_takes_none() {
     for closes in [true, false] {
         connected(|rig| {
             queue_all(rig, &["a", "b", "c"]);
-            assert!(far_side(rig, closes, |_| false).is_empty());
+            assert!(remote_broker(rig, closes, |_| false).is_empty());
             assert!(rig.relay.next_batch(rig.now).is_none());
-            assert_eq!(far_side(rig, closes, |_| true), ["there/a", "there/b", "there/c"]);
+            assert_eq!(remote_broker(rig, closes, |_| true), ["there/a", "there/b", "there/c"]);
         });
     }
 }
 
 #[test]
-fn a_run_of_messages_that_the_far_side_never_takes_does_not_block_those_behind_it() {
+fn a_run_of_messages_that_the_remote_broker_never_takes_does_not_block_those_behind_it() {
     for closes in [true, false] {
         connected(|rig| {
             queue_all(rig, &["bad", "bad", "bad", "bad", "a", "b"]);
-            assert_eq!(far_side(rig, closes, |topic| topic != "there/bad"), ["there/a", "there/b"]);
+            assert_eq!(
+                remote_broker(rig, closes, |topic| topic != "there/bad"),
+                ["there/a", "there/b"]
+            );
             assert_eq!(rig.commit(Ok(PublishOutcome::Yes)), [OUT; 4]);
         });
     }
@@ -222,9 +225,11 @@ fn a_notification_is_no_witness() {
     let spec = BridgeSpec { notifications: Notifications::Both, ..spec("#", "here/", "there/") };
     connected_by(&spec, |rig| {
         queue_all(rig, &["bad"]);
-        far_side(rig, true, |topic| topic != "there/bad");
+        remote_broker(rig, true, |topic| topic != "there/bad");
         rig.queue(2, "here/good", QoS::AtLeastOnce, None);
-        assert!(far_side(rig, true, |topic| topic != "there/bad").contains(&"there/good".into()));
+        assert!(
+            remote_broker(rig, true, |topic| topic != "there/bad").contains(&"there/good".into())
+        );
     });
 }
 
@@ -234,7 +239,7 @@ fn forbidden_messages_that_fill_the_outbox_make_room() {
         queue_all(rig, &["bad"; profile::WINDOW_MAX as usize]);
         assert_eq!(rig.relay.outbox.room(), None);
         for _ in 0..12 {
-            far_side(rig, false, |_| false);
+            remote_broker(rig, false, |_| false);
         }
         assert!(rig.relay.outbox.room().is_some());
     });

@@ -56,11 +56,11 @@ fn a_part_that_checks_nothing_is_doubted() {
 #[test]
 fn a_reference_reaches_no_file_and_no_network() {
     // The file is a valid schema, so a reference that reached it would compile.
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("a.json"), "{}").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("a.json"), "{}").unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     server.set_nonblocking(true).unwrap();
-    let file = format!("file://{}/a.json", folder.path().display());
+    let file = format!("file://{}/a.json", dir.path().display());
     let web = format!("http://{}/a.json", server.local_addr().unwrap());
     for address in [&file, &web, &format!("{web}#/a"), "a.json", "#/$defs/missing", "#missing"] {
         let found = mistake(&format!("items:\n  $ref: '{address}'"));

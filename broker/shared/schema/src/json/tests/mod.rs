@@ -22,7 +22,7 @@ fn meter() -> Meter {
 /// Why the payload fails, or `fits`.
 fn verdict(source: &str, payload: impl AsRef<[u8]>) -> String {
     let checked = compiled(source).unwrap().check("a", payload.as_ref(), &meter());
-    checked.map_or_else(|misfit| misfit.reason().reveal().to_owned(), |()| "fits".into())
+    checked.map_or_else(|violation| violation.reason().reveal().to_owned(), |()| "fits".into())
 }
 
 /// Compares all rows before it fails. Each has its columns between ` | `, and the last is expected.

@@ -121,7 +121,7 @@ fn only_values_that_fit_are_decoded_and_encoded() {
 }
 
 #[test]
-fn a_misfit_displays_only_the_keys_that_the_schema_declares() {
+fn a_violation_displays_only_the_keys_that_the_schema_declares() {
     let rows = r#"
         properties: {cards: {additionalProperties: {type: integer}}} | {"cards": {"a@b": "x"}} | cards.* is a string, but must be an integer
         additionalProperties: {items: {required: [t]}} | {"4711": [{"t": 1}, {}]} | *[1].t is missing

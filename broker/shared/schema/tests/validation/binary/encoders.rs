@@ -9,17 +9,17 @@ use serde_json::Value as Json;
 
 use super::{Codec, of_avro, of_protobuf};
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/validation/binary/encoders");
+const DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/validation/binary/encoders");
 
 fn file(name: &str) -> String {
-    std::fs::read_to_string(format!("{FOLDER}/{name}")).unwrap()
+    std::fs::read_to_string(format!("{DIR}/{name}")).unwrap()
 }
 
 /// What the script wrote, in Base64. It fails unless it reads `ours` as the same value.
 fn python(arguments: [&str; 3], ours: &[u8]) -> Option<Vec<String>> {
     let python = test_kit::tool("python/bin/python")?;
     let mut command = Command::new(python);
-    command.current_dir(FOLDER).arg("encode.py").args(arguments).arg(STANDARD.encode(ours));
+    command.current_dir(DIR).arg("encode.py").args(arguments).arg(STANDARD.encode(ours));
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Some(String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect())

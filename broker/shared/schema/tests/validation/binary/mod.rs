@@ -79,7 +79,7 @@ impl Codec {
     /// `fits`, or the reason.
     fn check(&self, payload: &[u8]) -> String {
         let verdict = self.schemas.all()[0].check("t", payload);
-        verdict.map_or_else(|misfit| misfit.to_string(), |_| "fits".into())
+        verdict.map_or_else(|violation| violation.to_string(), |_| "fits".into())
     }
 
     /// JSON, or the reason.

@@ -199,8 +199,8 @@ fn protobuf_finds_imports_and_messages_whatever_editor_saved_them() {
 
 #[test]
 fn protobuf_mistakes_have_their_place_and_no_import_reads_a_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("real.proto");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("real.proto");
     std::fs::write(&file, "message Real {}").unwrap();
     let two = "message A { message C {} } message B { message C {} }";
     let named = |name: &str| of_protobuf(ProtobufSchema { message: name.into(), ..text(two) });
