@@ -46,13 +46,13 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Rights of users and groups on topics."
+          description: "Topic permissions for users and groups."
           properties:
             spec:
-              description: "Rights of users and groups on topics."
+              description: "Topic permissions for users and groups."
               properties:
                 clusterRef:
-                  description: "The cluster that it holds in."
+                  description: "The cluster that enforces this ACL."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -68,20 +68,20 @@ spec:
                       rule: "self == oldSelf"
                 priority:
                   default: 0
-                  description: "The order between MqttAcls; the higher one decides."
+                  description: "Precedence among MqttAcls; the highest wins."
                   format: "int32"
                   maximum: 1000.0
                   minimum: -1000.0
                   type: "integer"
                 rules:
-                  description: "The rights."
+                  description: "The access rules."
                   items:
-                    description: "One right."
+                    description: "An access rule."
                     properties:
                       actions:
-                        description: "What is allowed or denied."
+                        description: "The operations to allow or deny."
                         items:
-                          description: "What a client does with a topic."
+                          description: "A client operation on a topic."
                           enum:
                             - "Publish"
                             - "Receive"
@@ -94,25 +94,25 @@ spec:
                         type: "array"
                         x-kubernetes-list-type: "set"
                       effect:
-                        description: "Whether it allows or denies."
+                        description: "Whether the rule allows or denies."
                         enum:
                           - "Allow"
                           - "Deny"
                         type: "string"
                       match:
-                        description: "How the topics compare with the filter of a subscription. Default: `Pattern`."
+                        description: "How the topics are matched against a subscription's filter. Default: `Pattern`."
                         enum:
                           - "Pattern"
                           - "Literal"
                         type: "string"
                       priority:
-                        description: "The order between rules of one MqttAcl; the higher one decides, then a Deny. Default: `0`."
+                        description: "Precedence within this MqttAcl; the highest wins, and Deny wins a tie. Default: `0`."
                         format: "int32"
                         maximum: 1000.0
                         minimum: -1000.0
                         type: "integer"
                       topics:
-                        description: "The topics, with the wildcards + and # and with %u and %c for the user's and the client's\nname."
+                        description: "Topic filters, with + and # wildcards. %u expands to the username, %c to the client ID."
                         items:
                           maxLength: 512
                           minLength: 1
@@ -128,10 +128,10 @@ spec:
                               message: "in a topic %u and %c must be a whole level, as in fleet/%u/telemetry"
                               rule: "!self.matches('[^/]%[uc]|%[uc][^/]')"
                             -
-                              message: "topics below $SYS and $CONTROL can't be granted here: they are the broker's own"
+                              message: "topics below $SYS and $CONTROL can't be granted here: they are reserved for the broker"
                               rule: "!self.matches('^\\\\$(SYS|CONTROL)(/|$)')"
                             -
-                              message: "write the topic without $share/<group>/: a shared subscription needs the right to its filter"
+                              message: "write the topic without $share/<group>/: a shared subscription is authorised by its filter"
                               rule: "!self.startsWith('$share/')"
                         maxItems: 32
                         minItems: 1
@@ -149,15 +149,15 @@ spec:
                   minItems: 1
                   type: "array"
                 subjects:
-                  description: "Whom it concerns: all that any of these names."
+                  description: "The users and groups that the ACL applies to; any entry may match."
                   items:
-                    description: "Whom an MqttAcl concerns: exactly one of these."
+                    description: "A subject of an MqttAcl. Exactly one field must be set."
                     properties:
                       anonymous:
                         description: "Clients without credentials."
                         type: "boolean"
                       group:
-                        description: "The members of this group: MqttUsers, users of a source of identity, and clients of dynamic\nsecurity."
+                        description: "A group name. Members can be MqttUsers, external users or dynamic security clients."
                         maxLength: 256
                         minLength: 1
                         type: "string"
@@ -166,12 +166,12 @@ spec:
                             message: "a group's name must not contain control characters"
                             rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       user:
-                        description: "The MqttUser object of this name."
+                        description: "The name of an MqttUser object."
                         maxLength: 253
                         minLength: 1
                         type: "string"
                       users:
-                        description: "The MqttUsers with these labels."
+                        description: "Selects MqttUsers by label."
                         properties:
                           matchExpressions:
                             description: "Requirements that the user's labels must meet."
@@ -184,7 +184,7 @@ spec:
                                   minLength: 1
                                   type: "string"
                                 operator:
-                                  description: "How its value relates to `values`."
+                                  description: "The label's relationship to `values`."
                                   enum:
                                     - "In"
                                     - "NotIn"
@@ -219,10 +219,10 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "a subject takes exactly one of users, user, group and anonymous: make one entry for each"
+                        message: "a subject requires exactly one of users, user, group and anonymous: use a separate entry for each"
                         rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
                       -
-                        message: "anonymous must be true: leave the entry out for no right"
+                        message: "anonymous must be true: remove the entry to exclude anonymous clients"
                         rule: "!has(self.anonymous) || self.anonymous"
                   maxItems: 64
                   minItems: 1
@@ -235,7 +235,7 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "What is true of an MqttAcl now."
+              description: "The observed state of an MqttAcl."
               properties:
                 conditions:
                   description: "Ready, Compiled, Enforced and Conflicts."
@@ -277,16 +277,16 @@ spec:
                   x-kubernetes-list-type: "map"
                 observedGeneration:
                   default: -1
-                  description: "The generation of the spec that this status speaks about."
+                  description: "The generation of the spec that this status describes."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 revision:
-                  description: "The policy revision that first held this generation, short."
+                  description: "The abbreviated policy revision that first included this generation."
                   type: "string"
                 subjects:
-                  description: "How many users it concerns now."
+                  description: "The number of users that the ACL applies to."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18

@@ -54,7 +54,7 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Backups of an MqttCluster. An archive holds messages, passwords and the CA's keys."
+          description: "Backups of an MqttCluster. An archive contains messages, passwords and CA keys."
           properties:
             spec:
               description: "Backups of a cluster."
@@ -75,10 +75,10 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 destination:
-                  description: "The place of the archives."
+                  description: "Where archives are stored."
                   properties:
                     "s3":
-                      description: "A bucket of S3 or of a compatible store."
+                      description: "An S3 or S3-compatible bucket."
                       properties:
                         bucket:
                           description: "The bucket's name. The bucket must exist."
@@ -86,7 +86,7 @@ spec:
                           type: "string"
                           x-kubernetes-validations:
                             -
-                              message: "bucket must be a bucket's name alone: a folder goes into prefix"
+                              message: "bucket must be only the bucket name: put the path in prefix"
                               rule: "self.matches('^[A-Za-z0-9][-._A-Za-z0-9]*$')"
                         credentialsSecretRef:
                           description: "The Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. It may also hold\n`AWS_SESSION_TOKEN`, and `ca.crt` for an endpoint with a private CA."
@@ -108,7 +108,7 @@ spec:
                               message: "endpoint must be a URL without credentials, as in https://s3.eu-central-1.amazonaws.com"
                               rule: "self.matches('^https?://[^/@?# ]+(/[^?# ]*)?$')"
                         prefix:
-                          description: "A folder in the bucket."
+                          description: "The key prefix in the bucket."
                           maxLength: 256
                           type: "string"
                           x-kubernetes-validations:
@@ -120,7 +120,7 @@ spec:
                           maxLength: 64
                           type: "string"
                         serviceAccountName:
-                          description: "The ServiceAccount of the Jobs, whose role (IRSA or EKS Pod Identity) takes the place of the\nSecret's keys. Its annotation `mqtt.dunlin.io/backup-endpoints` must list `endpoint`."
+                          description: "The Jobs' ServiceAccount, whose role (IRSA or EKS Pod Identity) replaces static keys. Its\n`mqtt.dunlin.io/backup-endpoints` annotation must list `endpoint`."
                           maxLength: 253
                           minLength: 1
                           type: "string"
@@ -137,10 +137,10 @@ spec:
                           message: "s3 needs credentials: set credentialsSecretRef or serviceAccountName"
                           rule: "has(self.credentialsSecretRef) || has(self.serviceAccountName)"
                     volumeClaim:
-                      description: "A volume."
+                      description: "A PersistentVolumeClaim."
                       properties:
                         name:
-                          description: "The name of the claim. In laptop mode it names a folder below `volumes` in the state folder."
+                          description: "The claim name. In local mode, a subdirectory of `volumes` in the state directory."
                           maxLength: 253
                           minLength: 1
                           type: "string"
@@ -154,13 +154,13 @@ spec:
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "destination takes exactly one of volumeClaim and s3: set one and leave the other out"
+                      message: "destination requires exactly one of volumeClaim and s3"
                       rule: "has(self.volumeClaim) != has(self.s3)"
                 encryption:
-                  description: "Encrypts new archives in the `age` format; default: they are not encrypted."
+                  description: "Encrypts new archives in the `age` format; default: no encryption."
                   properties:
                     privateKeysSecretRef:
-                      description: "The Secret with private keys: each entry is a key file of `age-keygen`. A restore needs it.\nIf it is named, each backup proves that one of its keys opens the new archive."
+                      description: "A Secret of `age-keygen` private key files, required for restores. If set, each backup\nverifies that one of the keys decrypts the new archive."
                       properties:
                         name:
                           description: "The name of the Secret."
@@ -171,7 +171,7 @@ spec:
                         - "name"
                       type: "object"
                     recipients:
-                      description: "Public keys, as `age-keygen` prints them. The private key of each one opens a new archive."
+                      description: "Public keys from `age-keygen`. Any matching private key can decrypt new archives."
                       items:
                         maxLength: 2048
                         type: "string"
@@ -180,24 +180,24 @@ spec:
                       type: "array"
                       x-kubernetes-validations:
                         -
-                          message: "recipients takes public keys, which start with age1: a private key goes into a Secret"
+                          message: "recipients must be public keys, which start with age1: store private keys in a Secret"
                           rule: "self.all(key, key.startsWith('age1'))"
                   required:
                     - "recipients"
                   type: "object"
                 keep:
                   default: 7
-                  description: "The number of archives to keep. Older ones are removed after a new one was read back."
+                  description: "The number of archives to keep. Older ones are deleted after a new one is verified."
                   maximum: 10000.0
                   minimum: 1.0
                   type: "integer"
                 schedule:
-                  description: "A cron expression, such as `0 3 * * *`. The first backup is taken at once. Without a\nschedule it is the only one."
+                  description: "A cron expression, such as `0 3 * * *`. The first backup starts immediately. If unset, only\none backup is taken."
                   maxLength: 128
                   type: "string"
                 suspended:
                   default: false
-                  description: "Stops the schedule. Restores and backups on request still work."
+                  description: "Suspends the schedule. Restores and on-demand backups still work."
                   type: "boolean"
                 timeZone:
                   description: "The schedule's time zone, such as `Europe/Berlin`; default: UTC."
@@ -209,21 +209,21 @@ spec:
               type: "object"
               x-kubernetes-validations:
                 -
-                  message: "timeZone needs a schedule: set one, or leave timeZone out"
+                  message: "timeZone needs a schedule: set one, or remove timeZone"
                   rule: "!has(self.timeZone) || has(self.schedule)"
             status:
               default:
                 observedGeneration: -1
-              description: "The state of the backups."
+              description: "The observed state of an MqttBackup."
               properties:
                 attempt:
-                  description: "The newest attempt."
+                  description: "The latest attempt."
                   properties:
                     destination:
-                      description: "The destination at its start, and the ends of the public keys."
+                      description: "The destination and public key suffixes when the attempt started."
                       type: "string"
                     endedAt:
-                      description: "Its end; absent while it runs."
+                      description: "The end time; unset while running."
                       format: "date-time"
                       type: "string"
                     failures:
@@ -232,16 +232,16 @@ spec:
                       minimum: 0.0
                       type: "integer"
                     generation:
-                      description: "The generation of the spec at its start."
+                      description: "The spec generation when the attempt started."
                       format: "int64"
                       maximum: 9.223372036854775e+18
                       minimum: -9.223372036854775e+18
                       type: "integer"
                     request:
-                      description: "The annotation `mqtt.dunlin.io/run` at its start."
+                      description: "The `mqtt.dunlin.io/run` annotation when the attempt started."
                       type: "string"
                     startedAt:
-                      description: "Its start."
+                      description: "The start time."
                       format: "date-time"
                       type: "string"
                   required:
@@ -289,22 +289,22 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 last:
-                  description: "The newest archive that was written and read back."
+                  description: "The latest verified archive."
                   properties:
                     "at":
-                      description: "The time of its state."
+                      description: "When the state was captured."
                       format: "date-time"
                       type: "string"
                     bytes:
-                      description: "Its size."
+                      description: "The archive size."
                       maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                     name:
-                      description: "Its name in the destination. `foundedFrom.backup.at` takes it."
+                      description: "The archive name, usable in `foundedFrom.backup.at`."
                       type: "string"
                     revision:
-                      description: "The policy revision that was enforced then, short."
+                      description: "The abbreviated policy revision at that time."
                       type: "string"
                   required:
                     - "at"
@@ -313,12 +313,12 @@ spec:
                     - "revision"
                   type: "object"
                 next:
-                  description: "The time of the next backup, or of the next try after a failure."
+                  description: "The time of the next backup or retry."
                   format: "date-time"
                   type: "string"
                 observedGeneration:
                   default: -1
-                  description: "The generation of the spec that this status speaks about."
+                  description: "The generation of the spec that this status describes."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18

@@ -58,18 +58,18 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Selects messages or events with SQL, and sends them on."
+          description: "Selects messages or events with SQL and forwards the results."
           properties:
             spec:
-              description: "Which messages, and what becomes of them."
+              description: "An SQL query over messages, and its actions."
               properties:
                 actions:
-                  description: "What is done with each row. In their texts, `${name}` stands for a selected field."
+                  description: "Actions run for each result row. `${name}` expands to a selected field."
                   items:
-                    description: "What a rule does with a row: exactly one of these."
+                    description: "An action run for each result row. Exactly one field must be set."
                     properties:
                       bridge:
-                        description: "Publishes it on the far side of an MqttBridge."
+                        description: "Publishes the row to an MqttBridge's remote broker."
                         properties:
                           name:
                             description: "The name of the MqttBridge."
@@ -122,7 +122,7 @@ spec:
                             message: "set either retain or retainFrom"
                             rule: "!has(self.retain) || !has(self.retainFrom)"
                       republish:
-                        description: "Publishes it in this cluster."
+                        description: "Publishes the row in this cluster."
                         properties:
                           payload:
                             description: "The payload; default: the row as JSON."
@@ -169,7 +169,7 @@ spec:
                             message: "set either retain or retainFrom"
                             rule: "!has(self.retain) || !has(self.retainFrom)"
                       sink:
-                        description: "Writes it to an MqttSink."
+                        description: "Writes the row to an MqttSink."
                         properties:
                           body:
                             description: "HTTP: the body; default: the row as JSON, or nothing for GET and DELETE."
@@ -190,7 +190,7 @@ spec:
                             maxProperties: 32
                             type: "object"
                           "key":
-                            description: "Kafka: the record's key; default: the publisher's client identifier."
+                            description: "Kafka: the record's key; default: the publisher's client ID."
                             maxLength: 4096
                             type: "string"
                           method:
@@ -208,7 +208,7 @@ spec:
                             minLength: 1
                             type: "string"
                           path:
-                            description: "HTTP: the path and query that follow the sink's URL."
+                            description: "HTTP: the path and query appended to the sink's URL."
                             maxLength: 4096
                             type: "string"
                           statement:
@@ -231,13 +231,13 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "an action takes exactly one of sink, republish and bridge: start the next action with a dash"
+                        message: "an action requires exactly one of sink, republish and bridge: start the next action with a dash"
                         rule: "(has(self.sink) ? 1 : 0) + (has(self.republish) ? 1 : 0) + (has(self.bridge) ? 1 : 0) == 1"
                   maxItems: 16
                   minItems: 1
                   type: "array"
                 clusterRef:
-                  description: "The cluster that runs it."
+                  description: "The cluster that this resource belongs to."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -252,7 +252,7 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 deadLetterTopic:
-                  description: "The topic of refused messages; default: `dead-letter/NAME`."
+                  description: "The dead-letter topic; default: `dead-letter/NAME`."
                   maxLength: 512
                   minLength: 1
                   type: "string"
@@ -265,15 +265,15 @@ spec:
                       rule: "!self.matches('[+#]')"
                 ordered:
                   default: false
-                  description: "Whether the targets get each publisher's messages in order. One broker at a time runs an\nordered rule."
+                  description: "Whether each publisher's messages are delivered in order. An ordered rule runs on one\nbroker at a time."
                   type: "boolean"
                 queue:
                   default:
                     whenFull: "DropOldest"
-                  description: "The limits of the waiting messages."
+                  description: "Queue limits."
                   properties:
                     bytesMax:
-                      description: "The most bytes, at least 1Ki; default: 1Gi."
+                      description: "Maximum bytes, at least 1Ki; default: 1Gi."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -282,7 +282,7 @@ spec:
                           message: "must be a whole number of bytes, as in 65536, 64Ki, 10M or 1Gi"
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     messagesMax:
-                      description: "The most messages; default: 1000000."
+                      description: "Maximum messages; default: 1000000."
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"
@@ -300,21 +300,21 @@ spec:
                   minLength: 1
                   type: "string"
                 stream:
-                  description: "A stream to read, so that the rule can start in the past; default: it gets live messages."
+                  description: "A stream to read, which allows replay; default: live messages."
                   properties:
                     name:
-                      description: "The MqttStream. It must keep all topics of the query."
+                      description: "The MqttStream name. The stream must cover all topics of the query."
                       maxLength: 253
                       minLength: 1
                       type: "string"
                     start:
-                      description: "Where the rule begins: `first` (default), `new`, an age such as `-15m`, a time, or after an\nidentifier."
+                      description: "The start position: `first` (default), `new`, an age such as `-15m`, a time, or a message ID\n(exclusive)."
                       maxLength: 40
                       minLength: 1
                       type: "string"
                       x-kubernetes-validations:
                         -
-                          message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message's identifier"
+                          message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID"
                           rule: "self.matches('^(first|earliest|new|latest|[0-9]+|-([0-9]+(d|h|ms|m|s))+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[-+][0-9:]+))$')"
                   required:
                     - "name"
@@ -327,7 +327,7 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
+              description: "The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and\n`failed` resets when it restarts."
               properties:
                 conditions:
                   description: "Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit."
@@ -373,17 +373,17 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 delivered:
-                  description: "Messages that the targets took. A sink counts rows."
+                  description: "Messages that the targets accepted. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 dropped:
-                  description: "Messages that the full queue dropped."
+                  description: "Messages dropped because the queue was full."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 failed:
-                  description: "Messages that were refused for good. A sink counts rows."
+                  description: "Messages that were permanently rejected. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -391,7 +391,7 @@ spec:
                   description: "The latest error, with its time. It stays after a recovery."
                   type: "string"
                 matched:
-                  description: "Messages for which a rule's SQL gave a row."
+                  description: "Messages for which a rule's SQL returned a row."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -403,14 +403,14 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 oldestWaiting:
-                  description: "When the oldest of them arrived."
+                  description: "The arrival time of the oldest message."
                   format: "date-time"
                   type: "string"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
                 streamLag:
-                  description: "Messages of a rule's stream that it has not read yet."
+                  description: "Stream messages that the rule has not read yet."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"

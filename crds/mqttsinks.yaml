@@ -53,14 +53,14 @@ spec:
           description: "A database, Kafka or a web service that MqttRules write to."
           properties:
             spec:
-              description: "The connection to one system."
+              description: "Connection settings for an external system."
               properties:
                 batch:
                   default: {}
                   description: "A batch is written when it reaches one of these limits."
                   properties:
                     bytesMax:
-                      description: "The most bytes, from 1Ki to 64Mi; default: 4Mi."
+                      description: "Maximum bytes, 1Ki to 64Mi; default: 4Mi."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -69,7 +69,7 @@ spec:
                           message: "must be a whole number of bytes, as in 65536, 64Ki, 10M or 1Gi"
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     linger:
-                      description: "How long the first message waits for more; default: 20ms."
+                      description: "Maximum wait for a batch to fill; default: 20ms."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -78,13 +78,13 @@ spec:
                           message: "must be a duration from 0ms to 60s, as in 20ms or 1s"
                           rule: "self.matches('^[0-9]{1,5}m?s$') && duration(self) <= duration('60s')"
                     messagesMax:
-                      description: "The most messages; default: 500."
+                      description: "Maximum messages; default: 500."
                       maximum: 10000.0
                       minimum: 1.0
                       type: "integer"
                   type: "object"
                 clusterRef:
-                  description: "The cluster whose rules use it."
+                  description: "The cluster whose rules use this sink."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -99,7 +99,7 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 connectionsMax:
-                  description: "The most connections of each broker; default: 4."
+                  description: "Maximum connections per broker; default: 4."
                   maximum: 256.0
                   minimum: 1.0
                   type: "integer"
@@ -133,9 +133,9 @@ spec:
                         - "name"
                       type: "object"
                     headers:
-                      description: "More headers of each request."
+                      description: "Additional request headers."
                       items:
-                        description: "A header of a request."
+                        description: "An HTTP request header."
                         properties:
                           name:
                             description: "The header's name."
@@ -143,7 +143,7 @@ spec:
                             minLength: 1
                             type: "string"
                           secretRef:
-                            description: "Its value in a Secret; default key: `value`."
+                            description: "A value from a Secret; default key: `value`."
                             properties:
                               "key":
                                 description: "The key within the Secret."
@@ -158,7 +158,7 @@ spec:
                               - "name"
                             type: "object"
                           value:
-                            description: "Its value, if that is no secret."
+                            description: "A literal, non-sensitive value."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -167,7 +167,7 @@ spec:
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "a header takes exactly one of value and secretRef"
+                            message: "a header requires exactly one of value and secretRef"
                             rule: "has(self.value) != has(self.secretRef)"
                           -
                             message: "a header's name consists of letters, digits and - _ ."
@@ -180,15 +180,15 @@ spec:
                       type: "array"
                     jsonArray:
                       default: false
-                      description: "Whether one request carries many bodies, as a JSON array."
+                      description: "Whether to batch bodies into one request, as a JSON array."
                       type: "boolean"
                     "tls":
                       default:
                         mode: "VerifyFull"
-                      description: "TLS towards the server. It is on by default."
+                      description: "TLS settings. TLS is enabled by default."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -225,13 +225,13 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                     "url":
-                      description: "The URL. An action's path follows it. `http://` needs `tls.mode: Disable`."
+                      description: "The base URL, to which an action's path is appended. `http://` needs `tls.mode: Disable`."
                       maxLength: 1024
                       minLength: 1
                       type: "string"
@@ -282,7 +282,7 @@ spec:
                         - "ScramSha512"
                       type: "string"
                     requestBytesMax:
-                      description: "The largest produce request, from 1Ki to 64Mi; default: what Kafka accepts by default."
+                      description: "Maximum produce request size, 1Ki to 64Mi; default: Kafka's default limit."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -293,10 +293,10 @@ spec:
                     "tls":
                       default:
                         mode: "VerifyFull"
-                      description: "TLS towards the server. It is on by default."
+                      description: "TLS settings. TLS is enabled by default."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -333,10 +333,10 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
@@ -372,10 +372,10 @@ spec:
                     "tls":
                       default:
                         mode: "VerifyFull"
-                      description: "TLS towards the server. It is on by default."
+                      description: "TLS settings. TLS is enabled by default."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -412,10 +412,10 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
@@ -453,10 +453,10 @@ spec:
                     "tls":
                       default:
                         mode: "VerifyFull"
-                      description: "TLS towards the server. It is on by default."
+                      description: "TLS settings. TLS is enabled by default."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -493,10 +493,10 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
@@ -507,7 +507,7 @@ spec:
                   description: "Redis."
                   properties:
                     address:
-                      description: "`host` or `host:port`. With `cluster` or `sentinel`, several with commas between them."
+                      description: "`host` or `host:port`. With `cluster` or `sentinel`, a comma-separated list."
                       maxLength: 4096
                       minLength: 1
                       type: "string"
@@ -516,7 +516,7 @@ spec:
                           message: "must be host:port, or several with commas, as in a:9092,b:9092"
                           rule: "self.matches('^(([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?(, *|$))+$')"
                     cluster:
-                      description: "Whether the addresses are those of nodes of a Redis Cluster."
+                      description: "Whether `address` lists Redis Cluster nodes."
                       type: "boolean"
                     credentialsSecretRef:
                       description: "A Secret with `password` and optionally `username`, or with `tls.crt` and `tls.key`."
@@ -531,12 +531,12 @@ spec:
                       type: "object"
                     database:
                       default: 0
-                      description: "The number of the database."
+                      description: "The database number."
                       maximum: 65535.0
                       minimum: 0.0
                       type: "integer"
                     sentinel:
-                      description: "With this, the addresses are those of Sentinels."
+                      description: "Enables Redis Sentinel; `address` then lists the Sentinels."
                       properties:
                         credentialsSecretRef:
                           description: "A Secret with the Sentinels' `password`, and optionally `username`; default: no login."
@@ -560,10 +560,10 @@ spec:
                     "tls":
                       default:
                         mode: "VerifyFull"
-                      description: "TLS towards the server. It is on by default."
+                      description: "TLS settings. TLS is enabled by default."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -600,23 +600,23 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                   required:
                     - "address"
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "a Redis Cluster takes no sentinel, and only database 0"
+                      message: "a Redis Cluster supports no sentinel, and only database 0"
                       rule: "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)"
                     -
                       message: "several addresses need cluster or sentinel"
                       rule: "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')"
                 timeout:
-                  description: "How long the system may take to connect or answer; default: 15s."
+                  description: "The connect and request timeout; default: 15s."
                   maxLength: 32
                   minLength: 1
                   type: "string"
@@ -629,12 +629,12 @@ spec:
               type: "object"
               x-kubernetes-validations:
                 -
-                  message: "a sink takes exactly one of postgresql, mysql, redis, kafka and http"
+                  message: "a sink requires exactly one of postgresql, mysql, redis, kafka and http"
                   rule: "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1"
             status:
               default:
                 observedGeneration: -1
-              description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
+              description: "The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and\n`failed` resets when it restarts."
               properties:
                 conditions:
                   description: "Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit."
@@ -680,17 +680,17 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 delivered:
-                  description: "Messages that the targets took. A sink counts rows."
+                  description: "Messages that the targets accepted. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 dropped:
-                  description: "Messages that the full queue dropped."
+                  description: "Messages dropped because the queue was full."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 failed:
-                  description: "Messages that were refused for good. A sink counts rows."
+                  description: "Messages that were permanently rejected. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -698,7 +698,7 @@ spec:
                   description: "The latest error, with its time. It stays after a recovery."
                   type: "string"
                 matched:
-                  description: "Messages for which a rule's SQL gave a row."
+                  description: "Messages for which a rule's SQL returned a row."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -710,14 +710,14 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 oldestWaiting:
-                  description: "When the oldest of them arrived."
+                  description: "The arrival time of the oldest message."
                   format: "date-time"
                   type: "string"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
                 streamLag:
-                  description: "Messages of a rule's stream that it has not read yet."
+                  description: "Stream messages that the rule has not read yet."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"

@@ -46,21 +46,21 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "An identity of MQTT clients, with its credentials, groups and limits."
+          description: "An MQTT client identity, with its credentials, groups and quotas."
           properties:
             spec:
-              description: "An identity of MQTT clients."
+              description: "An MQTT client identity."
               properties:
                 authentication:
                   default:
                     password: {}
-                  description: "How its clients prove who they are; default: a generated password."
+                  description: "The authentication method; default: a generated password."
                   properties:
                     password:
-                      description: "By a password."
+                      description: "Password authentication."
                       properties:
                         hashSecretRef:
-                          description: "As `secretRef`, for a password of which only the hash is known: bcrypt, Argon2, PBKDF2, or\nMosquitto's `$7$` and `$6$`. The user's own Secret then holds no password."
+                          description: "Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, or Mosquitto's `$7$` and\n`$6$`. The user's Secret then contains no password."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -75,10 +75,10 @@ spec:
                             - "name"
                           type: "object"
                         scram:
-                          description: "Whether clients may also prove the password by SCRAM-SHA-256 (MQTT 5.0), without sending it. The\nbrokers then hold a credential from which a weak password is guessed faster than from a hash."
+                          description: "Also allows SCRAM-SHA-256 (MQTT 5.0), which does not transmit the password. Weak passwords\nare faster to crack from the stored SCRAM credential than from a hash."
                           type: "boolean"
                         secretRef:
-                          description: "Where the password stands; the key's default is `password`. The Secret needs the label\n`mqtt.dunlin.io/watch=true`."
+                          description: "A Secret with the password; default key: `password`. It needs the label\n`mqtt.dunlin.io/watch=true`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -95,16 +95,16 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "password takes secretRef or hashSecretRef, not both: leave one out"
+                          message: "password accepts secretRef or hashSecretRef, not both: remove one"
                           rule: "!has(self.hashSecretRef) || !has(self.secretRef)"
                         -
                           message: "scram needs the password itself: use secretRef in place of hashSecretRef"
                           rule: "!has(self.hashSecretRef) || !has(self.scram) || !self.scram"
                     "x509":
-                      description: "By a client certificate."
+                      description: "Client certificate authentication."
                       properties:
                         csrSecretRef:
-                          description: "Where a certificate signing request stands; the key's default is `tls.csr`. The device\nkeeps its private key, and the user's Secret holds none. The Secret with the request needs the\nlabel `mqtt.dunlin.io/watch=true`."
+                          description: "A Secret with a certificate signing request; default key: `tls.csr`. It needs the label\n`mqtt.dunlin.io/watch=true`. The private key stays on the device."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -138,7 +138,7 @@ spec:
                             - "name"
                           type: "object"
                         keyAlgorithm:
-                          description: "The kind and size of a key that an issuer certifies."
+                          description: "A certificate's key algorithm and size."
                           enum:
                             - "EcdsaP256"
                             - "EcdsaP384"
@@ -149,7 +149,7 @@ spec:
                           type: "string"
                         lifetime:
                           default: "2160h"
-                          description: "How long the certificate lives; it is renewed after two thirds."
+                          description: "The certificate lifetime. Renewal is at two thirds of it."
                           maxLength: 32
                           minLength: 1
                           type: "string"
@@ -160,33 +160,33 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or leave keyAlgorithm out"
+                          message: "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or remove keyAlgorithm"
                           rule: "!has(self.keyAlgorithm) || has(self.issuerRef) && !has(self.csrSecretRef)"
                         -
-                          message: "the operator makes no RSA keys: make the key yourself, and name its request in csrSecretRef"
+                          message: "the operator does not generate RSA keys: generate the key yourself, and provide its CSR in csrSecretRef"
                           rule: "!has(self.keyAlgorithm) || !(self.keyAlgorithm in ['Rsa2048', 'Rsa3072', 'Rsa4096'])"
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "authentication takes exactly one of password and x509: set one and leave the other out"
+                      message: "authentication requires exactly one of password and x509"
                       rule: "has(self.password) != has(self.x509)"
                 clientIDs:
-                  description: "The client ids that it may take, each literal or with one trailing `*`; default: any."
+                  description: "Allowed client IDs, each literal or with one trailing `*`; default: any."
                   items:
                     maxLength: 256
                     minLength: 1
                     type: "string"
                     x-kubernetes-validations:
                       -
-                        message: "a client id must not contain control characters"
+                        message: "a client ID must not contain control characters"
                         rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       -
-                        message: "in a client id * stands only at the end, for any continuation"
+                        message: "a client ID may contain the wildcard * only at the end"
                         rule: "!self.matches('\\\\*.')"
                   maxItems: 64
                   type: "array"
                 clusterRef:
-                  description: "The cluster that knows this user."
+                  description: "The cluster that this user belongs to."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -201,7 +201,7 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 groups:
-                  description: "Groups that it belongs to."
+                  description: "The user's groups."
                   items:
                     maxLength: 63
                     minLength: 1
@@ -215,10 +215,10 @@ spec:
                   x-kubernetes-list-type: "set"
                 quotas:
                   default: {}
-                  description: "Limits of its clients."
+                  description: "Connection and rate limits."
                   properties:
                     bytesPerSecond:
-                      description: "How many bytes each of its connections may publish each second; further ones wait. A packet\nthat would wait for more than 30 seconds is refused with 0x95 (Packet too large)."
+                      description: "Byte rate limit per connection; excess data is delayed. A packet that would wait over 30\nseconds is rejected with 0x95 (Packet too large)."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -227,22 +227,22 @@ spec:
                           message: "must be a whole number of bytes, as in 65536, 64Ki, 10M or 1Gi"
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     connections:
-                      description: "How many connections with different client ids it may have to each broker; one more is\nrefused with 0x97 (Quota exceeded). Counts those made since it was set."
+                      description: "Maximum connections with distinct client IDs per broker; more are rejected with 0x97 (Quota\nexceeded). Counts only connections opened since it was set."
                       maximum: 10000000.0
                       minimum: 1.0
                       type: "integer"
                     publishesPerSecond:
-                      description: "How many messages each of its connections may publish each second; further ones wait."
+                      description: "Message rate limit per connection; excess messages are delayed."
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"
                   type: "object"
                 suspended:
                   default: false
-                  description: "Whether its clients are refused and disconnected. Their durable sessions end, with all that waits in\nthem; credentials and rules stay."
+                  description: "Disconnects and rejects the user's clients, and deletes their durable sessions and queued\nmessages. Credentials and ACLs are kept."
                   type: "boolean"
                 username:
-                  description: "The name that clients give; default: the object's name."
+                  description: "The MQTT username; default: the object's name."
                   maxLength: 128
                   minLength: 1
                   type: "string"
@@ -251,10 +251,10 @@ spec:
                       message: "username must not contain control characters"
                       rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                     -
-                      message: "username must not contain + or #, which are wildcards where a rule says %u"
+                      message: "username must not contain + or #, which would be wildcards in a rule with %u"
                       rule: "!self.contains('+') && !self.contains('#')"
                     -
-                      message: "usernames that start with dunlin: or $ are the system's own: choose another"
+                      message: "usernames that start with dunlin: or $ are reserved: choose another"
                       rule: "!self.startsWith('dunlin:') && !self.startsWith('$')"
               required:
                 - "clusterRef"
@@ -266,17 +266,17 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "What is true of a user now."
+              description: "The observed state of an MqttUser."
               properties:
                 certificate:
                   description: "The certificate in the Secret."
                   properties:
                     notAfter:
-                      description: "When it ends."
+                      description: "The expiry time."
                       format: "date-time"
                       type: "string"
                     notBefore:
-                      description: "When it begins."
+                      description: "The start of the validity period."
                       format: "date-time"
                       type: "string"
                     serialNumber:
@@ -323,16 +323,16 @@ spec:
                   x-kubernetes-list-type: "map"
                 observedGeneration:
                   default: -1
-                  description: "The generation of the spec that this status speaks about."
+                  description: "The generation of the spec that this status describes."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 revision:
-                  description: "The policy revision that first held this generation, short."
+                  description: "The abbreviated policy revision that first included this generation."
                   type: "string"
                 secretName:
-                  description: "The Secret with what a client needs to connect."
+                  description: "The Secret with the client's connection details and credentials."
                   type: "string"
               type: "object"
           required:
@@ -341,7 +341,7 @@ spec:
           type: "object"
           x-kubernetes-validations:
             -
-              message: "metadata.name must have at most 63 characters: a Secret is named after it; a longer name of the user goes into spec.username"
+              message: "metadata.name must have at most 63 characters: a Secret is named after it; set spec.username for a longer username"
               rule: "self.metadata.name.size() <= 63"
       served: true
       storage: true

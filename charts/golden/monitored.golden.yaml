@@ -62,7 +62,7 @@ data:
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":12},"id":9,"targets":[{"expr":"sum by (controller, reason) (rate(mqtt_operator_reconcile_errors_total{namespace=\"$operator_namespace\"}[$__rate_interval]))","legendFormat":"{{controller}}: {{reason}}","refId":"A"}],"title":"Reconcile errors","type":"timeseries"},
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":12},"id":10,"targets":[{"expr":"sum by (kind) (rate(mqtt_operator_writes_total{namespace=\"$operator_namespace\"}[$__rate_interval]))","legendFormat":"{{kind}}","refId":"A"}],"title":"Writes","type":"timeseries"},
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":20},"id":11,"targets":[{"expr":"sum by (kind) (mqtt_operator_objects{namespace=\"$operator_namespace\"})","legendFormat":"{{kind}}","refId":"A"}],"title":"Objects","type":"timeseries"},
-    {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":20},"id":12,"targets":[{"expr":"histogram_quantile(0.99, sum by (le) (rate(mqtt_operator_policy_push_seconds_bucket{namespace=\"$operator_namespace\"}[$__rate_interval])))","legendFormat":"push","refId":"A"}],"title":"Time to enforce rights, 99th percentile","type":"timeseries"},
+    {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":20},"id":12,"targets":[{"expr":"histogram_quantile(0.99, sum by (le) (rate(mqtt_operator_policy_push_seconds_bucket{namespace=\"$operator_namespace\"}[$__rate_interval])))","legendFormat":"push","refId":"A"}],"title":"Time to enforce ACLs, 99th percentile","type":"timeseries"},
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"fieldConfig":{"defaults":{"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":20},"id":13,"targets":[{"expr":"sum by (change) (rate(mqtt_operator_policy_records_sent_total{namespace=\"$operator_namespace\"}[$__rate_interval]))","legendFormat":"{{change}}","refId":"A"}],"title":"Policy records sent","type":"timeseries"}],"refresh":"30s","schemaVersion":39,"tags":["dunlin"],"templating":{"list":[{"name":"datasource","query":"prometheus","type":"datasource"},
     {"datasource":{"type":"prometheus","uid":"${datasource}"},"name":"operator_namespace","query":"label_values(mqtt_operator_leader, namespace)","refresh":2,"regex":"","sort":1,"type":"query"}]},"time":{"from":"now-3h","to":"now"},"title":"Dunlin / Operator","uid":"dunlin-operator"}
 ---
@@ -541,11 +541,11 @@ spec:
     rules:
     - alert: MqttOperatorDown
       annotations:
-        description: 'Namespace dunlin-system: No operator leads, so rights are not
-          updated and certificates are not renewed.'
+        description: 'Namespace dunlin-system: No operator is the leader, so ACLs are
+          not updated and certificates are not renewed.'
         runbook_url: https://wiki.example/mqtt#mqttoperatordown
-        summary: No operator leads, so rights are not updated and certificates are not
-          renewed.
+        summary: No operator is the leader, so ACLs are not updated and certificates
+          are not renewed.
       expr: absent(mqtt_operator_leader{namespace="dunlin-system"} == 1)
       for: 300s
       labels:

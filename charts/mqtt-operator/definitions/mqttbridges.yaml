@@ -54,13 +54,13 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Carries messages to and from another broker."
+          description: "Forwards messages to and from a remote broker."
           properties:
             spec:
-              description: "The connection to another broker."
+              description: "A bridge to a remote broker."
               properties:
                 clusterRef:
-                  description: "The cluster that runs it."
+                  description: "The cluster that this resource belongs to."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -75,7 +75,7 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 deadLetterTopic:
-                  description: "The topic of refused messages; default: `dead-letter/NAME`."
+                  description: "The dead-letter topic; default: `dead-letter/NAME`."
                   maxLength: 512
                   minLength: 1
                   type: "string"
@@ -87,13 +87,13 @@ spec:
                       message: "a topic to publish to must not contain + or #"
                       rule: "!self.matches('[+#]')"
                 dropWhileDisconnected:
-                  description: "Whether outgoing messages are dropped while there is no connection. Those of rules still wait."
+                  description: "Whether outgoing messages are dropped while disconnected. Messages from rules stay\nqueued."
                   type: "boolean"
                 forwardState:
-                  description: "Whether an outgoing topic that matches the state's topic carries the `1` of each connection."
+                  description: "Whether the state `1` is forwarded on connect if an outgoing filter matches its topic."
                   type: "boolean"
                 notificationTopic:
-                  description: "The topic of that state; default: `$SYS/broker/connection/CLIENT_ID/state`."
+                  description: "The connection state topic; default: `$SYS/broker/connection/CLIENT_ID/state`."
                   maxLength: 512
                   minLength: 1
                   type: "string"
@@ -106,7 +106,7 @@ spec:
                       rule: "!self.matches('[+#]')"
                 notifications:
                   default: "Local"
-                  description: "Where the state of the link is published, as a retained `1` or `0`."
+                  description: "Where the connection state is published, as a retained `1` or `0`."
                   enum:
                     - "Local"
                     - "Both"
@@ -115,10 +115,10 @@ spec:
                 queue:
                   default:
                     whenFull: "DropOldest"
-                  description: "The limits of the waiting messages."
+                  description: "Queue limits."
                   properties:
                     bytesMax:
-                      description: "The most bytes, at least 1Ki; default: 1Gi."
+                      description: "Maximum bytes, at least 1Ki; default: 1Gi."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -127,7 +127,7 @@ spec:
                           message: "must be a whole number of bytes, as in 65536, 64Ki, 10M or 1Gi"
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     messagesMax:
-                      description: "The most messages; default: 1000000."
+                      description: "Maximum messages; default: 1000000."
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"
@@ -140,10 +140,10 @@ spec:
                       type: "string"
                   type: "object"
                 remote:
-                  description: "The far side."
+                  description: "The remote broker."
                   properties:
                     address:
-                      description: "Its URL, with the scheme mqtt, mqtts, ws or wss."
+                      description: "The broker URL, with scheme mqtt, mqtts, ws or wss."
                       maxLength: 1024
                       minLength: 1
                       type: "string"
@@ -152,16 +152,16 @@ spec:
                           message: "must be an mqtt, mqtts, ws or wss URL without credentials, as in mqtts://broker.example:8883"
                           rule: "self.matches('^(mqtt|ws)s?://[^/?@ ]+(/[!-~]*)?$')"
                     alpn:
-                      description: "The ALPN protocol; default: that of the profile, or none."
+                      description: "The ALPN protocol; default: the profile's, if any."
                       maxLength: 255
                       minLength: 1
                       type: "string"
                     cleanStart:
                       default: false
-                      description: "Whether the far side starts a new session at each connection."
+                      description: "Whether each connection starts a new remote session."
                       type: "boolean"
                     clientID:
-                      description: "The client identifier. For Azure IoT Hub it is the device's. By default it is made from the\nnames of cluster and bridge."
+                      description: "The client ID (Azure IoT Hub: the device ID); default: derived from the cluster and bridge\nnames."
                       maxLength: 256
                       minLength: 1
                       type: "string"
@@ -189,7 +189,7 @@ spec:
                       maxItems: 15
                       type: "array"
                     inflightMax:
-                      description: "The most unacknowledged outgoing messages; default: what the far side or the profile allows."
+                      description: "Maximum in-flight outgoing messages; default: the remote broker's or profile's limit."
                       maximum: 65535.0
                       minimum: 1.0
                       type: "integer"
@@ -206,7 +206,7 @@ spec:
                       description: "Whether outgoing messages keep RETAIN; default: true."
                       type: "boolean"
                     packetBytesMax:
-                      description: "The largest packet that is sent; default: what the far side or the profile allows."
+                      description: "Maximum outgoing packet size; default: the remote broker's or profile's limit."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -215,20 +215,20 @@ spec:
                           message: "must be a whole number of bytes, as in 65536, 64Ki, 10M or 1Gi"
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     policyName:
-                      description: "AzureIotHub: the shared access policy, if the key is not the device's own."
+                      description: "AzureIotHub: the shared access policy; omit for a device key."
                       maxLength: 64
                       minLength: 1
                       type: "string"
                     profile:
                       default: "Generic"
-                      description: "The limits and the login of a known service."
+                      description: "Preset limits and authentication for a cloud service."
                       enum:
                         - "Generic"
                         - "AwsIotCore"
                         - "AzureIotHub"
                       type: "string"
                     protocol:
-                      description: "A version of MQTT."
+                      description: "An MQTT protocol version."
                       enum:
                         - "V31"
                         - "V311"
@@ -241,10 +241,10 @@ spec:
                       type: "string"
                     roundRobin:
                       default: false
-                      description: "Whether all addresses are equal. Otherwise `address` is preferred."
+                      description: "Whether all addresses have equal priority. Otherwise `address` is preferred."
                       type: "boolean"
                     sessionExpiry:
-                      description: "V5: how long the far side keeps the session; default: for ever, or 0s with `cleanStart`."
+                      description: "V5: the Session Expiry Interval; default: unlimited, or 0s with `cleanStart`."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -258,7 +258,7 @@ spec:
                       description: "TLS for mqtts and wss addresses."
                       properties:
                         caSecretRef:
-                          description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                          description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -295,10 +295,10 @@ spec:
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                          message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                           rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                         -
-                          message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                          message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                           rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                     tryPrivate:
                       description: "V31 and V311: whether Mosquitto's bridge flag is tried first; default: true."
@@ -314,31 +314,31 @@ spec:
                       message: "policyName needs profile AzureIotHub"
                       rule: "!has(self.policyName) || self.profile == 'AzureIotHub'"
                     -
-                      message: "Azure IoT Hub needs the device's name: set clientID"
+                      message: "Azure IoT Hub needs the device ID: set clientID"
                       rule: "self.profile != 'AzureIotHub' || has(self.clientID)"
                     -
-                      message: "Azure IoT Hub speaks only V311: remove protocol"
+                      message: "Azure IoT Hub supports only V311: remove protocol"
                       rule: "self.profile != 'AzureIotHub' || !has(self.protocol) || self.protocol == 'V311'"
                     -
-                      message: "the address asks for TLS: remove tls.mode Disable, or use mqtt:// or ws://"
+                      message: "the address requires TLS: remove tls.mode Disable, or use mqtt:// or ws://"
                       rule: "self.tls.mode != 'Disable' || !self.address.matches('^(mqtts|wss)://')"
                 resendRetained:
-                  description: "Whether the retained messages go out again when the far side has lost the session."
+                  description: "Whether retained messages are resent when the remote broker has lost the session."
                   type: "boolean"
                 topics:
-                  description: "What crosses the bridge. A bridge that only rules use needs none."
+                  description: "Topic mappings. A bridge used only by rules needs none."
                   items:
-                    description: "Messages that cross. Each loses one side's prefix and gains the other's."
+                    description: "A topic mapping. Forwarding replaces the source prefix with the destination prefix."
                     properties:
                       direction:
-                        description: "Which way they go. Default: `Out`."
+                        description: "The forwarding direction. Default: `Out`."
                         enum:
                           - "Out"
                           - "In"
                           - "Both"
                         type: "string"
                       filter:
-                        description: "The topic filter after the prefix. If it is empty, the two prefixes are whole topics."
+                        description: "The topic filter after the prefix. If empty, the prefixes are complete topics."
                         maxLength: 512
                         type: "string"
                         x-kubernetes-validations:
@@ -350,12 +350,12 @@ spec:
                         maxLength: 512
                         type: "string"
                       "qos":
-                        description: "The highest QoS on the link; default: 1."
+                        description: "Maximum QoS over the bridge; default: 1."
                         maximum: 2.0
                         minimum: 0.0
                         type: "integer"
                       remotePrefix:
-                        description: "The prefix on the far side."
+                        description: "The prefix on the remote broker."
                         maxLength: 512
                         type: "string"
                     required:
@@ -365,7 +365,7 @@ spec:
                   minItems: 0
                   type: "array"
                 will:
-                  description: "The will on the far side."
+                  description: "The will on the remote broker."
                   properties:
                     payload:
                       default: ""
@@ -383,7 +383,7 @@ spec:
                       description: "The RETAIN flag."
                       type: "boolean"
                     topic:
-                      description: "The topic on the far side."
+                      description: "The topic on the remote broker."
                       maxLength: 512
                       minLength: 1
                       type: "string"
@@ -403,12 +403,12 @@ spec:
               type: "object"
               x-kubernetes-validations:
                 -
-                  message: "notifications Both needs the will for itself: leave will out, or use Local"
+                  message: "notifications Both uses the connection's will: remove will, or use Local"
                   rule: "!has(self.will) || self.notifications != 'Both'"
             status:
               default:
                 observedGeneration: -1
-              description: "The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`\nstarts at 0 when it restarts."
+              description: "The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and\n`failed` resets when it restarts."
               properties:
                 conditions:
                   description: "Ready, Compiled, Running and Connected. Rules and bridges add QueueHasRoom and QueuesFit."
@@ -454,17 +454,17 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 delivered:
-                  description: "Messages that the targets took. A sink counts rows."
+                  description: "Messages that the targets accepted. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 dropped:
-                  description: "Messages that the full queue dropped."
+                  description: "Messages dropped because the queue was full."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 failed:
-                  description: "Messages that were refused for good. A sink counts rows."
+                  description: "Messages that were permanently rejected. A sink counts rows."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -472,7 +472,7 @@ spec:
                   description: "The latest error, with its time. It stays after a recovery."
                   type: "string"
                 matched:
-                  description: "Messages for which a rule's SQL gave a row."
+                  description: "Messages for which a rule's SQL returned a row."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -484,14 +484,14 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 oldestWaiting:
-                  description: "When the oldest of them arrived."
+                  description: "The arrival time of the oldest message."
                   format: "date-time"
                   type: "string"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
                 streamLag:
-                  description: "Messages of a rule's stream that it has not read yet."
+                  description: "Stream messages that the rule has not read yet."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"

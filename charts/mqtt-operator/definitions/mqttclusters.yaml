@@ -55,18 +55,18 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "A cluster of MQTT brokers: replicated, encrypted, with rights from MqttUser and MqttAcl."
+          description: "A replicated, encrypted MQTT broker cluster, with access control by MqttUser and MqttAcl."
           properties:
             spec:
               description: "A cluster of MQTT brokers."
               properties:
                 authentication:
-                  description: "Sources of identity, asked in this order after the cluster's own users. Their Secrets need\nthe label `mqtt.dunlin.io/watch=true`."
+                  description: "Identity providers, queried in order after the built-in users. Their Secrets need the label\n`mqtt.dunlin.io/watch=true`."
                   items:
-                    description: "A source of identity. It has exactly one kind."
+                    description: "An external identity provider. Exactly one provider type must be set."
                     properties:
                       cache:
-                        description: "How long an answer is kept; default: 60s."
+                        description: "How long a response is cached; default: 60s."
                         maxLength: 32
                         minLength: 1
                         type: "string"
@@ -75,12 +75,12 @@ spec:
                             message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
                             rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
                       cacheEntriesMax:
-                        description: "How many answers each broker keeps; default: 100,000."
+                        description: "Maximum cached responses per broker; default: 100,000."
                         maximum: 10000000.0
                         minimum: 1.0
                         type: "integer"
                       certificates:
-                        description: "Client certificates of your own CA."
+                        description: "Client certificates issued by an external CA."
                         properties:
                           caSecretRef:
                             description: "The CA's certificates in PEM; default key: `ca.crt`."
@@ -98,7 +98,7 @@ spec:
                               - "name"
                             type: "object"
                           crlRefresh:
-                            description: "The longest time between two fetches of a list; default: 1h."
+                            description: "Maximum interval between CRL downloads; default: 1h."
                             maxLength: 32
                             minLength: 1
                             type: "string"
@@ -107,7 +107,7 @@ spec:
                                 message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
                                 rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
                           crlSecretRef:
-                            description: "The CA's revocation lists in PEM or DER; default key: `ca.crl`."
+                            description: "The CA's CRLs in PEM or DER; default key: `ca.crl`."
                             properties:
                               "key":
                                 description: "The key within the Secret."
@@ -122,7 +122,7 @@ spec:
                               - "name"
                             type: "object"
                           crlURLs:
-                            description: "Where brokers fetch revocation lists. Who signs them must be in `caSecretRef`."
+                            description: "CRL download URLs. The CRL issuers must be in `caSecretRef`."
                             items:
                               maxLength: 1024
                               minLength: 1
@@ -134,7 +134,7 @@ spec:
                             maxItems: 16
                             type: "array"
                           groups:
-                            description: "Groups that every holder of a certificate has, beside the source's `groups`."
+                            description: "Groups assigned to every certificate holder, in addition to the provider's `groups`."
                             items:
                               maxLength: 256
                               minLength: 1
@@ -146,10 +146,10 @@ spec:
                             maxItems: 32
                             type: "array"
                           identity:
-                            description: "Takes the user name from a Subject Alternative Name, or from one of several Common Names."
+                            description: "Takes the username from a Subject Alternative Name, or from one of several Common Names."
                             properties:
                               field:
-                                description: "The kind of name. If the certificate has several, the first that matches `pattern` is used."
+                                description: "The certificate field. Of several values, the first that matches `pattern` is used."
                                 enum:
                                   - "CommonName"
                                   - "LastCommonName"
@@ -158,7 +158,7 @@ spec:
                                   - "Email"
                                 type: "string"
                               pattern:
-                                description: "The form of the name, with one `*` for the part that becomes the user name, such as\n`spiffe://example.org/device/*`; default: `*`, the whole name."
+                                description: "A pattern with one `*` that captures the username, such as `spiffe://example.org/device/*`;\ndefault: `*`, the whole value."
                                 maxLength: 2048
                                 minLength: 1
                                 type: "string"
@@ -166,7 +166,7 @@ spec:
                               - "field"
                             type: "object"
                           issuerRef:
-                            description: "The cert-manager issuer of this CA, which MqttUsers may then name in `x509.issuerRef`. The source admits only\nthose users, each with its own key, and no other holder of a certificate."
+                            description: "This CA's cert-manager issuer, for use in an MqttUser's `x509.issuerRef`. The provider then\naccepts only those users, each with its own key."
                             properties:
                               group:
                                 description: "The API group of the issuer; default: cert-manager.io."
@@ -188,12 +188,12 @@ spec:
                             description: "The CA's OCSP responder."
                             properties:
                               cacheEntriesMax:
-                                description: "How many certificates each broker watches; default: 100,000."
+                                description: "Maximum tracked certificates per broker; default: 100,000."
                                 maximum: 10000000.0
                                 minimum: 1.0
                                 type: "integer"
                               refresh:
-                                description: "The longest time between two questions about a certificate; default: 24h."
+                                description: "Maximum interval between checks of a certificate; default: 24h."
                                 maxLength: 32
                                 minLength: 1
                                 type: "string"
@@ -202,12 +202,12 @@ spec:
                                     message: "must be a duration of whole seconds from 1s to 604800s, as in 30s or 1m"
                                     rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('604800s')"
                               requestsPerSecond:
-                                description: "How many questions each broker asks in a second at most; default: 20."
+                                description: "Maximum requests per second per broker; default: 20."
                                 maximum: 1000.0
                                 minimum: 1.0
                                 type: "integer"
                               "url":
-                                description: "The responder."
+                                description: "The OCSP responder URL."
                                 maxLength: 1024
                                 minLength: 1
                                 type: "string"
@@ -216,21 +216,21 @@ spec:
                                     message: "must be a URL without credentials, as in https://login.example/mqtt"
                                     rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                               urlFromCertificate:
-                                description: "Whether a responder that a verified certificate names is asked in place of `url`. Default: `false`."
+                                description: "Whether the responder URL in a verified certificate overrides `url`. Default: `false`."
                                 type: "boolean"
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "name the responder in url, or set urlFromCertificate"
+                                message: "specify the responder in url, or set urlFromCertificate"
                                 rule: "has(self.url) || (has(self.urlFromCertificate) && self.urlFromCertificate)"
                           usernameFrom:
-                            description: "The part of the certificate that is the user name. Default: `CommonName`."
+                            description: "The certificate field used as the username. Default: `CommonName`."
                             enum:
                               - "CommonName"
                               - "Subject"
                             type: "string"
                           whenStale:
-                            description: "What a revocation list past its next update means."
+                            description: "Handling of a CRL past its next update."
                             enum:
                               - "Keep"
                               - "Refuse"
@@ -240,16 +240,16 @@ spec:
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "crlRefresh is about crlURLs: set those too, or leave it out"
+                            message: "crlRefresh requires crlURLs: set them, or remove crlRefresh"
                             rule: "!has(self.crlRefresh) || has(self.crlURLs)"
                           -
-                            message: "whenStale is about revocation lists: set crlURLs or crlSecretRef, or leave it out"
+                            message: "whenStale requires a CRL: set crlURLs or crlSecretRef, or remove whenStale"
                             rule: "!has(self.whenStale) || has(self.crlURLs) || has(self.crlSecretRef)"
                       continueOnRefusal:
-                        description: "Whether the next source is asked after a refusal or a failure. Default: `false`."
+                        description: "Whether to try the next provider after a rejection or error. Default: `false`."
                         type: "boolean"
                       grace:
-                        description: "How long connected users stay while the source is down; default: 1h."
+                        description: "How long clients stay connected during a provider outage; default: 1h."
                         maxLength: 32
                         minLength: 1
                         type: "string"
@@ -258,7 +258,7 @@ spec:
                             message: "must be a duration of whole seconds from 0s to 604800s, as in 30s or 1m"
                             rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('604800s')"
                       groups:
-                        description: "Groups that every user of this source has."
+                        description: "Groups assigned to every user of this provider."
                         items:
                           maxLength: 256
                           minLength: 1
@@ -273,7 +273,7 @@ spec:
                         description: "A web service that checks passwords."
                         properties:
                           aclURL:
-                            description: "For mosquitto-go-auth: the URL that decides about each topic that no rule allows."
+                            description: "For mosquitto-go-auth: the URL that authorises topics that no ACL allows."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -297,9 +297,9 @@ spec:
                               - "name"
                             type: "object"
                           headers:
-                            description: "More headers of each request."
+                            description: "Additional request headers."
                             items:
-                              description: "A header of a request."
+                              description: "An HTTP request header."
                               properties:
                                 name:
                                   description: "The header's name."
@@ -307,7 +307,7 @@ spec:
                                   minLength: 1
                                   type: "string"
                                 secretRef:
-                                  description: "Its value in a Secret; default key: `value`."
+                                  description: "A value from a Secret; default key: `value`."
                                   properties:
                                     "key":
                                       description: "The key within the Secret."
@@ -322,7 +322,7 @@ spec:
                                     - "name"
                                   type: "object"
                                 value:
-                                  description: "Its value, if that is no secret."
+                                  description: "A literal, non-sensitive value."
                                   maxLength: 1024
                                   minLength: 1
                                   type: "string"
@@ -331,7 +331,7 @@ spec:
                               type: "object"
                               x-kubernetes-validations:
                                 -
-                                  message: "a header takes exactly one of value and secretRef"
+                                  message: "a header requires exactly one of value and secretRef"
                                   rule: "has(self.value) != has(self.secretRef)"
                                 -
                                   message: "a header's name consists of letters, digits and - _ ."
@@ -345,13 +345,13 @@ spec:
                               - "name"
                             x-kubernetes-list-type: "map"
                           request:
-                            description: "The form of the request. Default: `Json`."
+                            description: "The request format. Default: `Json`."
                             enum:
                               - "Json"
                               - "Form"
                             type: "string"
                           response:
-                            description: "The form of the response. Default: `Identity`."
+                            description: "The response format. Default: `Identity`."
                             enum:
                               - "Identity"
                               - "Status"
@@ -368,10 +368,10 @@ spec:
                                 message: "must be a URL without credentials, as in https://login.example/mqtt"
                                 rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                           "tls":
-                            description: "TLS towards the service."
+                            description: "TLS settings for the connection."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -407,13 +407,13 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           "url":
-                            description: "The URL that gets a POST for a login."
+                            description: "The URL to which logins are POSTed."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -435,16 +435,16 @@ spec:
                             description: "Whether a token without `exp` is accepted. Default: `false`."
                             type: "boolean"
                           audience:
-                            description: "An `aud` of the tokens. Required unless the keys are in a Secret."
+                            description: "The expected `aud` claim. Required unless the keys are in a Secret."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
                           groupsClaim:
-                            description: "The claim with the groups; default: `groups`; empty: none."
+                            description: "The groups claim; default: `groups`; empty: none."
                             maxLength: 256
                             type: "string"
                           issuer:
-                            description: "The `iss` of the tokens. Required unless the keys are in a Secret."
+                            description: "The expected `iss` claim. Required unless the keys are in a Secret."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
@@ -473,7 +473,7 @@ spec:
                                 message: "must be a URL without credentials, as in https://login.example/mqtt"
                                 rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                           keysRefresh:
-                            description: "The age at which keys are fetched again; default: 5m."
+                            description: "The key refresh interval; default: 5m."
                             maxLength: 32
                             minLength: 1
                             type: "string"
@@ -482,7 +482,7 @@ spec:
                                 message: "must be a duration of whole seconds from 1s to 86400s, as in 30s or 1m"
                                 rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('86400s')"
                           leeway:
-                            description: "How far `nbf` may lie in the future; default: 30s."
+                            description: "The clock skew allowed for `nbf`; default: 30s."
                             maxLength: 32
                             minLength: 1
                             type: "string"
@@ -491,10 +491,10 @@ spec:
                                 message: "must be a duration of whole seconds from 0s to 600s, as in 30s or 1m"
                                 rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('600s')"
                           service:
-                            description: "For mosquitto-go-auth: a web service that gets the token as `Authorization: Bearer`, and must\naccept it. Without keys and issuer, only this service checks a token."
+                            description: "For mosquitto-go-auth: a web service that must accept the token, sent as `Authorization:\nBearer`. Without keys or an issuer, this is the only verification."
                             properties:
                               aclURL:
-                                description: "For mosquitto-go-auth: the URL that decides about each topic that no rule allows."
+                                description: "For mosquitto-go-auth: the URL that authorises topics that no ACL allows."
                                 maxLength: 1024
                                 minLength: 1
                                 type: "string"
@@ -518,9 +518,9 @@ spec:
                                   - "name"
                                 type: "object"
                               headers:
-                                description: "More headers of each request."
+                                description: "Additional request headers."
                                 items:
-                                  description: "A header of a request."
+                                  description: "An HTTP request header."
                                   properties:
                                     name:
                                       description: "The header's name."
@@ -528,7 +528,7 @@ spec:
                                       minLength: 1
                                       type: "string"
                                     secretRef:
-                                      description: "Its value in a Secret; default key: `value`."
+                                      description: "A value from a Secret; default key: `value`."
                                       properties:
                                         "key":
                                           description: "The key within the Secret."
@@ -543,7 +543,7 @@ spec:
                                         - "name"
                                       type: "object"
                                     value:
-                                      description: "Its value, if that is no secret."
+                                      description: "A literal, non-sensitive value."
                                       maxLength: 1024
                                       minLength: 1
                                       type: "string"
@@ -552,7 +552,7 @@ spec:
                                   type: "object"
                                   x-kubernetes-validations:
                                     -
-                                      message: "a header takes exactly one of value and secretRef"
+                                      message: "a header requires exactly one of value and secretRef"
                                       rule: "has(self.value) != has(self.secretRef)"
                                     -
                                       message: "a header's name consists of letters, digits and - _ ."
@@ -566,13 +566,13 @@ spec:
                                   - "name"
                                 x-kubernetes-list-type: "map"
                               request:
-                                description: "The form of the request. Default: `Json`."
+                                description: "The request format. Default: `Json`."
                                 enum:
                                   - "Json"
                                   - "Form"
                                 type: "string"
                               response:
-                                description: "The form of the response. Default: `Identity`."
+                                description: "The response format. Default: `Identity`."
                                 enum:
                                   - "Identity"
                                   - "Status"
@@ -589,10 +589,10 @@ spec:
                                     message: "must be a URL without credentials, as in https://login.example/mqtt"
                                     rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                               "tls":
-                                description: "TLS towards the service."
+                                description: "TLS settings for the connection."
                                 properties:
                                   caSecretRef:
-                                    description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                    description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                     properties:
                                       "key":
                                         description: "The key within the Secret."
@@ -628,13 +628,13 @@ spec:
                                 type: "object"
                                 x-kubernetes-validations:
                                   -
-                                    message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                    message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                     rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                                   -
-                                    message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                    message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                     rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                               "url":
-                                description: "The URL that gets a POST for a login."
+                                description: "The URL to which logins are POSTed."
                                 maxLength: 1024
                                 minLength: 1
                                 type: "string"
@@ -665,10 +665,10 @@ spec:
                               - "name"
                             type: "object"
                           "tls":
-                            description: "TLS towards the issuer."
+                            description: "TLS settings for the issuer."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -704,32 +704,32 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           tokenFrom:
-                            description: "The field of CONNECT that holds the token. Default: `Password`."
+                            description: "The CONNECT field that contains the token. Default: `Password`."
                             enum:
                               - "Password"
                               - "Username"
                             type: "string"
                           usernameClaim:
-                            description: "The claim with the user name; default: `sub`. Dots lead into nested objects."
+                            description: "The username claim; default: `sub`. Use dots for nested claims."
                             maxLength: 256
                             minLength: 1
                             type: "string"
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "the keys come from one place: keep one of jwksURL, jwksSecretRef and sharedSecretRef"
+                            message: "set at most one of jwksURL, jwksSecretRef and sharedSecretRef"
                             rule: "(has(self.jwksURL) ? 1 : 0) + (has(self.jwksSecretRef) ? 1 : 0) + (has(self.sharedSecretRef) ? 1 : 0) <= 1"
                           -
                             message: "set issuer and audience, so that tokens for other applications are refused"
                             rule: "has(self.jwksSecretRef) || has(self.sharedSecretRef) || (has(self.issuer) && has(self.audience)) || (has(self.service) && !has(self.issuer) && !has(self.audience) && !has(self.jwksURL))"
                           -
-                            message: "remove service.bearerTokenSecretRef, because the client's token takes its place"
+                            message: "remove service.bearerTokenSecretRef, because the client's token is sent instead"
                             rule: "!has(self.service) || !has(self.service.bearerTokenSecretRef)"
                           -
                             message: "jwksURL must be encrypted: use https://, or set tls.mode to Disable"
@@ -741,27 +741,27 @@ spec:
                         description: "An LDAP directory, or Active Directory."
                         properties:
                           aclAccessAttribute:
-                            description: "For mosquitto-go-auth: the attribute with their access."
+                            description: "For mosquitto-go-auth: the access mask attribute."
                             maxLength: 128
                             minLength: 1
                             type: "string"
                           aclTopicAttribute:
-                            description: "For mosquitto-go-auth: the attribute with topic filters, in the entries of `groupFilter`."
+                            description: "For mosquitto-go-auth: the topic filter attribute of `groupFilter` entries."
                             maxLength: 128
                             minLength: 1
                             type: "string"
                           baseDN:
-                            description: "The subtree with the users."
+                            description: "The base DN for user searches."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
                           connectionsMax:
-                            description: "How many connections each broker opens; default: 4."
+                            description: "Maximum connections per broker; default: 4."
                             maximum: 256.0
                             minimum: 1.0
                             type: "integer"
                           credentialsSecretRef:
-                            description: "A Secret with the account that searches: its DN in `username`, and its `password`. Without\nit searches are anonymous."
+                            description: "A Secret with the search account's DN in `username`, and its `password`. If unset, searches\nare anonymous."
                             properties:
                               name:
                                 description: "The name of the Secret."
@@ -772,46 +772,46 @@ spec:
                               - "name"
                             type: "object"
                           domain:
-                            description: "The NetBIOS domain that `DOMAIN\\user` must name in Active Directory; default: any."
+                            description: "Active Directory: the NetBIOS domain required in `DOMAIN\\user`; default: any."
                             maxLength: 128
                             minLength: 1
                             type: "string"
                           flavor:
-                            description: "The kind of directory. It chooses the defaults of other fields. Default: `Generic`."
+                            description: "The LDAP server type, which determines other fields' defaults. Default: `Generic`."
                             enum:
                               - "Generic"
                               - "ActiveDirectory"
                             type: "string"
                           groupBaseDN:
-                            description: "Only groups in this subtree count."
+                            description: "Restricts groups to this subtree."
                             maxLength: 1024
                             minLength: 1
                             type: "string"
                           groupFilter:
-                            description: "Finds a user's groups by `{dn}` or `{username}`; default: `memberOf` lists them."
+                            description: "The group search filter, with `{dn}` or `{username}`; if unset, `memberOf` is used."
                             maxLength: 2048
                             minLength: 1
                             type: "string"
                           groupNames:
-                            description: "How an MqttAcl names the directory's groups. Default: `CommonName`."
+                            description: "How LDAP groups map to MqttAcl group names. Default: `CommonName`."
                             enum:
                               - "CommonName"
                               - "Dn"
                               - "None"
                             type: "string"
                           nestedGroups:
-                            description: "Whether the groups of groups count; default: only in Active Directory."
+                            description: "Whether nested groups are resolved; default: only in Active Directory."
                             type: "boolean"
                           superuserFilter:
-                            description: "For mosquitto-go-auth: a user that this filter finds by `{username}` may use every topic."
+                            description: "For mosquitto-go-auth: a filter with `{username}`. Matching users may use every topic."
                             maxLength: 2048
                             minLength: 1
                             type: "string"
                           "tls":
-                            description: "TLS towards the server. It is on by default."
+                            description: "TLS settings. TLS is enabled by default."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -847,10 +847,10 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                           "url":
                             description: "`ldaps://host`, or `ldap://host`, which uses StartTLS unless `tls.mode` is Disable."
@@ -858,12 +858,12 @@ spec:
                             minLength: 1
                             type: "string"
                           userFilter:
-                            description: "Finds a user by `{username}`; default: by `uid`, or in Active Directory by `sAMAccountName`\nor `userPrincipalName`."
+                            description: "The user search filter, with `{username}`. The default matches `uid`, or in Active Directory\n`sAMAccountName` or `userPrincipalName`."
                             maxLength: 2048
                             minLength: 1
                             type: "string"
                           usernameAttribute:
-                            description: "The attribute with the user's name; default: `uid` or `sAMAccountName`; empty: the name\nstays as the client wrote it."
+                            description: "The username attribute; default: `uid` or `sAMAccountName`. If empty, the client's username\nis used unchanged."
                             maxLength: 128
                             type: "string"
                         required:
@@ -875,13 +875,13 @@ spec:
                             message: "url must be ldaps://host or ldap://host, without credentials"
                             rule: "self.url.matches('^ldaps?://[^@ ]+$')"
                           -
-                            message: "userFilter must use the user name: write {username} for it"
+                            message: "userFilter must contain the {username} placeholder"
                             rule: "!has(self.userFilter) || self.userFilter.contains('{username}')"
                           -
-                            message: "groupFilter must name the user: write {dn} or {username}"
+                            message: "groupFilter must contain {dn} or {username}"
                             rule: "!has(self.groupFilter) || self.groupFilter.contains('{dn}') || self.groupFilter.contains('{username}')"
                       listeners:
-                        description: "The listeners that ask this source; default: all."
+                        description: "The listeners that use this provider; default: all."
                         items:
                           maxLength: 15
                           minLength: 1
@@ -892,7 +892,7 @@ spec:
                         description: "Password hashes in MySQL or MariaDB."
                         properties:
                           aclQuery:
-                            description: "For mosquitto-go-auth: selects topic filters by user name and access."
+                            description: "For mosquitto-go-auth: selects topic filters by username and access."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -906,7 +906,7 @@ spec:
                                 message: "must be host or host:port, as in db.iot.svc:5432"
                                 rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
                           connectionsMax:
-                            description: "How many connections each broker opens; default: 4."
+                            description: "Maximum connections per broker; default: 4."
                             maximum: 256.0
                             minimum: 1.0
                             type: "integer"
@@ -927,15 +927,15 @@ spec:
                             minLength: 1
                             type: "string"
                           firstRow:
-                            description: "For mosquitto-go-auth: whether the first row of `query` counts alone."
+                            description: "For mosquitto-go-auth: whether only the first row of `query` is used."
                             type: "boolean"
                           query:
-                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
+                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the username."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
                           saltEncoding:
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
+                            description: "For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
@@ -946,10 +946,10 @@ spec:
                             minLength: 1
                             type: "string"
                           "tls":
-                            description: "TLS towards the server. It is on by default."
+                            description: "TLS settings. TLS is enabled by default."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -985,10 +985,10 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
@@ -997,7 +997,7 @@ spec:
                           - "query"
                         type: "object"
                       name:
-                        description: "The source's name in logs, metrics and explanations. Sessions of its users are bound to it."
+                        description: "The provider's name in logs, metrics and access checks. Its users' sessions are bound to it."
                         maxLength: 63
                         minLength: 1
                         type: "string"
@@ -1005,7 +1005,7 @@ spec:
                         description: "Password hashes in PostgreSQL."
                         properties:
                           aclQuery:
-                            description: "For mosquitto-go-auth: selects topic filters by user name and access."
+                            description: "For mosquitto-go-auth: selects topic filters by username and access."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1019,7 +1019,7 @@ spec:
                                 message: "must be host or host:port, as in db.iot.svc:5432"
                                 rule: "self.matches('^([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?$')"
                           connectionsMax:
-                            description: "How many connections each broker opens; default: 4."
+                            description: "Maximum connections per broker; default: 4."
                             maximum: 256.0
                             minimum: 1.0
                             type: "integer"
@@ -1040,15 +1040,15 @@ spec:
                             minLength: 1
                             type: "string"
                           firstRow:
-                            description: "For mosquitto-go-auth: whether the first row of `query` counts alone."
+                            description: "For mosquitto-go-auth: whether only the first row of `query` is used."
                             type: "boolean"
                           query:
-                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the user name."
+                            description: "Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`\n(MySQL: `?`) is the username."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
                           saltEncoding:
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
+                            description: "For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
@@ -1059,10 +1059,10 @@ spec:
                             minLength: 1
                             type: "string"
                           "tls":
-                            description: "TLS towards the server. It is on by default."
+                            description: "TLS settings. TLS is enabled by default."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -1098,10 +1098,10 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
@@ -1116,7 +1116,7 @@ spec:
                             description: "For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read. Default: `false`."
                             type: "boolean"
                           address:
-                            description: "`host` or `host:port`. With `cluster` or `sentinel`, several with commas between them."
+                            description: "`host` or `host:port`. With `cluster` or `sentinel`, a comma-separated list."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1125,10 +1125,10 @@ spec:
                                 message: "must be host:port, or several with commas, as in a:9092,b:9092"
                                 rule: "self.matches('^(([-A-Za-z0-9._]+|\\\\[[0-9A-Fa-f:.]+\\\\])(:[0-9]{1,5})?(, *|$))+$')"
                           cluster:
-                            description: "Whether the addresses are those of nodes of a Redis Cluster."
+                            description: "Whether `address` lists Redis Cluster nodes."
                             type: "boolean"
                           connectionsMax:
-                            description: "How many connections each broker opens; default: 4."
+                            description: "Maximum connections per broker; default: 4."
                             maximum: 256.0
                             minimum: 1.0
                             type: "integer"
@@ -1144,12 +1144,12 @@ spec:
                               - "name"
                             type: "object"
                           database:
-                            description: "The number of the database. Default: `0`."
+                            description: "The database number. Default: `0`."
                             maximum: 65535.0
                             minimum: 0.0
                             type: "integer"
                           "key":
-                            description: "A user's key; default: `mqtt_user:{username}`, or `{username}` in the layout GoAuth."
+                            description: "The key template; default: `mqtt_user:{username}`, or `{username}` in the GoAuth layout."
                             maxLength: 256
                             minLength: 1
                             type: "string"
@@ -1160,13 +1160,13 @@ spec:
                               - "GoAuth"
                             type: "string"
                           saltEncoding:
-                            description: "For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written. Default: `Base64`."
+                            description: "For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes. Default: `Base64`."
                             enum:
                               - "Base64"
                               - "Utf8"
                             type: "string"
                           sentinel:
-                            description: "With this, the addresses are those of Sentinels."
+                            description: "Enables Redis Sentinel; `address` then lists the Sentinels."
                             properties:
                               credentialsSecretRef:
                                 description: "A Secret with the Sentinels' `password`, and optionally `username`; default: no login."
@@ -1191,10 +1191,10 @@ spec:
                             description: "For mosquitto-go-auth: whether `KEY:su` is read. Default: `false`."
                             type: "boolean"
                           "tls":
-                            description: "TLS towards the server. It is on by default."
+                            description: "TLS settings. TLS is enabled by default."
                             properties:
                               caSecretRef:
-                                description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                                 properties:
                                   "key":
                                     description: "The key within the Secret."
@@ -1230,26 +1230,26 @@ spec:
                             type: "object"
                             x-kubernetes-validations:
                               -
-                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                                 rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                               -
-                                message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                                 rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         required:
                           - "address"
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "key must use the user name: write {username} for it"
+                            message: "key must contain the {username} placeholder"
                             rule: "!has(self.key) || self.key.contains('{username}')"
                           -
-                            message: "a Redis Cluster takes no sentinel, and only database 0"
+                            message: "a Redis Cluster supports no sentinel, and only database 0"
                             rule: "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)"
                           -
                             message: "several addresses need cluster or sentinel"
                             rule: "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')"
                       refusalCache:
-                        description: "How long a refusal is kept; default: 10s, or `cache` if that is less."
+                        description: "How long a rejection is cached; default: 10s, or `cache` if lower."
                         maxLength: 32
                         minLength: 1
                         type: "string"
@@ -1258,12 +1258,12 @@ spec:
                             message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
                             rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
                       requestsMax:
-                        description: "How many requests of each broker may be under way; default: 32."
+                        description: "Maximum concurrent requests per broker; default: 32."
                         maximum: 4096.0
                         minimum: 1.0
                         type: "integer"
                       timeout:
-                        description: "How long the source may take to answer; default: 5s."
+                        description: "The request timeout; default: 5s."
                         maxLength: 32
                         minLength: 1
                         type: "string"
@@ -1276,37 +1276,37 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "a source takes exactly one of jwt, http, postgresql, mysql, redis, ldap and certificates: make one entry for each"
+                        message: "an identity provider requires exactly one of jwt, http, postgresql, mysql, redis, ldap and certificates: use a separate entry for each"
                         rule: "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + (has(self.certificates) ? 1 : 0) == 1"
                       -
-                        message: "a source's name consists of lower-case letters, digits and - between them"
+                        message: "an identity provider's name consists of lower-case letters, digits and - between them"
                         rule: "self.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
                       -
-                        message: "postgresql.query must use the user name: write $1 for it, without quotes"
+                        message: "postgresql.query must contain $1 for the username, without quotes"
                         rule: "!has(self.postgresql) || self.postgresql.query.contains('$1')"
                       -
-                        message: "mysql.query must use the user name: write ? for it, without quotes"
+                        message: "mysql.query must contain ? for the username, without quotes"
                         rule: "!has(self.mysql) || self.mysql.query.contains('?')"
                   maxItems: 16
                   type: "array"
                   x-kubernetes-validations:
                     -
-                      message: "each source needs a name of its own: change one of those that are equal"
+                      message: "each identity provider needs a unique name"
                       rule: "self.all(s, self.exists_one(t, t.name == s.name))"
                 brokerConfig:
-                  description: "Settings of the broker that have no field here, as its configuration file names them:\n`workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`, `delayed`, `rewrites`,\n`auto_subscriptions`, `durability_rules`; of `sessions` and `retained` the keys that have no\nfield; of `cluster` `feature_level_max`."
+                  description: "Additional `broker.toml` settings: `workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`,\n`delayed`, `rewrites`, `auto_subscriptions`, `durability_rules`,\n`cluster.feature_level_max`, and the `sessions` and `retained` keys that have no field here."
                   maxProperties: 64
                   type: "object"
                   x-kubernetes-preserve-unknown-fields: true
                 console:
-                  description: "Exposes the console by a Service. `kubectl mqtt console` works without it. Its Secrets need the\nlabel `mqtt.dunlin.io/watch=true`."
+                  description: "Exposes the console through a Service; not needed for `kubectl mqtt console`. Its Secrets\nneed the label `mqtt.dunlin.io/watch=true`."
                   properties:
                     acknowledgePlaintext:
                       default: false
-                      description: "Must be true for `http`, as behind an ingress that ends TLS."
+                      description: "Must be true for `http`, such as behind an ingress that terminates TLS."
                       type: "boolean"
                     externalURL:
-                      description: "The URL that people open, with its sub-path: `https://ops.example/mqtt`. Links and OIDC use it."
+                      description: "The public URL for links and OIDC, including any sub-path: `https://ops.example/mqtt`."
                       maxLength: 1024
                       minLength: 1
                       type: "string"
@@ -1315,15 +1315,15 @@ spec:
                           message: "must be a URL without credentials, as in https://login.example/mqtt"
                           rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                     oidc:
-                      description: "Login at an OpenID Connect provider."
+                      description: "OpenID Connect login."
                       properties:
                         clientID:
-                          description: "The console's name at the provider."
+                          description: "The OAuth client ID."
                           maxLength: 256
                           minLength: 1
                           type: "string"
                         clientSecretRef:
-                          description: "The console's secret at the provider; default key: `clientSecret`. A public client has none."
+                          description: "The OAuth client secret; default key: `clientSecret`. Omit for a public client."
                           properties:
                             "key":
                               description: "The key within the Secret."
@@ -1338,12 +1338,12 @@ spec:
                             - "name"
                           type: "object"
                         groupsClaim:
-                          description: "The claim with the groups; default: `groups`."
+                          description: "The groups claim; default: `groups`."
                           maxLength: 256
                           minLength: 1
                           type: "string"
                         issuer:
-                          description: "The provider's URL. The brokers find the rest by discovery."
+                          description: "The issuer URL, used for OIDC discovery."
                           maxLength: 1024
                           minLength: 1
                           type: "string"
@@ -1353,10 +1353,10 @@ spec:
                               rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                         roles:
                           default: {}
-                          description: "The groups of each role. A person gets the highest role that fits, and is refused without one."
+                          description: "Groups by role. Users get their highest matching role, and are rejected without one."
                           properties:
                             administrator:
-                              description: "Administrators may do everything."
+                              description: "Administrators have full access."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -1381,7 +1381,7 @@ spec:
                               type: "array"
                           type: "object"
                         scopes:
-                          description: "The scopes that are asked for beside `openid`; default: `profile` and `email`."
+                          description: "Scopes requested in addition to `openid`; default: `profile` and `email`."
                           items:
                             maxLength: 256
                             minLength: 1
@@ -1391,10 +1391,10 @@ spec:
                         "tls":
                           default:
                             mode: "VerifyFull"
-                          description: "TLS towards the provider."
+                          description: "TLS settings for the provider."
                           properties:
                             caSecretRef:
-                              description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                              description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                               properties:
                                 "key":
                                   description: "The key within the Secret."
@@ -1431,21 +1431,21 @@ spec:
                           type: "object"
                           x-kubernetes-validations:
                             -
-                              message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                              message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                               rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                             -
-                              message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                              message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                               rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                         usernameClaim:
-                          description: "The claim that names a person in the audit trail; default: `sub`. Dots lead into nested objects."
+                          description: "The claim that identifies the user in the audit trail; default: `sub`. Use dots for nested\nclaims."
                           maxLength: 256
                           minLength: 1
                           type: "string"
                         users:
-                          description: "The individual users of each role, by the value of `usernameClaim`. An email address counts only\nif the provider has verified it."
+                          description: "Individual users by role, matched against `usernameClaim`. An email address must be verified\nby the provider."
                           properties:
                             administrator:
-                              description: "Administrators may do everything."
+                              description: "Administrators have full access."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -1474,36 +1474,36 @@ spec:
                         - "issuer"
                       type: "object"
                     port:
-                      description: "The port of the brokers and of the Service; default: 8445, and any free one in laptop mode."
+                      description: "The broker and Service port; default: 8445, or a free port in local mode."
                       format: "int32"
                       maximum: 2147483647.0
                       minimum: -2147483648.0
                       type: "integer"
                     protocol:
                       default: "https"
-                      description: "What the port speaks. `https` shows the brokers' server certificate."
+                      description: "The protocol. `https` uses the brokers' server certificate."
                       enum:
                         - "https"
                         - "http"
                       type: "string"
                     readOnly:
                       default: false
-                      description: "Whether the admin API refuses edits of users, groups and roles, so that only manifests make them."
+                      description: "Whether the admin API rejects changes to users, groups and roles, leaving them to manifests."
                       type: "boolean"
                     service:
                       default:
                         type: "ClusterIP"
-                      description: "The Service `<cluster>-console` in front of it."
+                      description: "Settings of the `<cluster>-console` Service."
                       properties:
                         annotations:
                           additionalProperties:
                             maxLength: 4096
                             type: "string"
-                          description: "Annotations of the Service, for a load balancer's controller."
+                          description: "Service annotations, such as for a load balancer controller."
                           maxProperties: 32
                           type: "object"
                         nodePort:
-                          description: "The port on each Kubernetes node; default: one that Kubernetes chooses."
+                          description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
                           maximum: 65535.0
                           minimum: 1.0
@@ -1530,36 +1530,36 @@ spec:
                       message: "logins would cross the network as plain text: use protocol https, or set acknowledgePlaintext: true"
                       rule: "!has(self.protocol) || self.protocol == 'https' || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
                     -
-                      message: "oidc needs externalURL: give the console's URL, to which the provider sends people back"
+                      message: "oidc needs externalURL: specify the console's URL, to which the provider redirects after login"
                       rule: "!has(self.oidc) || has(self.externalURL)"
                 discovery:
                   default: "dns"
-                  description: "How brokers find each other."
+                  description: "Invalid peer discovery settings."
                   enum:
                     - "dns"
                     - "kubernetes"
                   type: "string"
                 durability:
-                  description: "When a message of QoS 1 or 2 counts as kept, and with it sessions that outlive their\nconnections; default: quorum, or local where one broker votes. With several voters local is as\ngood as quorum."
+                  description: "When QoS 1 and 2 messages and persistent sessions count as stored; default: quorum, or local\nwith one voter. With several voters, local is equivalent to quorum."
                   enum:
                     - "quorum"
                     - "local"
                     - "memory"
                   type: "string"
                 durabilityRules:
-                  description: "The same by topic: the first rule whose filter matches decides; a topic that none matches has\n`durability`."
+                  description: "Per-topic overrides of `durability`; the first match applies."
                   items:
-                    description: "When messages of some topics count as kept."
+                    description: "A per-topic durability override."
                     properties:
                       durability:
-                        description: "quorum and local: as for the whole cluster. memory: acknowledged as soon as the message is on\nits way to where it is kept."
+                        description: "quorum and local work as they do cluster-wide; memory acknowledges without waiting for\nstorage."
                         enum:
                           - "quorum"
                           - "local"
                           - "memory"
                         type: "string"
                       filter:
-                        description: "The Topic Filter of the topics that it holds for, at most 512 characters."
+                        description: "The topic filter, at most 512 characters."
                         maxLength: 512
                         minLength: 1
                         type: "string"
@@ -1571,7 +1571,7 @@ spec:
                             message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                             rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                           -
-                            message: "write the filter without $share/<group>/: the rule is for what is published"
+                            message: "write the filter without $share/<group>/: the rule applies to published topics"
                             rule: "!self.startsWith('$share/')"
                     required:
                       - "durability"
@@ -1580,10 +1580,10 @@ spec:
                   maxItems: 100
                   type: "array"
                 enrolment:
-                  description: "Devices get their certificates from the brokers, by EST (RFC 7030). Its Secrets need the label\n`mqtt.dunlin.io/watch=true`."
+                  description: "Device certificate enrolment over EST (RFC 7030). Its Secrets need the label\n`mqtt.dunlin.io/watch=true`."
                   properties:
                     caSecretRef:
-                      description: "A CA that is used for enrolment alone: `tls.crt`, `tls.key`, and optionally earlier CAs in\n`previous.crt`. The brokers get its key. Default: the operator makes `<cluster>-enrolment-ca`."
+                      description: "A dedicated enrolment CA: `tls.crt`, `tls.key`, and optionally earlier CAs in\n`previous.crt`. Brokers receive its key. By default the operator creates\n`<cluster>-enrolment-ca`."
                       properties:
                         name:
                           description: "The name of the Secret."
@@ -1594,7 +1594,7 @@ spec:
                         - "name"
                       type: "object"
                     factoryCaSecretRef:
-                      description: "The CAs of factory certificates in PEM; default key: `ca.crt`. A device with such a\ncertificate may ask for its own common name."
+                      description: "Factory CA certificates in PEM; default key: `ca.crt`. A device with a factory certificate\nmay enrol under its common name."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -1609,7 +1609,7 @@ spec:
                         - "name"
                       type: "object"
                     factoryCrlSecretRef:
-                      description: "Their revocation lists in PEM; default key: `ca.crl`."
+                      description: "CRLs of the factory CAs in PEM; default key: `ca.crl`."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -1624,7 +1624,7 @@ spec:
                         - "name"
                       type: "object"
                     groups:
-                      description: "Groups that every enrolled device has."
+                      description: "Groups assigned to every enrolled device."
                       items:
                         maxLength: 256
                         minLength: 1
@@ -1647,34 +1647,34 @@ spec:
                           rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('1h') && duration(self) <= duration('87600h')"
                     limits:
                       default: {}
-                      description: "How often devices may ask."
+                      description: "Enrolment rate limits."
                       properties:
                         connections:
-                          description: "Connections that are served at the same time; default: 128."
+                          description: "Maximum concurrent connections; default: 128."
                           maximum: 256.0
                           minimum: 1.0
                           type: "integer"
                         failuresPerAddressPerMinute:
-                          description: "Wrong tokens from one address in a minute; default: 10."
+                          description: "Maximum invalid tokens per address per minute; default: 10."
                           maximum: 100000.0
                           minimum: 1.0
                           type: "integer"
                         perNamePerHour:
-                          description: "Certificates for one name in an hour; default: 6."
+                          description: "Maximum certificates per name per hour; default: 6."
                           maximum: 100000.0
                           minimum: 1.0
                           type: "integer"
                         perSecond:
-                          description: "Certificates for all names in a second; default: 50."
+                          description: "Maximum certificates per second, in total; default: 50."
                           maximum: 10000.0
                           minimum: 1.0
                           type: "integer"
                       type: "object"
                     lineBreaks:
-                      description: "Whether the base64 of an answer has line breaks. libest needs them, and strongSwan can't read\nthem; default: if the request has a `User-Agent`."
+                      description: "Whether Base64 responses are line-wrapped, which libest requires and strongSwan rejects;\ndefault: if the request has a `User-Agent`."
                       type: "boolean"
                     names:
-                      description: "The names that are issued, with `*` for any text; default: all."
+                      description: "Allowed certificate names, with `*` as a wildcard; default: all."
                       items:
                         maxLength: 64
                         minLength: 1
@@ -1691,17 +1691,17 @@ spec:
                     service:
                       default:
                         type: "ClusterIP"
-                      description: "The Service `<cluster>-enrolment` in front of it."
+                      description: "Settings of the `<cluster>-enrolment` Service."
                       properties:
                         annotations:
                           additionalProperties:
                             maxLength: 4096
                             type: "string"
-                          description: "Annotations of the Service, for a load balancer's controller."
+                          description: "Service annotations, such as for a load balancer controller."
                           maxProperties: 32
                           type: "object"
                         nodePort:
-                          description: "The port on each Kubernetes node; default: one that Kubernetes chooses."
+                          description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
                           maximum: 65535.0
                           minimum: 1.0
@@ -1720,7 +1720,7 @@ spec:
                           message: "nodePort needs service.type NodePort or LoadBalancer"
                           rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
                     tokensSecretRef:
-                      description: "The tokens that devices may show, one `TOKEN name=PATTERN [expires=TIME]` a line; default\nkey: `tokens`."
+                      description: "Enrolment tokens, one `TOKEN name=PATTERN [expires=TIME]` per line; default key: `tokens`."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -1740,11 +1740,11 @@ spec:
                       message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
                       rule: "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])"
                     -
-                      message: "factoryCrlSecretRef needs factoryCaSecretRef: name the CA that signs the lists"
+                      message: "factoryCrlSecretRef needs factoryCaSecretRef: specify the CA that signs the CRLs"
                       rule: "!has(self.factoryCrlSecretRef) || has(self.factoryCaSecretRef)"
                 foundedFrom:
                   default: "New"
-                  description: "The cluster's first state. `New`: empty. `backup: {name: nightly, at: latest}`: an archive of\nan MqttBackup. `Backup`: the brokers wait for `kubectl mqtt restore`. It never replaces the\ndata of a founded cluster."
+                  description: "How the cluster is bootstrapped. `New`: empty. `backup: {name: nightly, at: latest}`: from\nan MqttBackup archive. `Backup`: the brokers wait for `kubectl mqtt restore`. Existing\ncluster data is never replaced."
                   maxItems: 0
                   maxProperties: 1
                   maximum: 0.0
@@ -1760,7 +1760,7 @@ spec:
                       description: "An archive of an MqttBackup."
                       properties:
                         "at":
-                          description: "`latest` (the default), an archive's name, or a time such as `2026-03-01T12:00:00Z` for the\nnewest archive up to then."
+                          description: "`latest` (default), an archive name, or a time such as `2026-03-01T12:00:00Z` to select the\nlatest archive up to that time."
                           maxLength: 253
                           minLength: 1
                           type: "string"
@@ -1787,7 +1787,7 @@ spec:
                   description: "The brokers' image."
                   properties:
                     digest:
-                      description: "The image's digest, which then decides instead of the tag."
+                      description: "The image digest, which overrides the tag."
                       maxLength: 71
                       minLength: 1
                       type: "string"
@@ -1797,7 +1797,7 @@ spec:
                           rule: "self.matches('^sha256:[0-9a-f]{64}$')"
                     pullPolicy:
                       default: "IfNotPresent"
-                      description: "When the image is pulled."
+                      description: "The image pull policy."
                       enum:
                         - "Always"
                         - "IfNotPresent"
@@ -1841,17 +1841,17 @@ spec:
                       protocol: "mqtts"
                       service:
                         type: "ClusterIP"
-                  description: "Where MQTT clients connect."
+                  description: "Listeners for MQTT clients."
                   items:
-                    description: "Where clients connect."
+                    description: "A client listener."
                     properties:
                       acknowledgePlaintext:
                         description: "Must be true for a listener that is not encrypted. Default: `false`."
                         type: "boolean"
                       authentication:
-                        description: "How clients may say who they are; default: password, and x509 where it is encrypted."
+                        description: "Allowed authentication methods; default: password, plus x509 with TLS."
                         items:
-                          description: "A way in which a client may say who it is."
+                          description: "A client authentication method."
                           enum:
                             - "password"
                             - "x509"
@@ -1860,22 +1860,22 @@ spec:
                         minItems: 1
                         type: "array"
                       clientCertificates:
-                        description: "Whether a listener asks its clients for a certificate."
+                        description: "Whether a listener requests client certificates."
                         enum:
                           - "none"
                           - "optional"
                           - "required"
                         type: "string"
                       limits:
-                        description: "Limits on each broker."
+                        description: "Per-broker connection limits."
                         properties:
                           connections:
-                            description: "How many connections may be open at once. 0: one for each 8 KiB of the broker's memory budget,\nand at least 100,000. Default: `0`."
+                            description: "Maximum concurrent connections. 0: one per 8 KiB of the broker's memory budget, and at least\n100,000. Default: `0`."
                             maximum: 10000000.0
                             minimum: 0.0
                             type: "integer"
                           connectionsPerSecond:
-                            description: "How many connections may be opened each second. 0: as many as the broker can take beside its\nother work. Default: `0`."
+                            description: "Connection rate limit. 0: adapts to the broker's load. Default: `0`."
                             maximum: 1000000.0
                             minimum: 0.0
                             type: "integer"
@@ -1885,13 +1885,13 @@ spec:
                         maxLength: 15
                         type: "string"
                       port:
-                        description: "The port of the brokers and of the Service."
+                        description: "The broker and Service port."
                         format: "int32"
                         maximum: 2147483647.0
                         minimum: -2147483648.0
                         type: "integer"
                       protocol:
-                        description: "What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that\npublish (http, https). Default: `mqtts`."
+                        description: "The protocol: MQTT, MQTT over WebSocket on any path (ws, wss), or HTTP publishing (http,\nhttps). Default: `mqtts`."
                         enum:
                           - "mqtt"
                           - "mqtts"
@@ -1901,17 +1901,17 @@ spec:
                           - "https"
                         type: "string"
                       service:
-                        description: "The Service in front of it."
+                        description: "The Service that exposes the listener."
                         properties:
                           annotations:
                             additionalProperties:
                               maxLength: 4096
                               type: "string"
-                            description: "Annotations of the Service, for a load balancer's controller."
+                            description: "Service annotations, such as for a load balancer controller."
                             maxProperties: 32
                             type: "object"
                           nodePort:
-                            description: "The port on each Kubernetes node; default: one that Kubernetes chooses."
+                            description: "The node port; default: allocated by Kubernetes."
                             format: "int32"
                             maximum: 65535.0
                             minimum: 1.0
@@ -1929,7 +1929,7 @@ spec:
                             message: "nodePort needs service.type NodePort or LoadBalancer"
                             rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
                       tlsRecordBytesMax:
-                        description: "The most plaintext in a TLS record that a broker sends, in bytes; default: 16384. A client can ask for less."
+                        description: "Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate\nless."
                         maximum: 16384.0
                         minimum: 512.0
                         type: "integer"
@@ -1945,19 +1945,19 @@ spec:
                         message: "this listener is not encrypted: use protocol mqtts, wss or https, or set acknowledgePlaintext: true"
                         rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)"
                       -
-                        message: "x509 needs an encrypted listener: use protocol mqtts, wss or https, or leave x509 out"
+                        message: "x509 needs an encrypted listener: use protocol mqtts, wss or https, or remove x509"
                         rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.authentication) || !('x509' in self.authentication)"
                       -
-                        message: "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or leave it out"
+                        message: "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or remove it"
                         rule: "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.clientCertificates) || self.clientCertificates == 'none'"
                       -
-                        message: "x509 needs client certificates: set clientCertificates to optional or required, or leave x509 out of authentication"
+                        message: "x509 needs client certificates: set clientCertificates to optional or required, or remove x509 from authentication"
                         rule: "!has(self.authentication) || !('x509' in self.authentication) || !has(self.clientCertificates) || self.clientCertificates != 'none'"
                       -
                         message: "a listener's name consists of lower-case letters, digits and -, and starts with a letter"
                         rule: "self.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && !self.name.contains('--')"
                       -
-                        message: "a listener's name must not end with brokers, which names the Service between the brokers"
+                        message: "a listener's name must not end with brokers, which is reserved for the headless Service"
                         rule: "!self.name.endsWith('brokers')"
                       -
                         message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
@@ -1973,7 +1973,7 @@ spec:
                     alerts: "Auto"
                     dashboards: "Auto"
                     podMonitor: "Auto"
-                  description: "Objects for Prometheus and Grafana, made where the Prometheus operator is installed."
+                  description: "Prometheus and Grafana resources, created if the Prometheus operator is installed."
                   properties:
                     alerts:
                       default: "Auto"
@@ -1984,7 +1984,7 @@ spec:
                       type: "string"
                     dashboards:
                       default: "Auto"
-                      description: "Grafana dashboards in a ConfigMap. All clusters share one, in the namespace of the oldest."
+                      description: "A Grafana dashboard ConfigMap, shared by all clusters, in the oldest cluster's namespace."
                       enum:
                         - "Auto"
                         - "Never"
@@ -1998,13 +1998,13 @@ spec:
                       type: "object"
                     podMonitor:
                       default: "Auto"
-                      description: "A PodMonitor for the brokers, and a NetworkPolicy that admits Prometheus to their metrics."
+                      description: "A PodMonitor for the brokers, and a NetworkPolicy that lets Prometheus scrape them."
                       enum:
                         - "Auto"
                         - "Never"
                       type: "string"
                     tokenSecretRef:
-                      description: "A token of the admin API for the PodMonitor; default key: `token`. With this field the\nbrokers' metrics need the role viewer. Without it they are open."
+                      description: "An admin API token for the PodMonitor; default key: `token`. If set, metrics require the\nviewer role; otherwise they are unauthenticated."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -2021,13 +2021,13 @@ spec:
                   type: "object"
                 partitionPolicy:
                   default: "fence"
-                  description: "What brokers without a quorum do."
+                  description: "Broker behaviour without a quorum."
                   enum:
                     - "fence"
                     - "serve"
                   type: "string"
                 podTemplate:
-                  description: "Metadata and spec that are merged over the pod template that the operator builds."
+                  description: "Metadata and spec merged over the generated pod template."
                   maxProperties: 64
                   type: "object"
                   x-kubernetes-preserve-unknown-fields: true
@@ -2040,11 +2040,11 @@ spec:
                       subscribe: "Deny"
                       unsubscribe: "Allow"
                     dynamicSecurityApi: true
-                  description: "Rights that hold where no MqttAcl speaks."
+                  description: "Default permissions, anonymous access and dynamic security."
                   properties:
                     anonymous:
                       default: "Deny"
-                      description: "`Deny`, or the group whose rights a client without credentials gets."
+                      description: "`Deny`, or the group whose permissions anonymous clients get."
                       maxLength: 63
                       minLength: 1
                       type: "string"
@@ -2058,7 +2058,7 @@ spec:
                         receive: "Allow"
                         subscribe: "Deny"
                         unsubscribe: "Allow"
-                      description: "Rights that hold where no rule matches."
+                      description: "Permissions that apply when no ACL rule matches."
                       properties:
                         publish:
                           default: "Deny"
@@ -2069,7 +2069,7 @@ spec:
                           type: "string"
                         receive:
                           default: "Allow"
-                          description: "Whether a client receives a message of a subscription that it has."
+                          description: "Whether a client may receive messages on its subscriptions."
                           enum:
                             - "Allow"
                             - "Deny"
@@ -2090,15 +2090,15 @@ spec:
                           type: "string"
                       type: "object"
                     dynamicSecurityAdministrators:
-                      description: "Who may use that API, written as the subjects of an MqttAcl. They can create clients with\nany right."
+                      description: "Subjects, as in an MqttAcl, that may use the dynamic security API. They can grant any\npermission."
                       items:
-                        description: "Whom an MqttAcl concerns: exactly one of these."
+                        description: "A subject of an MqttAcl. Exactly one field must be set."
                         properties:
                           anonymous:
                             description: "Clients without credentials."
                             type: "boolean"
                           group:
-                            description: "The members of this group: MqttUsers, users of a source of identity, and clients of dynamic\nsecurity."
+                            description: "A group name. Members can be MqttUsers, external users or dynamic security clients."
                             maxLength: 256
                             minLength: 1
                             type: "string"
@@ -2107,12 +2107,12 @@ spec:
                                 message: "a group's name must not contain control characters"
                                 rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                           user:
-                            description: "The MqttUser object of this name."
+                            description: "The name of an MqttUser object."
                             maxLength: 253
                             minLength: 1
                             type: "string"
                           users:
-                            description: "The MqttUsers with these labels."
+                            description: "Selects MqttUsers by label."
                             properties:
                               matchExpressions:
                                 description: "Requirements that the user's labels must meet."
@@ -2125,7 +2125,7 @@ spec:
                                       minLength: 1
                                       type: "string"
                                     operator:
-                                      description: "How its value relates to `values`."
+                                      description: "The label's relationship to `values`."
                                       enum:
                                         - "In"
                                         - "NotIn"
@@ -2160,23 +2160,23 @@ spec:
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "a subject takes exactly one of users, user, group and anonymous: make one entry for each"
+                            message: "a subject requires exactly one of users, user, group and anonymous: use a separate entry for each"
                             rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
                           -
-                            message: "anonymous must be true: leave the entry out for no right"
+                            message: "anonymous must be true: remove the entry to exclude anonymous clients"
                             rule: "!has(self.anonymous) || self.anonymous"
                       maxItems: 16
                       type: "array"
                       x-kubernetes-validations:
                         -
-                          message: "anonymous clients can't be administrators: name a user or a group"
+                          message: "anonymous clients can't be administrators: specify a user or a group"
                           rule: "self.all(s, !has(s.anonymous))"
                     dynamicSecurityApi:
                       default: true
-                      description: "Whether `$CONTROL/dynamic-security/v1` edits what the operator doesn't own. The API is on\nonly together with `dynamicSecurityAdministrators` or `dynamicSecuritySecretRef`."
+                      description: "Enables `$CONTROL/dynamic-security/v1` for entries not managed by the operator. Also\nrequires `dynamicSecurityAdministrators` or `dynamicSecuritySecretRef`."
                       type: "boolean"
                     dynamicSecuritySecretRef:
-                      description: "A file of Mosquitto's dynamic security, such as `mosquitto_ctrl dynsec init` writes; default\nkey: `dynamic-security.json`. The cluster imports its clients, groups and roles once."
+                      description: "A Mosquitto dynamic security file, as from `mosquitto_ctrl dynsec init`; default key:\n`dynamic-security.json`. Its clients, groups and roles are imported once."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -2193,18 +2193,18 @@ spec:
                   type: "object"
                 replicas:
                   default: 3
-                  description: "How many brokers: 1, or 3 to 15. Each serves clients and keeps a copy of all state; how many\nof them vote is said by `voters`."
+                  description: "The number of brokers: 1, or 3 to 15. Each serves clients and replicates all state. See also\n`voters`."
                   format: "int32"
                   maximum: 2147483647.0
                   minimum: -2147483648.0
                   type: "integer"
                   x-kubernetes-validations:
                     -
-                      message: "replicas must be 1, or 3 to 15: of two brokers neither can go on without the other, so two fail more often than one"
+                      message: "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one"
                       rule: "self == 1 || (self >= 3 && self <= 15)"
                 resources:
                   default: {}
-                  description: "The broker container's requests and limits. Where neither names `cpu` or `memory`, it requests 100m\nand 256Mi, unless an operator before 0.2.0 made the cluster."
+                  description: "The broker container's requests and limits. Unspecified `cpu` and `memory` default to\nrequests of 100m and 256Mi, unless an operator before 0.2.0 created the cluster."
                   properties:
                     limits:
                       additionalProperties:
@@ -2217,7 +2217,7 @@ spec:
                             - []
                             - {}
                         x-kubernetes-preserve-unknown-fields: true
-                      description: "What it may use at most."
+                      description: "Resource limits."
                       maxProperties: 16
                       type: "object"
                     requests:
@@ -2231,17 +2231,17 @@ spec:
                             - []
                             - {}
                         x-kubernetes-preserve-unknown-fields: true
-                      description: "What is set aside for it."
+                      description: "Resource requests."
                       maxProperties: 16
                       type: "object"
                   type: "object"
                 retained:
                   default:
                     messagesMax: 1000000
-                  description: "Limits of retained messages."
+                  description: "Retained message limits."
                   properties:
                     bytesMax:
-                      description: "How many bytes they may have together; default: 15 % of the memory budget of a broker, so\nthat they and the queues of sessions never make memory scarce."
+                      description: "Maximum total size; default: 15 % of a broker's memory budget, to avoid memory pressure."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -2251,7 +2251,7 @@ spec:
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     messagesMax:
                       default: 1000000
-                      description: "How many there may be."
+                      description: "Maximum number of retained messages."
                       maximum: 1000000000.0
                       minimum: 1.0
                       type: "integer"
@@ -2265,30 +2265,30 @@ spec:
                     paused: false
                     progressDeadline: "5m"
                     rebalance: true
-                  description: "How brokers are replaced."
+                  description: "Rolling update settings."
                   properties:
                     attempt:
                       default: 0
-                      description: "Raise this number to try a reverted or refused version again."
+                      description: "Increment to retry a version that was rolled back or rejected."
                       maximum: 1000000.0
                       minimum: 0.0
                       type: "integer"
                     clientsMovedPerSecond:
                       default: 0
-                      description: "How many clients are moved away each second before their broker is restarted or removed: it\ntakes no new ones meanwhile, and is not restarted before all have gone. No effect where there\nis no other broker for them. It is also the pace at which the load is evened out. 0: the pace\nthat moves all clients in ten minutes, and at least 200."
+                      description: "The rate at which clients are rebalanced, or drained before a broker is restarted or\nremoved. A draining broker accepts no new clients and restarts only when empty. No effect\nwithout another broker. 0: enough to move all clients in ten minutes, and at least 200."
                       maximum: 100000.0
                       minimum: 0.0
                       type: "integer"
                     holdFeatureLevel:
-                      description: "Whether the cluster stays at its present feature level, so that an upgrade can be taken back.\nSetting it and taking it away each restart the brokers, one at a time."
+                      description: "Pins the current feature level, so that an upgrade can be rolled back. Changing this field\ntriggers a rolling update."
                       type: "boolean"
                     maintenanceWindows:
-                      description: "When brokers may be restarted; default: at any time. Repairs and reverts don't wait."
+                      description: "When brokers may be restarted; default: any time. Repairs and rollbacks do not wait."
                       items:
-                        description: "A recurring time in which brokers may be restarted."
+                        description: "A recurring period in which brokers may be restarted."
                         properties:
                           duration:
-                            description: "How long it stays open; at least a minute."
+                            description: "The window's length; at least a minute."
                             maxLength: 32
                             minLength: 1
                             type: "string"
@@ -2314,7 +2314,7 @@ spec:
                       type: "array"
                     minimumStable:
                       default: "10s"
-                      description: "How long a replaced broker must be well before the next one."
+                      description: "How long an updated broker must be healthy before the rollout continues."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -2324,18 +2324,18 @@ spec:
                           rule: "self.matches('^([0-9]+(h|m|s))+$')"
                     onFailure:
                       default: "Revert"
-                      description: "What is done when a replaced broker fails. Revert restores the version, image, resources,\npodTemplate and brokerConfig that ran before, and leaves the spec as it is. Stop leaves the\nfailed broker for you to look at."
+                      description: "The action when an updated broker fails. Revert rolls back version, image, resources,\npodTemplate and brokerConfig without changing the spec. Stop leaves the failed broker for\ninspection."
                       enum:
                         - "Revert"
                         - "Stop"
                       type: "string"
                     paused:
                       default: false
-                      description: "Whether nothing disruptive may be done; the status is still kept."
+                      description: "Pauses all disruptive operations. The status is still updated."
                       type: "boolean"
                     progressDeadline:
                       default: "5m"
-                      description: "How long a replaced broker may take to become ready, the pull of its image included. A broker\nthat crashes, has no image or turns clients away fails after 30 seconds, if that is sooner."
+                      description: "How long an updated broker may take to become ready, including the image pull. A broker that\ncrashes, lacks its image or rejects clients fails after at most 30 seconds."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -2345,7 +2345,7 @@ spec:
                           rule: "self.matches('^([0-9]+(h|m|s))+$')"
                     rebalance:
                       default: true
-                      description: "Whether clients are moved after a rollout, a drain or a change of replicas, until each broker is\nwithin 20 % of its share. A pause and closed maintenance windows hold that back."
+                      description: "Whether to rebalance clients after a rollout, drain or scaling, until each broker is within\n20 % of its share. Respects `paused` and maintenance windows."
                       type: "boolean"
                   type: "object"
                 sessions:
@@ -2354,11 +2354,11 @@ spec:
                     inflightMax: 1024
                     queuedBytesMax: "64Mi"
                     queuedMessagesMax: 10000
-                  description: "Limits of sessions."
+                  description: "Session limits."
                   properties:
                     expiryMax:
                       default: "168h"
-                      description: "The longest time that a session is kept without a connection."
+                      description: "How long an offline session is kept at most."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -2368,13 +2368,13 @@ spec:
                           rule: "self.matches('^([0-9]+(h|m|s))+$')"
                     inflightMax:
                       default: 1024
-                      description: "How many messages to one client may be unacknowledged."
+                      description: "Maximum in-flight messages to a client."
                       maximum: 65535.0
                       minimum: 1.0
                       type: "integer"
                     queuedBytesMax:
                       default: "64Mi"
-                      description: "How many bytes may wait for one client."
+                      description: "Maximum queued bytes per session."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -2384,20 +2384,20 @@ spec:
                           rule: "self.matches('^[0-9]{1,15}(k|M|G|T|Ki|Mi|Gi|Ti)?$')"
                     queuedMessagesMax:
                       default: 10000
-                      description: "How many messages may wait for one client."
+                      description: "Maximum queued messages per session."
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"
                   type: "object"
                 shards:
                   default: 16
-                  description: "Deprecated: it has no effect. Leave it out; it stays as it was created."
+                  description: "Deprecated: it has no effect and is immutable. Omit it."
                   maximum: 256.0
                   minimum: 1.0
                   type: "integer"
                   x-kubernetes-validations:
                     -
-                      message: "shards is fixed at creation: set it to what it was, or create another cluster"
+                      message: "shards is fixed at creation: restore the previous value, or create another cluster"
                       rule: "self == oldSelf"
                 storage:
                   default:
@@ -2406,13 +2406,13 @@ spec:
                   description: "The brokers' volumes."
                   properties:
                     className:
-                      description: "The storage class; default: the Kubernetes cluster's own."
+                      description: "The StorageClass; if unset, the default class."
                       maxLength: 253
                       minLength: 1
                       type: "string"
                     size:
                       default: "10Gi"
-                      description: "The size of each broker's volume. More lets the volumes grow, where their StorageClass can; less than they\nhave changes nothing."
+                      description: "The volume size per broker. Increasing it expands volumes if the StorageClass allows;\nvolumes never shrink."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -2425,7 +2425,7 @@ spec:
                           rule: "!isQuantity(self) || quantity(self).compareTo(quantity('64Mi')) >= 0"
                     whenDeleted:
                       default: "Retain"
-                      description: "What becomes of the volumes, and with them of the cluster's certificate authority, when the MqttCluster is\ndeleted. A new one of the same name takes up what was retained."
+                      description: "Whether the volumes and CA are retained when the MqttCluster is deleted. A new cluster with\nthe same name reuses them."
                       enum:
                         - "Retain"
                         - "Delete"
@@ -2433,20 +2433,20 @@ spec:
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "storage.className is fixed at creation: set it to what it was, or create another cluster"
+                      message: "storage.className is fixed at creation: restore the previous value, or create another cluster"
                       rule: "has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)"
                 "tls":
                   default:
                     authority: {}
                     leafLifetime: "2160h"
-                  description: "Certificates."
+                  description: "Certificate and CA settings."
                   properties:
                     authority:
                       default: {}
-                      description: "Who issues them."
+                      description: "The issuing CA."
                       properties:
                         issuerRef:
-                          description: "A cert-manager issuer that signs an intermediate CA for this cluster. An ACME issuer can't:\nname it in `serverCertificates`."
+                          description: "A cert-manager issuer that signs an intermediate CA for this cluster. For an ACME issuer,\nuse `serverCertificates`."
                           properties:
                             group:
                               description: "The API group of the issuer; default: cert-manager.io."
@@ -2465,7 +2465,7 @@ spec:
                             - "name"
                           type: "object"
                         keyAlgorithm:
-                          description: "The kind and size of a key that an issuer certifies."
+                          description: "A certificate's key algorithm and size."
                           enum:
                             - "EcdsaP256"
                             - "EcdsaP384"
@@ -2475,43 +2475,43 @@ spec:
                             - "Rsa4096"
                           type: "string"
                         rotation:
-                          description: "Replaces CAs without cutting anybody off."
+                          description: "Rotates CAs without disconnecting clients."
                           properties:
                             admin:
-                              description: "Raise it to replace the CA of the certificates for the admin API."
+                              description: "Increment to rotate the admin API CA."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             client:
-                              description: "Raise it to replace the CA of devices' certificates."
+                              description: "Increment to rotate the client certificate CA."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             enrolment:
-                              description: "Raise it to replace the enrolment CA that the operator made."
+                              description: "Increment to rotate the operator-generated enrolment CA."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             peer:
-                              description: "Raise it to replace the CA of the certificates between brokers."
+                              description: "Increment to rotate the peer certificate CA."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             replaceLost:
-                              description: "Gives up a CA whose Secret was deleted or damaged, and so locks out the devices that depend on\nit. The condition CertificatesValid names the value, which holds for that one loss."
+                              description: "Replaces a CA whose Secret was deleted or corrupted, locking out devices that depend on it.\nUse the one-time value from the CertificatesValid condition."
                               maxLength: 32
                               minLength: 1
                               type: "string"
                               x-kubernetes-validations:
                                 -
-                                  message: "must be the value that CertificatesValid names, as in lost-3fa2b1c4d5e6f708"
+                                  message: "must be the value that CertificatesValid reports, as in lost-3fa2b1c4d5e6f708"
                                   rule: "self.matches('^lost-[0-9a-f]{16}$')"
                             retire:
-                              description: "The ids of old CAs that leave now. A root takes its intermediates with it. Devices that\ndepend on one of them can't connect any more."
+                              description: "IDs of old CAs to retire immediately; a root includes its intermediates. Devices that depend\non them can no longer connect."
                               items:
                                 maxLength: 32
                                 minLength: 1
@@ -2523,19 +2523,19 @@ spec:
                               maxItems: 64
                               type: "array"
                             root:
-                              description: "Raise it to replace the root and all intermediates."
+                              description: "Increment to rotate the root and all intermediates."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             server:
-                              description: "Raise it to replace the CA of the brokers' certificate for clients."
+                              description: "Increment to rotate the server certificate CA."
                               format: "int32"
                               maximum: 2147483647.0
                               minimum: 0.0
                               type: "integer"
                             trustedRoot:
-                              description: "The id of the next root, once all devices trust it. A rotation to or from a root that you\nbrought waits for this."
+                              description: "Set to the next root's ID once all devices trust it. Rotation to or from a user-provided\nroot waits for this."
                               maxLength: 32
                               minLength: 1
                               type: "string"
@@ -2545,21 +2545,21 @@ spec:
                                   rule: "self.matches('^(root|server|peer|client|admin|enrolment)-[0-9a-f]{16}$')"
                           type: "object"
                         secretName:
-                          description: "A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`), below which the operator makes its\nintermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,\nclient and admin. It needs the label `mqtt.dunlin.io/watch=true`."
+                          description: "A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`) that signs the operator's\nintermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,\nclient and admin. It needs the label `mqtt.dunlin.io/watch=true`."
                           maxLength: 253
                           minLength: 1
                           type: "string"
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "authority takes secretName or issuerRef, not both: leave one out"
+                          message: "authority accepts secretName or issuerRef, not both: remove one"
                           rule: "!has(self.secretName) || !has(self.issuerRef)"
                         -
-                          message: "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"
+                          message: "keyAlgorithm needs issuerRef: specify the issuer, or remove keyAlgorithm"
                           rule: "!has(self.keyAlgorithm) || has(self.issuerRef)"
                     leafLifetime:
                       default: "2160h"
-                      description: "How long a certificate lives; it is renewed after two thirds."
+                      description: "The leaf certificate lifetime. Renewal is at two thirds of it."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -2571,7 +2571,7 @@ spec:
                       description: "Staples OCSP responses to the server certificates; default: none."
                       properties:
                         "url":
-                          description: "The responder."
+                          description: "The OCSP responder URL."
                           maxLength: 1024
                           minLength: 1
                           type: "string"
@@ -2581,20 +2581,20 @@ spec:
                               rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
                         urlFromCertificate:
                           default: false
-                          description: "Whether a responder that a certificate names is asked in place of `url`."
+                          description: "Whether the responder URL in a certificate overrides `url`."
                           type: "boolean"
                       type: "object"
                       x-kubernetes-validations:
                         -
-                          message: "name the responder in url, or set urlFromCertificate"
+                          message: "specify the responder in url, or set urlFromCertificate"
                           rule: "has(self.url) || (has(self.urlFromCertificate) && self.urlFromCertificate)"
                     revocation:
-                      description: "Revoked client certificates, and the CRL for others."
+                      description: "Revoked client certificates and CRL publication."
                       properties:
                         certificates:
-                          description: "Certificates that the brokers refuse for as long as they stand here. `kubectl mqtt revoke`\ntakes any number."
+                          description: "Certificates that brokers reject while listed here. For large numbers, use `kubectl mqtt\nrevoke`."
                           items:
-                            description: "A client certificate of any CA."
+                            description: "A revoked client certificate from any CA."
                             properties:
                               reason:
                                 description: "Why a certificate is revoked, as in RFC 5280."
@@ -2607,7 +2607,7 @@ spec:
                                   - "PrivilegeWithdrawn"
                                 type: "string"
                               serialNumber:
-                                description: "Its serial number in hexadecimal, with or without colons. It needs at least 8 bytes, because\nseveral CAs may have issued a shorter one."
+                                description: "The hexadecimal serial number, colons optional. At least 8 bytes, because shorter ones may\ncollide between CAs."
                                 maxLength: 200
                                 type: "string"
                                 x-kubernetes-validations:
@@ -2624,7 +2624,7 @@ spec:
                           properties:
                             lifetime:
                               default: "168h"
-                              description: "The time to its next update. It is signed again after half of that, and at each change."
+                              description: "The CRL's validity period. It is re-signed halfway through, and on every change."
                               maxLength: 32
                               minLength: 1
                               type: "string"
@@ -2635,9 +2635,9 @@ spec:
                           type: "object"
                       type: "object"
                     serverCertificates:
-                      description: "Further certificate chains, which brokers show to clients that ask for their server names."
+                      description: "Additional certificate chains, selected by SNI."
                       items:
-                        description: "A certificate chain for the clients that ask for certain server names."
+                        description: "A server certificate chain, selected by SNI."
                         properties:
                           issuerRef:
                             description: "A cert-manager issuer, such as one for ACME, that issues and renews the certificate."
@@ -2659,7 +2659,7 @@ spec:
                               - "name"
                             type: "object"
                           keyAlgorithm:
-                            description: "The kind and size of a key that an issuer certifies."
+                            description: "A certificate's key algorithm and size."
                             enum:
                               - "EcdsaP256"
                               - "EcdsaP384"
@@ -2680,7 +2680,7 @@ spec:
                               - "name"
                             type: "object"
                           serverNames:
-                            description: "The names that it is shown for; default with `secretRef`: the DNS names in the certificate."
+                            description: "The SNI names to match; default with `secretRef`: the certificate's DNS names."
                             items:
                               maxLength: 253
                               minLength: 1
@@ -2694,18 +2694,18 @@ spec:
                         type: "object"
                         x-kubernetes-validations:
                           -
-                            message: "a server certificate takes exactly one of secretRef and issuerRef: set one and leave the other out"
+                            message: "a server certificate requires exactly one of secretRef and issuerRef"
                             rule: "has(self.secretRef) != has(self.issuerRef)"
                           -
                             message: "issuerRef needs serverNames: list the DNS names that the certificate is for"
                             rule: "!has(self.issuerRef) || has(self.serverNames) && self.serverNames.size() > 0"
                           -
-                            message: "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"
+                            message: "keyAlgorithm needs issuerRef: specify the issuer, or remove keyAlgorithm"
                             rule: "!has(self.keyAlgorithm) || has(self.issuerRef)"
                       maxItems: 8
                       type: "array"
                     subjectAltNames:
-                      description: "Names in the server certificate beside those of the Services."
+                      description: "Server certificate names in addition to the Service names."
                       items:
                         maxLength: 253
                         minLength: 1
@@ -2718,7 +2718,7 @@ spec:
                       type: "array"
                   type: "object"
                 version:
-                  description: "The broker's version; editing it is the upgrade."
+                  description: "The broker version. Changing it starts a rolling update."
                   maxLength: 64
                   minLength: 1
                   type: "string"
@@ -2727,7 +2727,7 @@ spec:
                       message: "version must have three numbers, as in 0.1.0 or 0.2.0-rc.1"
                       rule: "self.matches('^[0-9]+\\\\.[0-9]+\\\\.[0-9]+(-[0-9A-Za-z.-]+)?$')"
                 voters:
-                  description: "How many of the brokers vote: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message\ncounts as kept when most voters have it on disk. The others follow: with a copy of all state,\nand a vote as soon as a voter is taken away or stays away for five minutes."
+                  description: "The number of Raft voters: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message is\ncommitted once a majority has it on disk. Other brokers are learners, promoted when a voter\nis removed or is down for five minutes."
                   format: "int32"
                   maximum: 2147483647.0
                   minimum: -2147483648.0
@@ -2753,56 +2753,56 @@ spec:
                   message: "a durabilityRule with quorum needs at least 3 replicas and 3 voters: raise them, or use local"
                   rule: "!has(self.durabilityRules) || self.durabilityRules.all(r, r.durability != 'quorum') || (self.replicas >= 3 && (!has(self.voters) || self.voters >= 3))"
                 -
-                  message: "each listener needs a port of its own: change one of those that are equal"
+                  message: "each listener needs a unique port"
                   rule: "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))"
                 -
-                  message: "enrolment needs a port and a Service of its own: change enrolment.port, or the listener with that port or the name enrolment"
+                  message: "enrolment needs its own port and Service: change enrolment.port, or the listener with that port or the name enrolment"
                   rule: "!has(self.enrolment) || self.listeners.all(l, l.port != self.enrolment.port && l.name != 'enrolment')"
                 -
-                  message: "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"
+                  message: "an identity provider refers to a listener that doesn't exist: use the names in spec.listeners"
                   rule: "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || s.listeners.all(n, self.listeners.exists(l, l.name == n)))"
             status:
               default:
                 observedGeneration: -1
-              description: "What is true of a cluster now."
+              description: "The observed state of an MqttCluster."
               properties:
                 authority:
                   description: "The cluster's CAs and their rotation."
                   properties:
                     certificates:
-                      description: "The CAs in use. The operator accepts no Secret that lacks one on which devices depend."
+                      description: "The active CAs. The operator rejects a Secret that lacks a CA on which devices depend."
                       items:
                         description: "A root, an intermediate or an enrolment CA."
                         properties:
                           "id":
                             default: ""
-                            description: "What names it in `spec.tls.authority.rotation`, as `root-3fa2b1c4d5e6f708`."
+                            description: "The ID for `spec.tls.authority.rotation`, such as `root-3fa2b1c4d5e6f708`."
                             type: "string"
                           rotation:
-                            description: "The counter that it was made for. A higher one replaces it."
+                            description: "The rotation counter at the CA's creation. A higher value rotates it."
                             format: "int64"
                             maximum: 9.223372036854775e+18
                             minimum: -9.223372036854775e+18
                             type: "integer"
                           state:
                             default: ""
-                            description: "Next, Current, Retiring, or CrossSigning: an old root that has left the bundle, and whose\ndevices still connect."
+                            description: "Next, Current, Retiring, or CrossSigning (an old root that is no longer in the bundle, but\nwhose devices can still connect)."
                             type: "string"
                           until:
-                            description: "When an old one leaves by itself."
+                            description: "When an old CA is retired automatically."
                             format: "date-time"
                             type: "string"
                         type: "object"
                       type: "array"
                     message:
-                      description: "What the phase waits for."
+                      description: "Describes what the phase is waiting for."
                       type: "string"
                     phase:
                       default: ""
                       description: "Stable, Trusting, Issuing or Retiring."
                       type: "string"
                     waitingFor:
-                      description: "The brokers that it waits for."
+                      description: "The brokers that the phase is waiting for."
                       items:
                         type: "string"
                       type: "array"
@@ -2810,27 +2810,27 @@ spec:
                 brokers:
                   description: "The brokers, by ordinal."
                   items:
-                    description: "What one broker reports."
+                    description: "The status of one broker."
                     properties:
                       certificateNotAfter:
-                        description: "When the certificate that it serves ends."
+                        description: "When the server certificate expires."
                         format: "date-time"
                         type: "string"
                       connections:
-                        description: "How many MQTT clients are connected to it."
+                        description: "The number of connected MQTT clients."
                         format: "int64"
                         maximum: 9.223372036854775e+18
                         minimum: -9.223372036854775e+18
                         type: "integer"
                       name:
                         default: ""
-                        description: "The broker's name, as `fleet-0`."
+                        description: "The broker name, such as `fleet-0`."
                         type: "string"
                       nodeID:
-                        description: "The Raft node id in hex; absent until the broker answers."
+                        description: "The Raft node ID in hex; unset until the broker responds."
                         type: "string"
                       policyRevision:
-                        description: "The policy revision that it enforces, short."
+                        description: "The abbreviated policy revision that the broker enforces."
                         type: "string"
                       role:
                         description: "Leader, Follower, Learner, None or Unreachable."
@@ -2839,7 +2839,7 @@ spec:
                         description: "Uninitialised, Joining, Serving or Draining."
                         type: "string"
                       version:
-                        description: "The version it runs."
+                        description: "The running version."
                         type: "string"
                     type: "object"
                   type: "array"
@@ -2847,13 +2847,13 @@ spec:
                     - "name"
                   x-kubernetes-list-type: "map"
                 caSecretName:
-                  description: "The Secret with `ca.crt`, which is all that a device needs to trust the brokers."
+                  description: "The Secret with the `ca.crt` that devices need to verify the brokers."
                   type: "string"
                 capacity:
-                  description: "How full the fullest broker is, in steps of 10%, as `queues 40%, disk 10%`."
+                  description: "The fullest broker's usage in 10% steps, such as `queues 40%, disk 10%`."
                   type: "string"
                 clusterID:
-                  description: "The identity of the cluster, issued once and never changed."
+                  description: "The immutable cluster ID."
                   type: "string"
                 conditions:
                   description: "Ready, Available, QuorumHealthy, MembersAligned, PolicyInSync, CertificatesValid, Upgrading,\nReverted and Paused. QueuesFit, SourcesAnswer and CertificatesRenewed are warnings, and do not\naffect Ready."
@@ -2894,20 +2894,20 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 connections:
-                  description: "How many MQTT clients are connected to all brokers."
+                  description: "The total number of connected MQTT clients."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 consoleURLs:
-                  description: "Where the console's own port is: the Service of `spec.console`, or each broker in laptop mode."
+                  description: "Console URLs: the `spec.console` Service, or each broker in local mode."
                   items:
                     type: "string"
                   type: "array"
                 endpoints:
-                  description: "Where clients connect."
+                  description: "Client endpoints."
                   items:
-                    description: "Where clients connect."
+                    description: "A client endpoint."
                     properties:
                       address:
                         default: ""
@@ -2920,17 +2920,17 @@ spec:
                     type: "object"
                   type: "array"
                 featureLevel:
-                  description: "The feature level of the cluster's data. It never falls, and a version that doesn't support it\ncan't run here."
+                  description: "The feature level of the cluster's data. It never decreases, and broker versions must\nsupport it."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 founded:
-                  description: "Whether the brokers' group was founded: from then on a broker with an empty disk joins it."
+                  description: "Whether the Raft group has been bootstrapped. If so, brokers with empty disks join it."
                   type: "boolean"
                 observedGeneration:
                   default: -1
-                  description: "The generation of the spec that this status speaks about."
+                  description: "The generation of the spec that this status describes."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
@@ -2940,7 +2940,7 @@ spec:
                   properties:
                     breaksFirst:
                       default: ""
-                      description: "What breaks then, and the certificate that causes it."
+                      description: "The first failure, and the certificate that causes it."
                       type: "string"
                     until:
                       description: "No certificate or CRL expires before this time."
@@ -2948,27 +2948,27 @@ spec:
                       type: "string"
                   type: "object"
                 operatorNamespace:
-                  description: "The namespace of the operator that wrote this status. Its Lease tells whether it still runs."
+                  description: "The namespace of the managing operator, whose Lease shows whether it is running."
                   type: "string"
                 plan:
-                  description: "What will be done next, to which broker and why."
+                  description: "The operator's next planned steps."
                   items:
-                    description: "A step that is about to be taken."
+                    description: "A planned operator action."
                     properties:
                       action:
                         default: ""
-                        description: "What will be done, such as Restart."
+                        description: "The action, such as Restart."
                         type: "string"
                       broker:
-                        description: "To which broker; absent where it concerns the cluster."
+                        description: "The affected broker; unset for cluster-wide actions."
                         type: "string"
                       message:
                         default: ""
-                        description: "Why, or what is waited for, in words."
+                        description: "A human-readable reason, or what the step is waiting for."
                         type: "string"
                       reason:
                         default: ""
-                        description: "Why, as one word."
+                        description: "A machine-readable reason."
                         type: "string"
                     type: "object"
                   type: "array"
@@ -2976,28 +2976,28 @@ spec:
                   description: "The policy that every serving broker enforces."
                   properties:
                     revision:
-                      description: "The revision that every serving broker enforces, short; absent while they differ."
+                      description: "The abbreviated revision that all serving brokers enforce; unset while they differ."
                       type: "string"
                     rules:
                       default: 0
-                      description: "How many rules it holds."
+                      description: "The number of ACL rules."
                       format: "int64"
                       maximum: 9.223372036854775e+18
                       minimum: -9.223372036854775e+18
                       type: "integer"
                     users:
                       default: 0
-                      description: "How many users it holds."
+                      description: "The number of users."
                       format: "int64"
                       maximum: 9.223372036854775e+18
                       minimum: -9.223372036854775e+18
                       type: "integer"
                   type: "object"
                 readyBrokers:
-                  description: "How many brokers serve, of how many wanted, as `3/3`."
+                  description: "Serving and desired brokers, such as `3/3`."
                   type: "string"
                 replicas:
-                  description: "How many brokers there are."
+                  description: "The current number of brokers."
                   format: "int32"
                   maximum: 2147483647.0
                   minimum: -2147483648.0
@@ -3006,13 +3006,13 @@ spec:
                   description: "The label selector of the brokers' pods, for autoscalers."
                   type: "string"
                 supportedFeatureLevel:
-                  description: "The highest feature level that every broker supports. The level rises to it unless it is held."
+                  description: "The highest feature level that all brokers support. It is adopted unless the level is\npinned."
                   format: "int64"
                   maximum: 9.223372036854775e+18
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 targetVersion:
-                  description: "The version that the brokers are being brought to; absent when they all run it."
+                  description: "The version being rolled out; unset once all brokers run it."
                   type: "string"
                 version:
                   description: "The version that every broker runs; unchanged while they differ."
@@ -3024,7 +3024,7 @@ spec:
           type: "object"
           x-kubernetes-validations:
             -
-              message: "metadata.name must have at most 40 lower-case letters, digits and -, and start with a letter: the names of Services and pods are made from it"
+              message: "metadata.name must have at most 40 lower-case letters, digits and -, and start with a letter: Service and pod names are derived from it"
               rule: "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
       served: true
       storage: true

@@ -55,10 +55,10 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Runs a WebAssembly module in the brokers, at the events of connections and messages."
+          description: "Runs a WebAssembly module in the brokers on connection and message events."
           properties:
             spec:
-              description: "A WebAssembly module that the brokers call at their hooks."
+              description: "A WebAssembly module that implements broker hooks."
               properties:
                 allow:
                   default:
@@ -67,18 +67,18 @@ spec:
                     "log": false
                     logins: false
                     metrics: false
-                  description: "What the module may do beside answering. By default nothing."
+                  description: "Host services that the module may use; default: none."
                   properties:
                     attributes:
                       default: false
-                      description: "It may read and write the attributes of connections."
+                      description: "Allows reading and writing connection attributes."
                       type: "boolean"
                     disconnect:
                       default: false
-                      description: "It may disconnect any client."
+                      description: "Allows disconnecting any client."
                       type: "boolean"
                     http:
-                      description: "Servers that it may call, as `host` or `host:port` for HTTPS, or with `http://` for plain HTTP."
+                      description: "Allowed servers, as `host` or `host:port` for HTTPS, or with `http://` for plain HTTP."
                       items:
                         maxLength: 272
                         minLength: 1
@@ -87,18 +87,18 @@ spec:
                       type: "array"
                     "log":
                       default: false
-                      description: "It may write lines to the log."
+                      description: "Allows writing log lines."
                       type: "boolean"
                     logins:
                       default: false
-                      description: "It sees the credentials of users without a record, and may let them in."
+                      description: "Allows reading the credentials of, and authenticating, users that are not built in."
                       type: "boolean"
                     metrics:
                       default: false
-                      description: "It may keep up to 32 numbers, which become metrics."
+                      description: "Allows exporting up to 32 metrics."
                       type: "boolean"
                     publish:
-                      description: "Topic filters. It may publish to these topics, and move messages to them."
+                      description: "Topic filters to which the module may publish or redirect messages."
                       items:
                         maxLength: 512
                         minLength: 1
@@ -111,12 +111,12 @@ spec:
                             message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                             rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                           -
-                            message: "write the filter without $share/<group>/: the rule is for what is published"
+                            message: "write the filter without $share/<group>/: the rule applies to published topics"
                             rule: "!self.startsWith('$share/')"
                       maxItems: 64
                       type: "array"
                     retained:
-                      description: "Topic filters whose retained messages it may read."
+                      description: "Topic filters whose retained messages the module may read."
                       items:
                         maxLength: 512
                         minLength: 1
@@ -129,12 +129,12 @@ spec:
                             message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                             rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                           -
-                            message: "write the filter without $share/<group>/: the rule is for what is published"
+                            message: "write the filter without $share/<group>/: the rule applies to published topics"
                             rule: "!self.startsWith('$share/')"
                       maxItems: 64
                       type: "array"
                     store:
-                      description: "The size of its key-value store on each broker, up to `256Mi`; default: it has none."
+                      description: "The key-value store's size per broker, up to `256Mi`; default: no store."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -144,7 +144,7 @@ spec:
                           rule: "self.matches('^[0-9]{1,9}(k|M|Ki|Mi)?$') && quantity(self).compareTo(quantity('0Ki')) >= 0 && quantity(self).compareTo(quantity('256Mi')) <= 0"
                   type: "object"
                 clusterRef:
-                  description: "The cluster that runs it."
+                  description: "The cluster that this resource belongs to."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -159,7 +159,7 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 events:
-                  description: "The events for the hook `event`, as rules name them: `$events/client_connected`."
+                  description: "Event topics for the `event` hook, as in rules: `$events/client_connected`."
                   items:
                     maxLength: 64
                     minLength: 1
@@ -168,20 +168,20 @@ spec:
                   type: "array"
                 limits:
                   default: {}
-                  description: "What one call may use."
+                  description: "Resource limits."
                   properties:
                     concurrency:
-                      description: "The instances on a broker beside one for each worker; default: 8."
+                      description: "Instances per broker in addition to one per worker; default: 8."
                       maximum: 256.0
                       minimum: 1.0
                       type: "integer"
                     fuel:
-                      description: "The fuel of one call, about one unit for each instruction; default: 100,000,000."
+                      description: "Fuel per call, about one unit per instruction; default: 100,000,000."
                       maximum: 4000000000.0
                       minimum: 1000.0
                       type: "integer"
                     memory:
-                      description: "The memory of one instance, `64Ki` to `256Mi`; default: `16Mi`."
+                      description: "Memory per instance, `64Ki` to `256Mi`; default: `16Mi`."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -190,7 +190,7 @@ spec:
                           message: "must be a whole number of bytes from 64Ki to 256Mi, as in 16Mi"
                           rule: "self.matches('^[0-9]{1,9}(k|M|Ki|Mi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('256Mi')) <= 0"
                     timeout:
-                      description: "The time of one call with all its waits, `10ms` to `5m`; default: `5s`."
+                      description: "Separately limits the wait for an instance, the call with its HTTP requests, and its\npublishes: `10ms` to `5m`; default: `5s`."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -200,14 +200,14 @@ spec:
                           rule: "self.matches('^([0-9]{1,6}(ms|s|m))+$') && duration(self) >= duration('10ms') && duration(self) <= duration('300s')"
                   type: "object"
                 module:
-                  description: "Where the module comes from: exactly one of `configMapRef`, `url`, `image` and `file`."
+                  description: "The module source: exactly one of `configMapRef`, `url`, `image` and `file`."
                   properties:
                     acknowledgePlaintext:
                       default: false
-                      description: "Allows a `url` with `http`, and asks the registry of `image` without TLS."
+                      description: "Allows an `http` URL, and pulls `image` without TLS."
                       type: "boolean"
                     caSecretRef:
-                      description: "Trust anchors in PEM for `url` or `image`, in place of the public CAs; default key: `ca.crt`."
+                      description: "PEM CA certificates for `url` or `image`, replacing the public CAs; default key: `ca.crt`."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -237,7 +237,7 @@ spec:
                         - "name"
                       type: "object"
                     file:
-                      description: "A file, relative to the folder of the manifests. Only laptop mode reads it."
+                      description: "A file path, relative to this manifest's directory. Local mode only."
                       maxLength: 1024
                       minLength: 1
                       type: "string"
@@ -247,7 +247,7 @@ spec:
                       minLength: 1
                       type: "string"
                     pullSecrets:
-                      description: "Secrets of the type `kubernetes.io/dockerconfigjson`. The first login for the registry counts."
+                      description: "`kubernetes.io/dockerconfigjson` Secrets. The first credentials for the registry are used."
                       items:
                         description: "The name of a Secret in the same namespace."
                         properties:
@@ -262,7 +262,7 @@ spec:
                       maxItems: 8
                       type: "array"
                     "sha256":
-                      description: "The SHA-256 that the module must have, in hexadecimal."
+                      description: "The module's expected SHA-256, in hexadecimal."
                       maxLength: 71
                       minLength: 1
                       type: "string"
@@ -282,24 +282,24 @@ spec:
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "a module takes exactly one of configMapRef, url, image and file"
+                      message: "a module requires exactly one of configMapRef, url, image and file"
                       rule: "(has(self.configMapRef) ? 1 : 0) + (has(self.url) ? 1 : 0) + (has(self.image) ? 1 : 0) + (has(self.file) ? 1 : 0) == 1"
                     -
-                      message: "url needs sha256: give the digest that sha256sum prints for the module"
+                      message: "url needs sha256: specify the digest that sha256sum prints for the module"
                       rule: "!has(self.url) || has(self.sha256)"
                     -
-                      message: "pullSecrets are only for an image: leave them out"
+                      message: "pullSecrets are only for an image: remove them"
                       rule: "has(self.image) || !has(self.pullSecrets)"
                 onFailure:
                   default: "Refuse"
-                  description: "What follows when a call fails."
+                  description: "The action when a hook call fails."
                   enum:
                     - "Refuse"
                     - "Continue"
                   type: "string"
                 order:
                   default: 0
-                  description: "Extensions run from the lowest order to the highest, and then by name."
+                  description: "Execution order: lowest first, then by name."
                   format: "int32"
                   maximum: 2147483647.0
                   minimum: -2147483648.0
@@ -319,21 +319,21 @@ spec:
                   additionalProperties:
                     maxLength: 262144
                     type: "string"
-                  description: "Texts that the module can read, of 256 KiB together."
+                  description: "Strings that the module can read, up to 256 KiB in total."
                   maxProperties: 64
                   type: "object"
                 timerSeconds:
-                  description: "The seconds between two calls of the hook `timer`; default: 60."
+                  description: "The `timer` hook's interval in seconds; default: 60."
                   maximum: 86400.0
                   minimum: 1.0
                   type: "integer"
                 "tls":
                   default:
                     mode: "VerifyFull"
-                  description: "How the servers of `allow.http` are verified."
+                  description: "TLS settings for the servers in `allow.http`."
                   properties:
                     caSecretRef:
-                      description: "Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`."
+                      description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
                       properties:
                         "key":
                           description: "The key within the Secret."
@@ -370,13 +370,13 @@ spec:
                   type: "object"
                   x-kubernetes-validations:
                     -
-                      message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"
+                      message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
                       rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
                     -
-                      message: "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"
+                      message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
                       rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
                 topics:
-                  description: "The topic filters for the hooks `publish` and `deliver`; default: `#`."
+                  description: "Topic filters for the `publish` and `deliver` hooks; default: `#`."
                   items:
                     maxLength: 512
                     minLength: 1
@@ -389,7 +389,7 @@ spec:
                         message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                         rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                       -
-                        message: "write the filter without $share/<group>/: the rule is for what is published"
+                        message: "write the filter without $share/<group>/: the rule applies to published topics"
                         rule: "!self.startsWith('$share/')"
                   maxItems: 64
                   type: "array"
@@ -400,10 +400,10 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "The state of an extension. A broker's share of the counters starts at 0 when it restarts."
+              description: "The observed state of an extension. A broker's share of the counters resets on restart."
               properties:
                 calls:
-                  description: "Calls of its hooks."
+                  description: "Total hook calls."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -446,7 +446,7 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 digest:
-                  description: "The SHA-256 of the module that the brokers run. It is absent while they differ."
+                  description: "The SHA-256 of the running module; unset while brokers differ."
                   type: "string"
                 failures:
                   description: "Calls that failed."
@@ -454,7 +454,7 @@ spec:
                   minimum: 0.0
                   type: "integer"
                 hooks:
-                  description: "The hooks of that module."
+                  description: "The hooks that the module exports."
                   items:
                     type: "string"
                   type: "array"
@@ -469,12 +469,12 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 refusals:
-                  description: "Calls that refused something."
+                  description: "Calls that rejected an operation."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
               type: "object"
           required:

@@ -54,31 +54,31 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Checks the payloads of some topics before anybody receives them."
+          description: "Validates message payloads on selected topics before delivery."
           properties:
             spec:
-              description: "What the payloads of some topics must look like."
+              description: "A payload schema for a set of topics."
               properties:
                 behaviour:
-                  description: "The checks of what one connection publishes to these topics."
+                  description: "Per-connection publishing checks."
                   properties:
                     forbidRepeats:
                       default: false
-                      description: "Whether a message fails that has the topic and payload of the one before it."
+                      description: "Whether a message is invalid if it repeats the previous topic and payload."
                       type: "boolean"
                     messagesMax:
-                      description: "Every message after so many fails."
+                      description: "Maximum messages per connection; further messages are invalid."
                       maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                     messagesMin:
-                      description: "A connection that ends with fewer messages counts as a failure."
+                      description: "Minimum messages per connection; closing with fewer counts as a failure."
                       maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"
                   type: "object"
                 clusterRef:
-                  description: "The cluster that enforces it."
+                  description: "The cluster that enforces this schema."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -94,7 +94,7 @@ spec:
                       rule: "self == oldSelf"
                 compatibility:
                   default: "Backward"
-                  description: "What a new version must keep."
+                  description: "The compatibility required of new versions."
                   enum:
                     - "None"
                     - "Backward"
@@ -107,11 +107,11 @@ spec:
                 onFailure:
                   default:
                     action: "Refuse"
-                  description: "What becomes of a message that fails."
+                  description: "Handling of invalid messages."
                   properties:
                     action:
                       default: "Refuse"
-                      description: "The outcome."
+                      description: "The action for an invalid message."
                       enum:
                         - "Refuse"
                         - "Divert"
@@ -119,7 +119,7 @@ spec:
                         - "Disconnect"
                       type: "string"
                     topic:
-                      description: "Where `Divert` publishes it. `${topic}`, `${clientid}` and `${username}` are replaced."
+                      description: "The topic for `Divert`. `${topic}`, `${clientid}` and `${username}` are expanded."
                       maxLength: 512
                       minLength: 1
                       type: "string"
@@ -136,7 +136,7 @@ spec:
                       message: "the action Divert needs a topic, and the other actions take none"
                       rule: "has(self.topic) == (self.action == 'Divert')"
                 topics:
-                  description: "The topic filters whose messages are checked. Without any, only rules use the schema."
+                  description: "The topic filters to validate. If empty, only rules use the schema."
                   items:
                     maxLength: 512
                     minLength: 1
@@ -149,34 +149,34 @@ spec:
                         message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                         rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                       -
-                        message: "write the filter without $share/<group>/: the rule is for what is published"
+                        message: "write the filter without $share/<group>/: the rule applies to published topics"
                         rule: "!self.startsWith('$share/')"
                   maxItems: 64
                   type: "array"
                 transform:
-                  description: "A `SELECT` without `FROM`, which changes each message that passes."
+                  description: "A `SELECT` without `FROM` that transforms each valid message."
                   maxLength: 65536
                   minLength: 1
                   type: "string"
                 versions:
-                  description: "A message passes if it fits any version that is not retired. Without any, every payload fits."
+                  description: "A message must match a version that is not retired. If empty, all payloads are valid."
                   items:
                     description: "One version, with exactly one of `jsonSchema`, `protobuf`, `avro` and `sparkplugB`."
                     properties:
                       avro:
-                        description: "An Avro schema: the schema itself, its text in JSON or YAML, or `{configMapRef: {name, key}}`.\nGive it as text if it has `default: null`, which a client-side `kubectl apply` drops."
+                        description: "An Avro schema: inline, as a JSON or YAML string, or `{configMapRef: {name, key}}`. Use a\nstring if it has `default: null`, which client-side `kubectl apply` drops."
                         x-kubernetes-preserve-unknown-fields: true
                       jsonSchema:
-                        description: "A JSON Schema of the drafts 4 to 2020-12: the schema itself, its text in JSON or YAML, or\n`{configMapRef: {name, key}}`."
+                        description: "A JSON Schema (draft 4 to 2020-12): inline, as a JSON or YAML string, or `{configMapRef:\n{name, key}}`."
                         x-kubernetes-preserve-unknown-fields: true
                       protobuf:
-                        description: "A message of Protocol Buffers 2 or 3."
+                        description: "A Protocol Buffers 2 or 3 message type."
                         properties:
                           allowUnknownFields:
-                            description: "Whether fields pass that the message doesn't declare. Default: `false`."
+                            description: "Whether undeclared fields are accepted. Default: `false`."
                             type: "boolean"
                           configMapRef:
-                            description: "A ConfigMap with a `.proto` file or a descriptor set. Its other keys are the imports. Beside\n`source`, it gives only the imports."
+                            description: "A ConfigMap with a `.proto` file or descriptor set; its other keys are imports. With\n`source`, it supplies only imports."
                             properties:
                               "key":
                                 description: "The key in its `data` or `binaryData`; default: the only key."
@@ -191,18 +191,18 @@ spec:
                               - "name"
                             type: "object"
                           descriptorSet:
-                            description: "A descriptor set in Base64, as `protoc --include_imports --descriptor_set_out` writes it."
+                            description: "A Base64 descriptor set from `protoc --include_imports --descriptor_set_out`."
                             maxLength: 1048576
                             type: "string"
                           imports:
                             additionalProperties:
                               maxLength: 1048576
                               type: "string"
-                            description: "The texts of the files that it imports, by their names. Google's well-known types need none."
+                            description: "The contents of imported files, by name. Google's well-known types are built in."
                             maxProperties: 100
                             type: "object"
                           message:
-                            description: "The message's name. It may be left out if the file declares only one."
+                            description: "The message type; optional if the file declares only one."
                             maxLength: 512
                             minLength: 1
                             type: "string"
@@ -212,14 +212,14 @@ spec:
                             type: "string"
                         type: "object"
                       retired:
-                        description: "Whether messages no longer pass by it. Later versions are still compared with it. Default: `false`."
+                        description: "Excludes the version from message validation, but not from compatibility checks. Default: `false`."
                         type: "boolean"
                       sparkplugB:
                         description: "Sparkplug B: `{}`."
                         maxProperties: 0
                         type: "object"
                       version:
-                        description: "Its number."
+                        description: "The version number."
                         maximum: 1000000000.0
                         minimum: 1.0
                         type: "integer"
@@ -234,7 +234,7 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "The state of a schema. A broker's share of the counters starts at 0 when it restarts."
+              description: "The observed state of a schema. A broker's share of the counters resets on restart."
               properties:
                 conditions:
                   description: "Ready, Compiled and Running."
@@ -275,33 +275,33 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 failed:
-                  description: "All failures."
+                  description: "Total validation failures."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 flagged:
-                  description: "Flagged messages that wait for review."
+                  description: "Flagged messages awaiting review."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 lastFailure:
-                  description: "The newest failure. It quotes no payload."
+                  description: "The latest failure, without payload data."
                   properties:
                     clientID:
-                      description: "The start of its publisher's client identifier."
+                      description: "The publisher's client ID, possibly truncated."
                       type: "string"
                     outcome:
-                      description: "What became of the message: Refused, Diverted, Flagged or Disconnected. Noted is a\nconnection that ended with too few."
+                      description: "Refused, Diverted, Flagged, Disconnected, or Noted (a connection closed with too few\nmessages)."
                       type: "string"
                     reason:
-                      description: "The field and its fault."
+                      description: "The invalid field and the error."
                       type: "string"
                     time:
-                      description: "When it happened."
+                      description: "The time of the failure."
                       format: "date-time"
                       type: "string"
                     topic:
-                      description: "The start of the message's topic."
+                      description: "The topic, possibly truncated."
                       type: "string"
                   required:
                     - "clientID"
@@ -318,29 +318,29 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 passed:
-                  description: "Messages that passed."
+                  description: "Messages that passed validation."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
                 versions:
-                  description: "The versions in force. A message counts for the highest version that it fits."
+                  description: "The active versions. A message is counted under the highest version that it matches."
                   items:
-                    description: "The messages of one version."
+                    description: "Statistics for one schema version."
                     properties:
                       lastSeen:
-                        description: "When the last one came."
+                        description: "When a message last matched."
                         format: "date-time"
                         type: "string"
                       passed:
-                        description: "Messages that passed by it."
+                        description: "Messages that matched this version."
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       version:
-                        description: "Its number."
+                        description: "The version number."
                         maximum: 4294967295.0
                         minimum: 0.0
                         type: "integer"
@@ -350,7 +350,7 @@ spec:
                     type: "object"
                   type: "array"
                 warnings:
-                  description: "Accepted changes between versions that may break a reader, and keywords that check nothing."
+                  description: "Accepted version changes that may break consumers, and keywords that have no effect."
                   items:
                     type: "string"
                   type: "array"

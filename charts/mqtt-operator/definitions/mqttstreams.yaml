@@ -58,13 +58,13 @@ spec:
       name: "v1alpha1"
       schema:
         "openAPIV3Schema":
-          description: "Keeps the messages of some topics in one order, so that clients and rules can read the past."
+          description: "Stores messages on selected topics in order, for clients and rules to replay."
           properties:
             spec:
-              description: "Which messages are kept, and for how long. Deleting the object deletes them."
+              description: "A stream's topics and retention. Deleting the object deletes its messages."
               properties:
                 clusterRef:
-                  description: "The cluster that keeps it."
+                  description: "The cluster that stores this stream."
                   properties:
                     name:
                       description: "The name of the MqttCluster."
@@ -79,9 +79,9 @@ spec:
                       message: "clusterRef can't change: delete this object and create it for the other cluster"
                       rule: "self == oldSelf"
                 groups:
-                  description: "Groups that exist before their first member. A subscription creates any other group."
+                  description: "Consumer groups to create in advance. Others are created on subscription."
                   items:
-                    description: "A group of readers that share a stream's messages."
+                    description: "A consumer group, whose members share a stream's messages."
                     properties:
                       ackTimeout:
                         description: "How long a member has to acknowledge a message, `1s` to `24h`; default: `30s`."
@@ -102,16 +102,16 @@ spec:
                             message: "a group's name is one level of a topic: remove /, +, # and control characters"
                             rule: "!self.matches('[/+#\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       start:
-                        description: "Where a new group begins: `first` (default), `new`, an age such as `-15m`, a time, or after\nan identifier."
+                        description: "A new group's start position: `first` (default), `new`, an age such as `-15m`, a time, or a\nmessage ID (exclusive)."
                         maxLength: 40
                         minLength: 1
                         type: "string"
                         x-kubernetes-validations:
                           -
-                            message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message's identifier"
+                            message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID"
                             rule: "self.matches('^(first|earliest|new|latest|[0-9]+|-([0-9]+(d|h|ms|m|s))+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[-+][0-9:]+))$')"
                       triesMax:
-                        description: "How often a message is handed out before the group gives up on it; default: 5."
+                        description: "Maximum delivery attempts per message; default: 5."
                         maximum: 1000.0
                         minimum: 1.0
                         type: "integer"
@@ -124,10 +124,10 @@ spec:
                     - "name"
                   x-kubernetes-list-type: "map"
                 retention:
-                  description: "How much it keeps. A lower limit removes old messages at once."
+                  description: "Retention limits. Lowering one deletes old messages immediately, except that a lower\n`bytes` deletes nothing with `whenFull: Refuse`."
                   properties:
                     "age":
-                      description: "How long a message is kept, as `168h` or `7d`; default: no limit."
+                      description: "Maximum message age, such as `168h` or `7d`; default: no limit."
                       maxLength: 32
                       minLength: 1
                       type: "string"
@@ -136,7 +136,7 @@ spec:
                           message: "must be a duration of at least 1s, as in 90m, 168h or 7d"
                           rule: "self.matches('^([0-9]{1,9}(d|h|m|s))+$') && self.matches('[1-9]')"
                     bytes:
-                      description: "The most bytes on each broker, at least `64Ki`."
+                      description: "Maximum bytes per broker, at least `64Ki`."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -148,7 +148,7 @@ spec:
                     - "bytes"
                   type: "object"
                 topics:
-                  description: "The filters of the topics that it keeps, at any QoS."
+                  description: "Topic filters whose messages are stored, at any QoS."
                   items:
                     maxLength: 512
                     minLength: 1
@@ -161,18 +161,18 @@ spec:
                         message: "in a topic + and # must be a whole level, and # the last one, as in a/+/b or a/#"
                         rule: "self.matches('^(([^/+#]*|\\\\+)/)*([^/+#]*|\\\\+|#)$')"
                       -
-                        message: "write the filter without $share/<group>/: the rule is for what is published"
+                        message: "write the filter without $share/<group>/: the rule applies to published topics"
                         rule: "!self.startsWith('$share/')"
                   maxItems: 64
                   minItems: 1
                   type: "array"
                   x-kubernetes-validations:
                     -
-                      message: "a stream keeps what clients publish: give plain topics, as in line/#"
+                      message: "a stream stores messages that clients publish: use ordinary topics, as in line/#"
                       rule: "self.all(t, !t.matches('^\\\\$(SYS|CONTROL|events|delayed|exclusive|queue|stream)(/|$)'))"
                 whenFull:
                   default: "DropOldest"
-                  description: "What happens at `retention.bytes`."
+                  description: "The action when `retention.bytes` is reached."
                   enum:
                     - "DropOldest"
                     - "Refuse"
@@ -185,10 +185,10 @@ spec:
             status:
               default:
                 observedGeneration: -1
-              description: "The state of a stream."
+              description: "The observed state of a stream."
               properties:
                 bytes:
-                  description: "Their size on each broker."
+                  description: "The stored bytes per broker."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -231,32 +231,32 @@ spec:
                     - "type"
                   x-kubernetes-list-type: "map"
                 groups:
-                  description: "Its groups by name. Of more than 64, these are the ones with the highest lag."
+                  description: "Consumer groups by name, limited to the 64 with the highest lag."
                   items:
-                    description: "The state of a group."
+                    description: "The status of a consumer group."
                     properties:
                       givenUp:
-                        description: "Messages that it gave up on after their last try."
+                        description: "Messages abandoned after the last delivery attempt."
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       "lag":
-                        description: "The messages after its position, and those that wait for an acknowledgement."
+                        description: "Undelivered plus unacknowledged messages."
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       members:
-                        description: "Its members."
+                        description: "The number of members."
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       missed:
-                        description: "Messages that retention removed before the group had them."
+                        description: "Messages deleted by retention before delivery to the group."
                         maximum: 9.223372036854775e+18
                         minimum: 0.0
                         type: "integer"
                       name:
-                        description: "Its name."
+                        description: "The group name."
                         type: "string"
                     required:
                       - "givenUp"
@@ -267,7 +267,7 @@ spec:
                     type: "object"
                   type: "array"
                 messages:
-                  description: "The messages that it holds."
+                  description: "The number of stored messages."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
@@ -279,19 +279,19 @@ spec:
                   minimum: -9.223372036854775e+18
                   type: "integer"
                 oldest:
-                  description: "When the oldest of them arrived."
+                  description: "The arrival time of the oldest message."
                   format: "date-time"
                   type: "string"
                 refused:
-                  description: "Messages that it has refused for lack of room."
+                  description: "Messages rejected for lack of storage."
                   maximum: 9.223372036854775e+18
                   minimum: 0.0
                   type: "integer"
                 revision:
-                  description: "The policy revision with which this generation first became Ready, short."
+                  description: "The abbreviated policy revision at which this generation first became Ready."
                   type: "string"
                 warnings:
-                  description: "Settings that are in force, but may do harm."
+                  description: "Warnings about active settings that may cause problems."
                   items:
                     type: "string"
                   type: "array"
