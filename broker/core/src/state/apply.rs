@@ -136,19 +136,13 @@ impl<'a> Applier<'a> {
         match operation {
             Operation::Attach(asked) => self.attach(asked, None),
             Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
-            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => self.detach(
-                session,
-                sent_to,
-                DisconnectOptions { is_will_dropped, expiry_seconds },
-                &[],
-            ),
+            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
+                let options = DisconnectOptions { is_will_dropped, expiry_seconds };
+                self.detach(session, sent_to, options, &[])
+            }
             Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
-                self.detach(
-                    session,
-                    sent_to,
-                    DisconnectOptions { is_will_dropped, expiry_seconds },
-                    &live,
-                )
+                let options = DisconnectOptions { is_will_dropped, expiry_seconds };
+                self.detach(session, sent_to, options, &live)
             }
             Operation::Discard { client_id } => self.discard(client_id, None),
             Operation::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
@@ -182,9 +176,7 @@ impl<'a> Applier<'a> {
                 seqs.iter().for_each(|seq| drop(record.finish(*seq)));
             }),
             Operation::Receive { session, seqs } => self.with_current(session, |record| {
-                seqs.iter().for_each(|seq| {
-                    record.receive(*seq);
-                })
+                seqs.iter().for_each(|seq| _ = record.receive(*seq));
             }),
             Operation::Release { session, packet_ids } => self.with_current(session, |record| {
                 packet_ids.iter().for_each(|id| {

@@ -89,16 +89,12 @@ pub(super) fn read(
         );
         acl = Some(Text::default());
     }
+    let has_plugin = has_other_plugin || go_auth.is_some();
     let mut read = policy_records(&PolicyTexts {
         password_file: passwords.as_ref().map(Text::named),
         acl_file: acl.as_ref().map(Text::named),
         document: document.as_ref().map(Text::named),
-        admits_anonymous: admits_anonymous(
-            survey,
-            kept,
-            has_other_plugin || go_auth.is_some(),
-            report,
-        ),
+        admits_anonymous: admits_anonymous(survey, kept, has_plugin, report),
         // The ACL file's users become MqttUsers, unless they may be external users.
         admits_guests: go_auth.is_some() && (has_certificates || sources.is_empty()),
         go_auth,
