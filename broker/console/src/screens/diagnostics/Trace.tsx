@@ -107,7 +107,7 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
             ),
           },
           { title: "Topic", cell: (row) => <Name text={row.topic} none="" /> },
-          { title: "Verdict", cell: ({ verdict }) => TONES[verdict] && <Tag tone={TONES[verdict]}>Result</Tag> },
+          { title: "Result", cell: ({ verdict }) => TONES[verdict] && <Tag tone={TONES[verdict]}>{verdict}</Tag> },
           {
             title: "Reason",
             kind: "prose",
