@@ -273,7 +273,7 @@ fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
         )
     };
     for (remote, advice) in [
-        (remote("verify_full", "own"), "but for appliance"),
+        (remote("verify_full", "own"), "only for appliance"),
         (remote("verify_ca", "ca"), "the certificate itself if it is self-signed"),
     ] {
         let mut misled = Standalone::new("");

@@ -58,7 +58,7 @@ fn mistakes_are_refused_with_what_to_change() {
     let acl = |topic, allow| json!({"action": "publish", "topic": topic, "allow": allow});
     let role = |acls| DesiredRecord::Role(from_value(json!({"name": "r", "acls": acls})).unwrap());
     for (wish, words) in [
-        (user(json!({"name": ""})), "username is empty"),
+        (user(json!({"name": ""})), "username must not be empty"),
         (user(json!({"name": "\0realm\0u"})), "control character"),
         (user(json!({"name": "u", "groups": [{"name": "typo"}]})), "no group \"typo\""),
         (role(json!([acl("a/#/b", true)])), "a/#/b"),

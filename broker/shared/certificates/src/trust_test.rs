@@ -214,7 +214,7 @@ fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_
     let trust = Trust::of_servers(&files.read("ca db.example"));
     for (shown, host, says) in [
         ("db.example", "DB.example.", ""),
-        ("db.example", "other.example", "not valid for name \"other.example\", but for db.example"),
+        ("db.example", "other.example", "not valid for name \"other.example\", only for db.example"),
         ("namesake", "db.example", "is not signed by the trusted CA"),
         ("two", "two.example", ""),
         ("old.example", "old.example", ""),
@@ -223,7 +223,7 @@ fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_
         ("10.0.0.1", "10.0.0.2", "not valid for name"),
         ("named.example", "a.site.example", ""),
         ("named.example", "::1", ""),
-        ("named.example", "a.b.site.example", "but for *.site.example, ::1"),
+        ("named.example", "a.b.site.example", "only for *.site.example, ::1"),
         ("named.example", "named.example", "not valid for name"),
         ("wide", "any.example", "not valid for name"),
         ("marked.example", "marked.example", "CA:FALSE"),
