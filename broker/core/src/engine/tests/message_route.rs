@@ -143,7 +143,7 @@ fn admission_is_explained_as_it_then_happens() {
         (0, "old/a", AtLeastOnce, "x", Ok("new/a")),
         (0, "old/secret", AtLeastOnce, "x", Err("denied by role role")),
         (0, "$CONTROL/x", AtLeastOnce, "x", Err("$CONTROL")),
-        (0, "a", AtMostOnce, &long, Err("at most 200")),
+        (0, "a", AtMostOnce, &long, Err("the limit is 200")),
         (0, "a/b/c/d/e/f", AtMostOnce, "x", Err("levels")),
         (0, "$delayed/5/old/a", AtLeastOnce, "x", Ok("new/a")),
         (0, "$delayed/5/old/secret", AtMostOnce, "x", Err("denied")),
