@@ -58,7 +58,7 @@ fn a_ca_whose_certificates_would_not_verify_is_refused_also_when_it_is_reissued(
     let plant = root.issue("Plant", |_| {});
     let world = World::founded(Some(root.secret(&plant)));
     let cases: [(Change, &str); 3] = [
-        (of_acme_only, "constrain directory names"),
+        (of_acme_only, "constraints on directory names"),
         (without_addresses, "forbid an address of the brokers"),
         (without_any_policy, "critical extension inhibitAnyPolicy"),
     ];

@@ -205,7 +205,7 @@ async fn postgresql_may_have_the_certificates_of_its_manual() {
         certify(&mut postgres.server, lines);
         for (mode, host, expected) in [
             (TlsMode::VerifyFull, "localhost", "pump…"),
-            (TlsMode::VerifyFull, "127.0.0.1", "Unavailable…but for localhost"),
+            (TlsMode::VerifyFull, "127.0.0.1", "Unavailable…only for localhost"),
             (TlsMode::VerifyCa, "127.0.0.1", "pump…"),
             (TlsMode::Require, "127.0.0.1", "pump…"),
         ] {
