@@ -15,7 +15,7 @@ const NUMBERS: &str = "[[schema]]\nname = 'n'\ntopics = ['n']\n\
 #[test]
 fn topics_and_properties_arrive_as_they_were_meant() {
     let Some((broker, curl, _)) = single("mqtt.mount_point = 'site/'") else { return };
-    check(&curl.post("/topics/a?qos=1", "x"), 202, "nobody");
+    check(&curl.post("/topics/a?qos=1", "x"), 202, "no matching subscribers");
     let mut device = broker.client("device");
     device.subscribe("#", 1);
     for (path, topic) in [
@@ -138,7 +138,7 @@ fn a_retained_value_is_read_again_and_again_and_is_never_a_page() {
 #[test]
 fn a_reply_on_a_fixed_topic_is_neither_an_old_one_nor_that_to_another_request() {
     let Some((broker, curl, _)) = single("") else { return };
-    check(&curl.post("/topics/ask?reply=60s", "x"), 202, "nobody");
+    check(&curl.post("/topics/ask?reply=60s", "x"), 202, "no matching subscribers");
     check(&curl.post("/topics/back?retain=true", "old"), 202, "");
     let mut device = broker.subscriber("ask");
     let asking =
