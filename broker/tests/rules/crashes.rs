@@ -23,7 +23,7 @@ fn a_message_that_the_broker_has_died_at_three_times_is_a_dead_letter() {
     }
     broker.publish("in", &["3"]);
     let [letter] = broker.dead_letters("r").try_into().unwrap();
-    assert!(letter.payload == "1e18" && letter.reason.contains("died 3 times"), "{letter:?}");
+    assert!(letter.payload == "1e18" && letter.reason.contains("crashed 3 times"), "{letter:?}");
     assert_eq!(broker.drained("r").counts.delivered, 1);
 }
 
