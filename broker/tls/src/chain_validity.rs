@@ -46,7 +46,8 @@ impl ChainValidity {
     ) -> Self {
         let untrusted = (!leads_to(chain, anchors)).then(|| {
             format!(
-                "does not chain to a CA in {}: append its intermediate, or add its CA to that file",
+                "does not chain to a CA in {}: append the issuing intermediate, or add its CA to \
+                 that file",
                 ca.display()
             )
         });
