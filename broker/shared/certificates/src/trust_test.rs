@@ -214,7 +214,11 @@ fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_
     let trust = Trust::of_servers(&files.read("ca db.example"));
     for (shown, host, says) in [
         ("db.example", "DB.example.", ""),
-        ("db.example", "other.example", "not valid for name \"other.example\", only for db.example"),
+        (
+            "db.example",
+            "other.example",
+            "not valid for name \"other.example\", only for db.example",
+        ),
         ("namesake", "db.example", "is not signed by the trusted CA"),
         ("two", "two.example", ""),
         ("old.example", "old.example", ""),
