@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_kit::DEADLINE;
 use test_kit::http::{Http, HttpMessage, connect_tcp};
 
-/// Somebody with a one-time link, at a port of loopback.
+/// A console client that logs in with a one-time link on a loopback port.
 #[derive(Clone, Debug)]
 pub struct Browser {
     /// The link's port, or that of a tunnel to it.
@@ -18,7 +18,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Takes the last link in `printed`. It has not logged in yet.
+    /// Uses the last link in `printed`, without logging in yet.
     ///
     /// # Errors
     /// There is no link.
@@ -32,7 +32,7 @@ impl Browser {
         Ok(Self { port, base, secret, cookie: String::new() })
     }
 
-    /// Spends the link, and returns name and role.
+    /// Redeems the link, and returns the name and role.
     ///
     /// # Errors
     /// The link is refused.
@@ -44,20 +44,20 @@ impl Browser {
         self.read("v1/whoami")
     }
 
-    /// The JSON at a path below the page.
+    /// Fetches JSON from a path relative to the console.
     ///
     /// # Errors
-    /// It is refused.
+    /// The request is rejected.
     pub fn read(&self, path: &str) -> Result<Value> {
         let answer = self.ask("GET", path, "")?;
         ensure!(answer.status() == 200, "{path}: {} {}", answer.status(), answer.text());
         Ok(serde_json::from_slice(&answer.body)?)
     }
 
-    /// Sends a request to a path below the page.
+    /// Sends a request to a path relative to the console.
     ///
     /// # Errors
-    /// There is no answer.
+    /// There is no response.
     pub fn ask(&self, method: &str, path: &str, body: &str) -> Result<HttpMessage> {
         let tcp = connect_tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, self.port)), DEADLINE)?;
         let mut http = Http::over(tcp).with_header("x-dunlin-console", "1");

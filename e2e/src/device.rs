@@ -13,7 +13,7 @@ use rumqttc::v5::mqttbytes::v5::{
 use rumqttc::v5::{AsyncClient, ConnectionError, Event, EventLoop, MqttOptions, StateError};
 use tokio::time::{Instant, timeout_at};
 
-/// How long a device waits for one answer of a broker before the test fails.
+/// The timeout for each broker response.
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 
 /// An application message as a device received it.
@@ -32,23 +32,22 @@ pub struct Device {
     client: AsyncClient,
     events: EventLoop,
     inbox: VecDeque<Received>,
-    /// Whether the broker had a session for this client id.
+    /// Whether the broker had a session for this client ID.
     pub session_present: bool,
 }
 
-/// How a device introduces itself.
+/// A client's connection options.
 #[derive(Clone, Debug)]
 pub struct Identity<'a> {
     /// The Client Identifier.
     pub client_id: &'a str,
-    /// User Name and Password, where it has them.
+    /// The optional username and password.
     pub login: Option<(&'a str, &'a str)>,
     /// The Session Expiry Interval in seconds; 0 starts clean and ends with the connection.
     pub session_expiry_seconds: u32,
 }
 
-/// The reason code of the CONNACK that refused a connection; `None` where [`Device::connect`] failed in another way, so that no
-/// broker's answer was seen.
+/// The CONNACK reason code of a rejected [`Device::connect`]; `None` for any other failure.
 #[must_use]
 pub fn refusal(error: &Error) -> Option<ConnectReturnCode> {
     match error.downcast_ref::<ConnectionError>()? {
@@ -79,7 +78,7 @@ impl Device {
             Packet::ConnAck(ack) => Some(ack.session_present),
             _ => None,
         });
-        // The client makes a CONNACK that refuses an error.
+        // The client library reports a negative CONNACK as an error.
         device.session_present = answer.await?;
         Ok(device)
     }
@@ -87,7 +86,7 @@ impl Device {
     /// Subscribes with QoS 1 and waits for SUBACK.
     ///
     /// # Errors
-    /// No answer in time, or the connection ended.
+    /// No response in time, or the connection ended.
     pub async fn subscribe(&mut self, filter: &str) -> Result<SubscribeReasonCode> {
         self.client.try_subscribe(filter, QoS::AtLeastOnce)?;
         self.until("SUBACK", |packet| match packet {
@@ -100,7 +99,7 @@ impl Device {
     /// Publishes with QoS 1 and waits for PUBACK.
     ///
     /// # Errors
-    /// No answer in time, or the connection ended.
+    /// No response in time, or the connection ended.
     pub async fn publish(
         &mut self,
         topic: &str,
@@ -129,17 +128,17 @@ impl Device {
         }
     }
 
-    /// Says DISCONNECT and leaves.
+    /// Sends DISCONNECT and closes the connection.
     pub async fn leave(mut self) {
         let _ = self.client.try_disconnect();
         let deadline = Instant::now() + Duration::from_secs(1);
         while self.step(deadline, "the end").await.is_ok() {}
     }
 
-    /// Waits until the connection ends, and gives the reason of the broker's DISCONNECT; `None` where it said nothing.
+    /// Waits until the connection closes. Returns the broker's DISCONNECT reason, if any.
     ///
     /// # Errors
-    /// The connection was still there after `within`.
+    /// The connection is still open after `within`.
     pub async fn until_closed(&mut self, within: Duration) -> Result<Option<DisconnectReasonCode>> {
         let deadline = Instant::now() + within;
         loop {

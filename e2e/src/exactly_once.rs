@@ -24,15 +24,15 @@ const KEEP_ALIVE: u16 = 20;
 /// An open connection.
 pub struct Link {
     connection: Connection<TcpStream>,
-    /// Whether the broker had a session.
+    /// CONNACK's Session Present flag.
     pub session_present: bool,
 }
 
 impl Link {
-    /// Connects to a plain listener on loopback; the session outlives the connection for so many seconds.
+    /// Connects to a plain loopback listener, with the given session expiry in seconds.
     ///
     /// # Errors
-    /// It was not let in.
+    /// The connection was not accepted.
     pub async fn open(
         port: u16,
         client_id: &str,
@@ -61,19 +61,19 @@ impl Link {
 /// Publishes 1, 2, 3, … one after the other.
 #[derive(Debug, Default)]
 pub struct Sender {
-    /// Messages whose exchange has ended.
+    /// Completed QoS 2 exchanges.
     completed: u64,
     /// The next message, once it is sent.
     outbox: InFlightMessages<u64>,
-    /// Whether the broker has known the session.
+    /// Whether a session has been established.
     has_session: bool,
 }
 
 impl Sender {
-    /// Publishes until the connection breaks, and counts the messages whose exchange has ended; goes on where it was.
+    /// Resumes publishing until the connection fails, and counts the completed exchanges.
     ///
     /// # Errors
-    /// Why it ended.
+    /// The reason that the connection ended.
     pub async fn run(
         &mut self,
         link: &mut Link,
@@ -102,7 +102,7 @@ impl Sender {
         }
     }
 
-    /// Appends the packet that is due: a new PUBLISH, its repetition, or its PUBREL.
+    /// Appends the next packet: a new PUBLISH, its retransmission, or its PUBREL.
     fn send(&mut self, topic: &str, out: &mut Vec<u8>) -> Result<()> {
         let (number, dup) = (self.completed + 1, !self.outbox.is_empty());
         if !dup {
@@ -120,25 +120,25 @@ impl Sender {
     }
 }
 
-/// What the end of a session before its time is called.
+/// The error text for a session that was lost before its expiry.
 pub const SESSION_LOST: &str = "the session is lost";
 
 /// Receives what a [`Sender`] publishes.
 #[derive(Debug, Default)]
 pub struct Receiver {
-    /// What has come.
+    /// The received message numbers.
     pub received: BTreeSet<u64>,
-    /// What has come twice.
+    /// The numbers received more than once.
     pub twice: Vec<u64>,
     inbox: Inbox,
     has_session: bool,
 }
 
 impl Receiver {
-    /// Subscribes, where the broker has no session yet.
+    /// Subscribes if the broker has no session yet.
     ///
     /// # Errors
-    /// The Subscription was refused, or the session was there and is not any more.
+    /// The subscription was rejected, or an existing session was lost.
     pub async fn begin(&mut self, link: &mut Link, filter: &str) -> Result<()> {
         ensure!(link.session_present || !self.has_session, "{SESSION_LOST} of the subscriber");
         if self.has_session {
@@ -152,7 +152,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// Takes the next packet, if one comes within half of the Keep Alive; else pings.
+    /// Handles the next packet, or pings if none arrives within half the Keep Alive.
     ///
     /// # Errors
     /// Why the connection ended.

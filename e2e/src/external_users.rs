@@ -31,7 +31,7 @@ pub fn manifests(version: &str) -> Value {
     ]})
 }
 
-/// The source's Secret.
+/// The identity provider's Secret.
 #[must_use]
 pub fn secret(key: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"secret": key},
@@ -53,7 +53,7 @@ pub async fn operator(port: u16) -> Result<Device> {
     Ok(device)
 }
 
-/// Sends a command of dynamic security as the [`operator`].
+/// Sends a dynamic-security command as the [`operator`].
 ///
 /// # Errors
 /// No response came, or it has an error.

@@ -16,23 +16,23 @@ use tokio_rustls::TlsConnector;
 
 use crate::tunnel::Credentials;
 
-/// Between two connections of one client.
+/// The reconnect delay.
 const PAUSE: Duration = Duration::from_millis(100);
 /// A Service may drop the packets for a pod that has gone.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
 /// Half the Keep Alive.
 const PING_EVERY: Duration = Duration::from_secs(30);
 
-/// The clients; they leave when it is dropped.
+/// Idle clients, which disconnect when this is dropped.
 #[derive(Debug)]
 pub struct IdleClients(JoinSet<()>);
 
 impl IdleClients {
-    /// Starts so many clients of MQTT 3.1.1, which log in by their certificate. `address` is asked for
-    /// each connection.
+    /// Starts MQTT 3.1.1 clients that authenticate by certificate. Calls `address` for each
+    /// connection.
     ///
     /// # Errors
-    /// Credentials that are not PEM, or a name that no server can have.
+    /// The credentials are not PEM, or the server name is invalid.
     pub fn start(
         count: usize,
         server_name: &str,
@@ -56,10 +56,10 @@ impl IdleClients {
         Ok(Self(clients))
     }
 
-    /// The clients on each broker, from the JSON that `rebalance` prints.
+    /// Parses the client count per broker from the JSON output of `rebalance`.
     ///
     /// # Errors
-    /// The brokers have fewer clients than the crowd.
+    /// Not all clients are connected.
     pub fn spread(&self, printed: &str) -> Result<Vec<u64>> {
         let answer: Value = serde_json::from_str(printed)?;
         let brokers = answer["brokers"].as_array().into_iter().flatten();

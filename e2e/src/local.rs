@@ -11,7 +11,7 @@ use test_kit::Process;
 
 use crate::subprocess::{eventually, run};
 
-/// A running local platform; it is taken down when dropped.
+/// A running `local up`, stopped when dropped.
 #[derive(Debug)]
 pub struct LocalUp {
     operator: PathBuf,
@@ -34,7 +34,7 @@ impl LocalUp {
     /// As [`LocalUp::start`], with more flags for `local up`.
     ///
     /// # Errors
-    /// The program could not be started.
+    /// The binary could not be started.
     pub fn start_with(
         operator: &Path,
         manifests: &Path,
@@ -54,22 +54,22 @@ impl LocalUp {
         })
     }
 
-    /// The operator's process id.
+    /// The operator's process ID.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
-    /// What it printed so far.
+    /// The output so far.
     #[must_use]
     pub fn printed(&self) -> String {
         self.process.printed()
     }
 
-    /// `mqtt-operator local status --wait`: until every object is Ready.
+    /// Waits until every object is Ready, using `mqtt-operator local status --wait`.
     ///
     /// # Errors
-    /// It was not in time; the text holds what is missing and what `local up` printed.
+    /// The wait times out. The error includes the unmet conditions and the output of `local up`.
     pub fn wait_ready(&self, seconds: u64) -> Result<()> {
         let operator = self.operator.to_string_lossy();
         let state = self.state.to_string_lossy();
@@ -108,10 +108,10 @@ impl LocalUp {
         Ok(addresses)
     }
 
-    /// Waits until `probe` says yes.
+    /// Waits until `probe` succeeds.
     ///
     /// # Errors
-    /// It never did, with what `local up` printed.
+    /// The wait times out. The error includes the output of `local up`.
     pub async fn until(
         &self,
         what: &str,

@@ -13,33 +13,33 @@ use crate::exactly_once::{Link, Receiver, SESSION_LOST, Sender};
 use crate::subprocess::eventually;
 use crate::tunnel::{Credentials, Tunnel};
 
-/// How long a session may be without its connection.
+/// The Session Expiry Interval.
 const SESSION_SECONDS: u32 = 600;
 
 /// Between two messages.
 const BETWEEN: Duration = Duration::from_millis(20);
 
-/// Tells the sessions of one scenario from those that an earlier one has left at the brokers.
+/// Distinguishes a scenario's sessions from those left by earlier scenarios.
 static RUNS: AtomicU64 = AtomicU64::new(0);
 
-/// Where and as whom a client connects.
+/// A broker address and the client's credentials.
 pub struct Endpoint {
     /// The broker.
     pub address: SocketAddr,
     /// The name in its certificate.
     pub server_name: String,
-    /// What the client trusts and shows.
+    /// The trusted CAs and the client certificate.
     pub credentials: Credentials,
-    /// User Name and Password, where it has them.
+    /// The optional username and password.
     pub login: Option<(String, String)>,
 }
 
-/// Gives the way for a client's attempt with this number.
+/// Returns the endpoint for a numbered connection attempt.
 pub trait Endpoints: Fn(usize) -> Result<Endpoint> + Send + 'static {}
 
 impl<F: Fn(usize) -> Result<Endpoint> + Send + 'static> Endpoints for F {}
 
-/// What both saw, by numbers.
+/// The message numbers seen by the publisher and the subscriber.
 #[derive(Default)]
 struct Seen {
     completed: AtomicU64,
@@ -63,8 +63,7 @@ impl Drop for Exchange {
 }
 
 impl Exchange {
-    /// Starts both; the subscription is there before the first message. A broken connection is
-    /// made anew after `pause`.
+    /// Starts the subscriber, then the publisher. Both reconnect after `pause`.
     pub async fn start(
         control_room: impl Endpoints,
         pump: impl Endpoints,
@@ -108,10 +107,10 @@ impl Exchange {
         .await
     }
 
-    /// Stops the publisher and waits for all that it was answered for.
+    /// Stops the publisher, and waits for all acknowledged messages.
     ///
     /// # Errors
-    /// A message is lost, has come twice, or a session was lost.
+    /// A message was lost or duplicated, or a session was lost.
     pub async fn stop(&self) -> Result<()> {
         self.publisher.abort();
         let completed = self.seen.completed.load(Ordering::Relaxed);
@@ -132,7 +131,7 @@ impl Exchange {
 }
 
 impl Seen {
-    /// That a connection ends is no violation; that a session does is one.
+    /// Records a lost session as a violation. A lost connection is allowed.
     fn note(&self, ended: Result<()>) {
         if ended.is_err_and(|error| error.to_string().contains(SESSION_LOST)) {
             self.sessions_lost.fetch_add(1, Ordering::Relaxed);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// Counts what passed and what did not.
+/// Counts passed and failed scenarios.
 pub struct Report {
     counts: Mutex<Counts>,
     only: Vec<String>,
@@ -32,8 +32,8 @@ impl fmt::Debug for Report {
 }
 
 impl Report {
-    /// A report of the scenarios whose names contain one of the words in `only` (comma-separated; empty: all). `diagnose` prints
-    /// what a person would look at; it is called right after a failure.
+    /// Selects the scenarios whose names contain a word in `only` (comma-separated; empty for all).
+    /// `diagnose` prints diagnostics right after a failure.
     #[must_use]
     pub fn new(only: &str, diagnose: impl Fn() + Sync + 'static) -> Self {
         let only = only.split(',').filter(|word| !word.is_empty()).map(str::to_owned).collect();
@@ -50,7 +50,8 @@ impl Report {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs one scenario, at most for `within`, and prints how it went; not when it is left out, and not after a failure.
+    /// Runs a scenario with a timeout, and prints its result. Skips it if unselected or after a
+    /// failure.
     pub async fn scenario(
         &self,
         name: &str,
@@ -78,7 +79,7 @@ impl Report {
         self.required(name, within, steps).await;
     }
 
-    /// As [`Report::scenario`], for what the others stand on: it is never left out.
+    /// As [`Report::scenario`], for a prerequisite of other scenarios, which is always selected.
     pub async fn required(
         &self,
         name: &str,
@@ -110,7 +111,7 @@ impl Report {
         }
     }
 
-    /// Prints the closing lines; whether everything that was to run passed.
+    /// Prints the summary. Returns whether all selected scenarios passed.
     pub fn close(&self) -> bool {
         let Counts { passed, failed, skipped } = &*self.counts();
         for name in failed {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Runs a program to its end and returns its standard output.
+/// Runs a command to completion, and returns its standard output.
 ///
 /// # Errors
-/// It could not be started or ended with another status than 0; the text holds both outputs.
+/// It cannot start or exits with a non-zero status. The error includes both outputs.
 pub fn run(program: &str, arguments: &[&str]) -> Result<String> {
     run_with_input(program, arguments, "")
 }
@@ -27,7 +27,7 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) -> Result<
         .spawn()
         .with_context(|| format!("start {program}"))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A program that doesn't read its input closes it; that is no failure.
+        // The command may close its input without reading it.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output()?;
@@ -39,10 +39,10 @@ pub fn run_with_input(program: &str, arguments: &[&str], input: &str) -> Result<
     Ok(stdout)
 }
 
-/// Asks again and again until `probe` gives something, at most for `within`.
+/// Retries `probe` until it succeeds, for at most `within`.
 ///
 /// # Errors
-/// It never did; the text holds the last reason that `probe` gave.
+/// The wait times out. The error includes the last failure of `probe`.
 pub async fn eventually<T>(
     what: &str,
     within: Duration,

@@ -10,12 +10,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
-/// What a device shows and trusts.
+/// The trusted CAs and the client certificate.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// PEM of the authorities that the device trusts.
+    /// The trusted CAs, in PEM.
     pub ca: Vec<u8>,
-    /// PEM of the client certificate's chain and key, where the device has one.
+    /// The optional client chain and key, in PEM.
     pub certificate: Option<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -59,7 +59,7 @@ async fn carry(
     connector: TlsConnector,
     name: ServerName<'static>,
 ) {
-    // Whatever fails here, the plain client sees its connection end, as it would without a tunnel.
+    // Any failure closes the plain client's connection, as it would without a tunnel.
     let connected = async { connector.connect(name, TcpStream::connect(broker).await?).await };
     match connected.await {
         Ok(mut tls) => {

@@ -54,7 +54,7 @@ async fn a_holder_that_was_overtaken_stops() {
     assert_eq!(server.object(path).unwrap()["spec"]["holderIdentity"], "b");
 }
 
-/// A candidate whose next request is not answered once `hangs` was set to true, and none while `is_dead`.
+/// A candidate's connection. `hangs` stalls the next request, and `is_dead` stalls all.
 #[derive(Clone, Default)]
 struct Line {
     hangs: Arc<AtomicBool>,

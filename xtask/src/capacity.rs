@@ -35,7 +35,7 @@ pub(crate) fn guide(root: &Path) -> anyhow::Result<(PathBuf, String)> {
     let text = std::fs::read_to_string(&path)?;
     let (head, rest) = text.split_once(BEGIN).context("the capacity guide has no start marker")?;
     let (_, tail) = rest.split_once(END).context("the capacity guide has no end marker")?;
-    // The file, so that new figures need no new build.
+    // Read at run time, so that new measurements need no rebuild.
     let figures = std::fs::read_to_string(root.join("operator/core/src/capacity/figures.json"))?;
     let table = table(&MeasuredCosts::parse(&figures)?)?;
     Ok((path, format!("{head}{BEGIN}\n{table}\n{END}{tail}")))

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::tidy::{code_of, files_of_type, is_test};
 
-/// Dependencies that stand though no source names them, by package, each with its reason.
+/// Dependencies that are needed although no source file references them, by package.
 const UNNAMED: [(&str, &str); 4] = [
     // A macro names the curves.
     ("broker-certificates", "p384"),
@@ -82,19 +82,18 @@ fn may_use(from: &Path, to: &Path) -> bool {
     row.is_none_or(|(_, below)| below.iter().any(|dir| to.starts_with(dir)))
 }
 
-/// The package that asks for all features of the workspace's tests, and has no code.
+/// The empty package that enables all features used by the workspace's tests.
 const FEATURES: &str = "workspace-features";
 
 /// One package's sources, as far as dependencies are concerned.
 struct Sources {
-    /// What is compiled into the product.
+    /// Production code.
     product: String,
     /// Everything, tests included.
     all: String,
 }
 
-/// Names each dependency of a member that its sources don't name, and each one of the workspace's
-/// table that no member takes.
+/// Reports unused dependencies of the members and of the workspace table.
 pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
     let workspace = fs::read_to_string(root.join("Cargo.toml")).context("Cargo.toml")?;
     let mut taken = BTreeSet::new();
@@ -141,7 +140,7 @@ fn libraries(root: &Path, packages: &[&str]) -> Result<BTreeSet<String>> {
     Ok(lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
 }
 
-/// What cargo prints.
+/// Runs cargo and returns its output.
 pub(crate) fn cargo(root: &Path, arguments: &[&str]) -> Result<String> {
     let output =
         Command::new("cargo").current_dir(root).args(arguments).output().context("cargo")?;

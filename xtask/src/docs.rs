@@ -8,17 +8,17 @@ use anyhow::{Context, Result};
 
 use crate::tidy::{code_of, is_test};
 
-/// Words that `as_str` gives and that never are a reason.
+/// Values of `as_str` that are not condition reasons.
 const NO_REASONS: [&str; 7] = ["True", "False", "Unknown", "Wait", "Refuse", "Done", "Halt"];
 
-/// Where reasons stand beside the operator's decisions.
+/// Additional files that define condition reasons.
 const REASON_FILES: [&str; 2] =
     ["operator/src/kubernetes/error.rs", "operator/src/policy_sync/push.rs"];
 
-/// The calls in the broker's metrics that name one.
+/// The calls that declare a broker metric.
 const BROKER_METRIC_CALLS: [&str; 3] = ["page.family(", "page.single(", "page.seconds("];
 
-/// What is not explained, each with where to write it.
+/// Lists undocumented items, each with the page that should document it.
 ///
 /// # Errors
 /// A file can't be read.
@@ -59,7 +59,7 @@ fn unexplained<'a>(
     words.iter().filter(|word| !document.contains(&format!("`{word}`")))
 }
 
-/// The reasons in code: what an `as_str` gives, and what a finding names.
+/// Extracts condition reasons from `as_str` methods and findings.
 fn reasons(code: &str) -> BTreeSet<String> {
     let given = code.lines().filter_map(|line| {
         let (_, word) = line.trim().strip_prefix("Self::")?.split_once("=> \"")?;
@@ -84,7 +84,7 @@ fn is_reason(word: &str) -> bool {
         && word.chars().all(|letter| letter.is_ascii_alphanumeric())
 }
 
-/// The first literal after each of `calls`, where it begins with `prefix`, without it.
+/// The first literal after each of `calls` that starts with `prefix`, with the prefix removed.
 fn after(code: &str, calls: &[&str], prefix: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for call in calls {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// Gives each file its content. With `check` it changes nothing, and fails if a file is stale.
+/// Writes the files. With `check`, writes nothing and fails if a file is stale.
 pub(crate) fn write(files: impl IntoIterator<Item = (PathBuf, String)>, check: bool) -> Result<()> {
     let mut stale = Vec::new();
     for (path, wanted) in files {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-/// The links of one Markdown page that lead nowhere. `name` is its path below `root`.
+/// The broken links of a Markdown page. `name` is its path relative to `root`.
 pub(crate) fn broken(root: &Path, name: &str, text: &str) -> Vec<String> {
     let page = root.join(name);
     let leads_somewhere = |link: &&str| {
@@ -18,7 +18,7 @@ pub(crate) fn broken(root: &Path, name: &str, text: &str) -> Vec<String> {
     dead.map(|link| format!("{name}: the link {link} is broken")).collect()
 }
 
-/// The pages below `docs/` that a source file names, and that don't exist.
+/// The nonexistent `docs/` pages that a source file references.
 pub(crate) fn missing(root: &Path, name: &str, text: &str) -> Vec<String> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && !"/.-".contains(letter));
     let pages = words.filter_map(|word| word.get(word.find("docs/")?..word.rfind(".md")? + 3));

@@ -9,7 +9,7 @@ use crate::tidy::files_of_type;
 /// In two parts, so that this crate's own source doesn't match.
 const MACRO: &str = concat!("debug_", "assert");
 
-/// Says what to add to the workspace's manifest if no test would evaluate the package's assertions.
+/// Returns the required manifest change if the package's assertions are disabled in tests.
 pub(crate) fn inactive_assertions(manifest: &str, package: &str, code: &str) -> Option<String> {
     let has_any = ["!", "_eq!", "_ne!"].iter().any(|end| code.contains(&format!("{MACRO}{end}")));
     let setting = format!("{package}.debug-assertions = true");

@@ -8,13 +8,13 @@ use anyhow::{Context, Result, bail};
 
 use crate::{dependencies, links};
 
-/// Lines that a file may have at most; the aim is 300.
+/// The maximum lines per file; the target is 300.
 const FILE_LINES_MAX: usize = 500;
 
-/// Files that are longer, each with what it may have at most. The list only shrinks: a file that has been split leaves it.
+/// Exceptions, each with its line limit. Never add entries, and remove a file once it is split.
 const LONG_FILES: [(&str, usize); 0] = [];
 
-/// Crates that know no socket or runtime, not even through their dependencies.
+/// Crates that use no sockets or runtime, even transitively.
 const PURE: [&str; 16] = [
     "broker-backoff",
     "broker-redact",
@@ -64,21 +64,21 @@ const LAYERS: [(&str, &[&str]); 26] = [
     ("broker/shared/mosquitto/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
     ("operator/core/src", &["kube::Client", "kube::Api", "tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/api/src", &["kube::Client", "tokio::", "std::fs::"]),
-    // Time and faults are the seed's.
+    // Time and faults must derive from the seed.
     ("e2e/sim/src", &["Instant::now", "SystemTime", "tokio::time", "std::fs::"]),
 ];
 
-/// What must not stand in a file that calls itself pure.
+/// Names that are forbidden in a file marked as pure.
 const PURE_FILE: &[&str] =
     &["tokio::", "Instant::now", "SystemTime::now", "std::net::Tcp", "std::fs::"];
 
-/// Words that stand for unfinished work.
+/// Markers of unfinished work.
 const UNFINISHED: [&str; 4] = ["todo!(", "unimplemented!(", "FIXME", "#[ignore"];
 
-/// Runs every check and names each breach.
+/// Runs all checks and reports each violation.
 ///
 /// # Errors
-/// At least one breach, or a file that can't be read.
+/// A check fails, or a file can't be read.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut breaches = Vec::new();
     let mut sources = Vec::new();
@@ -146,7 +146,7 @@ fn layers(name: &str, text: &str, breaches: &mut Vec<String>) {
     }
 }
 
-/// `make test` runs no examples in documentation, so none may stand there.
+/// Forbids doctests, because `make test` does not run them.
 fn examples(name: &str, text: &str, breaches: &mut Vec<String>) {
     let fences = text.lines().enumerate().filter_map(|(number, line)| {
         let comment =
@@ -158,24 +158,24 @@ fn examples(name: &str, text: &str, breaches: &mut Vec<String>) {
     }
 }
 
-/// Whether a word begins in a line: `SimInstant::now` is not `Instant::now`.
+/// Whether `word` starts at a word boundary: `SimInstant::now` is not `Instant::now`.
 fn has_word(line: &str, word: &str) -> bool {
     let is_part = |before: char| before.is_alphanumeric() || before == '_';
     line.match_indices(word).any(|(at, _)| !line[..at].ends_with(is_part))
 }
 
-/// Whether a file's head says that it is pure.
+/// Whether a file's opening comment marks it as pure.
 fn calls_itself_pure(text: &str) -> bool {
     let mut head = text.lines().take_while(|line| line.starts_with("//!"));
     head.any(|line| line.contains("Pure."))
 }
 
-/// Whether a file holds nothing but tests.
+/// Whether a file contains only tests.
 pub(crate) fn is_test(name: &str) -> bool {
     name.contains("/tests/") || name.ends_with("_test.rs")
 }
 
-/// A file's text without the module of tests at its end.
+/// A file's text without its trailing test module.
 pub(crate) fn code_of(text: &str) -> &str {
     let mut modules = text.match_indices("\n#[cfg(test)]\nmod ");
     let is_inline = |at: usize, head: &str| {

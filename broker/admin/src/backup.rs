@@ -289,7 +289,7 @@ mod tests {
     async fn a_backup_that_was_not_written_to_its_end_ends_with_an_error() {
         let cases = [(Some(Ok(())), 1), (Some(Err(io::ErrorKind::TimedOut.into())), 2), (None, 2)];
         for (written, items) in cases {
-            // As full as it gets: what went wrong needs no room.
+            // The channel is full: reporting the error must need no capacity.
             let (pieces, received) = mpsc::channel(1);
             pieces.send(Bytes::from_static(b"piece")).await.unwrap();
             let (end, ended) = oneshot::channel();

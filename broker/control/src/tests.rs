@@ -30,7 +30,7 @@ impl Cluster {
         self.0 = self.0.edited(edit).unwrap();
     }
 
-    /// The answer, and the users who are kicked.
+    /// Returns the response and the kicked users.
     fn send(&mut self, payload: impl AsRef<[u8]>) -> (String, Vec<String>) {
         let mut batch = Batch::parse(payload.as_ref());
         batch.hash_passwords(|| Some(Salt::default()));
@@ -42,7 +42,7 @@ impl Cluster {
         (answer, outcome.kicks.into_iter().collect())
     }
 
-    /// Takes a line of conversation.txt up to the arrow, and gives the rest.
+    /// Runs the part of a conversation.txt line before the arrow, and returns the response.
     fn say(&mut self, line: &str) -> String {
         let (answer, kicks) = self.send(message(&[line]));
         let answer = &serde_json::from_str::<Value>(&answer).unwrap()["responses"][0];

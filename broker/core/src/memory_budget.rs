@@ -178,7 +178,7 @@ mod tests {
                 assert_ne!(pressure, Pressure::None, "messages wait");
             }
             let now = used(resident, 0);
-            // What was let go is not counted as free: it was taken and let go again unseen.
+            // Memory allocated and released between samples is not counted as free.
             budget.last = Some(now);
             (1..1_000).position(|_| budget.observe(now) == Pressure::None)
         };
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(at(800, 0), Pressure::None);
         let steps = (0..=5).map(|step| at(800 + 50 * step, 0));
         assert_eq!(steps.last(), Some(Pressure::None));
-        // The system gives no more than the budget's end before that is noticed.
+        // Allocation does not exceed the budget before it is detected.
         let noticed = (0..200)
             .map(|step| 1_050 + 10 * step)
             .find(|&resident| at(resident, 0) != Pressure::None);

@@ -64,7 +64,7 @@ mod tests {
     /// Set in the process that may fail.
     const MAY_FAIL: &str = "DUNLIN_TEST_VITAL";
 
-    /// What has failed is known to the whole process: others' tests are in this one.
+    /// The failure state is process-wide, and other tests share this process.
     #[test]
     fn a_panic_in_a_vital_task_or_thread_is_reported_with_its_name() {
         if std::env::var_os(MAY_FAIL).is_some() {

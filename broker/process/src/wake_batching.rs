@@ -91,7 +91,7 @@ mod tests {
         }
     }
 
-    /// Polls a future, and gives a reader of its wake-ups.
+    /// Polls a future, and returns a function that reads its wake-up count.
     fn poll<F: Future>(future: std::pin::Pin<&mut F>) -> impl Fn() -> usize + use<F> {
         let count = Arc::<Count>::default();
         assert!(future.poll(&mut Context::from_waker(&Arc::clone(&count).into())).is_pending());

@@ -160,7 +160,7 @@ mod tests {
 
     type Work = fn(&mpsc::Receiver<ToWorker>) -> io::Result<()>;
 
-    /// What is said of a broker whose second worker does this.
+    /// The error of a broker whose second worker runs `work`.
     fn failure(work: Work) -> String {
         let (handles, mut inboxes) = WorkerHandle::queues(2);
         let (hub, _queue) = mpsc::channel(1);

@@ -112,7 +112,7 @@ mod tests {
         SysValue { topic: topic.into(), text: text.into() }
     }
 
-    /// All matches, looked for in portions of so many topics.
+    /// All matches, searched in batches of `portion` topics.
     fn search(tree: &SysTree, filter: &str, portion: usize) -> Vec<String> {
         let (mut found, mut after) = (Vec::new(), None::<Box<str>>);
         loop {

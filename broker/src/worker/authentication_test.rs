@@ -93,7 +93,7 @@ fn suspended_and_unknown_users_are_refused_whatever_they_show() {
     assert_eq!(refused, Decision::Refused(RefusalReason::UnknownUser));
 }
 
-/// Everybody may come in, by any name or none.
+/// Allows any username, and anonymous clients.
 fn open(request: AuthRequest) -> AuthRequest {
     let (anonymous, guest) = (Some("all".to_owned()), Some("all".to_owned()));
     let settings =

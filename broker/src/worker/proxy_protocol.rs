@@ -180,7 +180,7 @@ fn invalid(problem: impl std::fmt::Debug) -> io::Error {
 mod tests {
     use super::*;
 
-    /// What a header says, and the bytes left behind it.
+    /// The parsed header and the remaining bytes.
     fn read(bytes: &[u8]) -> (io::Result<Option<SocketAddr>>, Vec<u8>) {
         read_as(bytes, false)
     }
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn a_proxys_own_connection_names_nobody() {
         assert_eq!(read_as(&version_2(0, 0x00, &[]), true).0.unwrap(), None);
-        // For a client whom it does not know.
+        // The proxy does not know the client's address.
         assert_eq!(read(&version_2(1, 0x00, &[])).0.unwrap(), None);
         assert!(read_as(&version_2(1, 0x00, &[]), true).0.is_err());
     }

@@ -72,7 +72,7 @@ fn what_mosquitto_would_not_take_ends_with_mosquittos_code() {
     let words = "\nError: Invalid allow_anonymous value (falst).\nError found at ";
     assert!(code == Some(3) && err.contains(words), "{err}");
     assert_eq!(run(&["-c", conf, "--test-config"]).0, Some(3));
-    // Its command line is Mosquitto's where the program is called so.
+    // Under the name `mosquitto`, the binary accepts Mosquitto's command line.
     let name = dir.path().join("mosquitto");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_mqtt-broker"), &name).unwrap();
     let code = |name: &std::path::Path, argument| {

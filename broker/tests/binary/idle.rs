@@ -2,12 +2,12 @@
 
 use crate::support::mosquitto::Mosquitto;
 
-/// Most that heaps and stacks may hold, in kB: what a gateway has room for. The histograms that openraft
-/// keeps of itself would take eight times as much.
+/// The limit for heaps and stacks in kB, sized for a gateway. openraft's internal histograms would
+/// take eight times as much.
 const ANONYMOUS_KILOBYTES_MAX: u64 = 3_200;
 
-/// The anonymous memory of mappings without a file, from the text of `smaps`. That leaves out the pages
-/// which the loader relocates: an unoptimised program has three times as many as a release.
+/// Anonymous memory in mappings without a file, parsed from `smaps`. Excludes relocated pages, of
+/// which a debug build has three times as many as a release build.
 fn anonymous_kilobytes(smaps: &str) -> u64 {
     let (mut is_of_file, mut sum) = (false, 0);
     for line in smaps.lines() {

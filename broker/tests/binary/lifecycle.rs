@@ -77,7 +77,7 @@ fn a_policy_change_is_enforced_on_live_sessions() {
 fn a_restarted_broker_has_its_policy_and_retained_messages() {
     let mut broker = Broker::founded();
     let mut publisher = broker.plain("publisher");
-    // QoS 1, retained: the acknowledgement says that it is committed.
+    // QoS 1, retained: the acknowledgement confirms the commit.
     let body = [&[0, 1, b'r'][..], &[0, 7, 0], b"kept"].concat();
     publisher.send(&crate::support::client::packet(0x33, &body));
     publisher.expect(crate::support::client::PUBACK);

@@ -5,7 +5,7 @@ use crate::support::eventually;
 use crate::support::metrics::{get, number};
 use crate::support::mosquitto::Mosquitto;
 
-/// A broker that stands alone, with its own configuration and one listener, on `PORT`.
+/// A stand-alone broker with a native configuration and one listener, on `PORT`.
 fn started(tables: &str) -> Mosquitto {
     let mut broker = Mosquitto::new();
     broker.write(
@@ -20,7 +20,7 @@ fn started(tables: &str) -> Mosquitto {
     broker
 }
 
-/// Waits until a number is this one: workers tell theirs at the end of a pass.
+/// Waits for a metric value. Workers publish metrics after each event-loop iteration.
 fn until(broker: &Mosquitto, name: &str, value: u64) {
     eventually(&format!("{name} is {value}"), || number(broker.metrics, name) == value);
 }
@@ -45,7 +45,7 @@ fn a_limit_that_is_applied_is_counted_under_its_own_name() {
     let broker = started("[mqtt]\npacket_bytes_max = 1024\n[limits]\nconnections_max = 1");
     let limit =
         |name: &str| number(broker.metrics, &format!("limits_applied_total{{limit=\"{name}\"}}"));
-    // The connection that has looked whether the broker listens may be there still.
+    // The connection that probed the listener may still be open.
     let mut client = eventually("it is the only one", || {
         let mut client = Client::plain(broker.address);
         (client.connect("c", None, b"") == 0).then_some(client)

@@ -88,7 +88,7 @@ fn usr1_and_usr2_are_answered_in_the_log_and_end_nothing() {
 fn a_daemon_lets_its_command_end_once_it_listens_or_has_failed() {
     let broker = Mosquitto::new();
     broker.write("m.conf", &format!("pid_file pid\nlog_dest file m.log\n{OPEN}"));
-    // Its output ends with it: the broker holds none of it.
+    // The output closes on exit: the daemon does not hold it open.
     let output = broker.command(&["-d", "-c", "m.conf"]).output().unwrap();
     assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     Client::try_plain(broker.address).unwrap();
@@ -164,7 +164,7 @@ fn id_of(user: &str) -> Option<u32> {
     String::from_utf8(id.stdout).unwrap().trim().parse().ok()
 }
 
-/// The files of a broker that becomes `nobody`: some are that user's, some the superuser's alone.
+/// Files for a broker that drops privileges to `nobody`: some for that user, some only for root.
 fn shared_with_nobody(port: u16) -> Option<(Mosquitto, u32)> {
     let nobody = id_of("nobody")?;
     let mut broker = Mosquitto::new();
@@ -259,7 +259,7 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_dir
     broker.stop();
     assert!(broker.lines_with("at the next start").is_empty(), "nothing has changed");
 
-    // As that user, a reload could not see that somebody was removed.
+    // As that user, a reload could not detect a removed user.
     broker.write("m.conf", &format!("acl_file acl\n{conf}"));
     broker.write("acl", "topic read #\n");
     std::fs::set_permissions(broker.path("acl"), Permissions::from_mode(0o600)).unwrap();

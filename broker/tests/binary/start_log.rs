@@ -37,7 +37,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
     let mut command = broker.command(&["-v", "-p", "PORT"]);
     let mut child = Process::spawn(command.stderr(Stdio::piped())).unwrap();
     Client::plain(broker.address);
-    // Each of these stands in a line: together more than the pipe and the queue hold.
+    // Each of these is logged, which overflows the pipe and the queue.
     let long = "c".repeat(60_000);
     for _ in 0..60 {
         broker.client(&long, None, b"").ping();

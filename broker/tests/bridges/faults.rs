@@ -25,7 +25,7 @@ const BURST: u64 = 300;
 const TOPICS: &str =
     "{direction = 'out', filter = 'out', qos = 2}, {direction = 'in', filter = 'in', qos = 2}";
 
-/// A broker and a user name.
+/// A broker address and a username.
 type Login = (SocketAddr, Option<&'static str>);
 
 struct Flow {

@@ -72,7 +72,7 @@ pub(crate) fn retained<'a>(topic: &'a str, payload: &'a str) -> Publish<'a> {
     Publish { retain: true, ..message(topic, payload) }
 }
 
-/// Publishes one message after the other, each to the end of its exchange.
+/// Publishes the messages in order, completing each exchange.
 pub(crate) fn publish(broker: SocketAddr, messages: &[Publish<'_>]) {
     let mut connection = connect(broker);
     for message in messages {
@@ -113,7 +113,7 @@ impl Watcher {
         self.before_suback.pop_front().or_else(|| self.read()).unwrap()
     }
 
-    /// Passes over retained copies. A new subscription may get one beside the live message.
+    /// Skips retained copies, which a new subscription may receive as well as the live message.
     pub(crate) fn next_live(&mut self) -> Seen {
         std::iter::repeat_with(|| self.next()).find(|seen| !seen.retain).unwrap()
     }

@@ -65,7 +65,7 @@ fn a_delayed_will_of_a_session_whose_broker_is_killed_comes_once() {
     assert_eq!(mourned.expect(CONNACK).body[1], 0);
     brokers[0].process.kill();
     until_received(&watcher.received, "wills/mourned", 7);
-    // Neither the process that starts anew nor who leads by then has it come again.
+    // Neither the restarted process nor the new leader publishes it again.
     brokers[0].restart();
     eventually("it serves again", || brokers[0].status().state == BrokerState::Serving);
     let publisher = Publisher::start(role("publisher", &brokers, [0, 1, 2], &stop), "wills/x", 2);
@@ -93,7 +93,7 @@ fn a_durable_group_gives_each_message_to_one_member_over_the_death_of_a_broker()
     until_flows(&counts);
     stop.store(true, Ordering::Relaxed);
     let last = publishers.map(Publisher::finish);
-    // What they got of a topic, together.
+    // Their combined messages for a topic.
     let numbers_of = |topic: &str| {
         let received = members.iter().map(|member| member.received.lock().unwrap());
         let of_topic = received.map(|received| received.get(topic).cloned().unwrap_or_default());

@@ -50,7 +50,7 @@ impl Traffic {
         Self { stop, received, publisher, subscriber }
     }
 
-    /// Waits until messages arrive that are published from now on.
+    /// Waits until newly published messages arrive.
     fn flows(&self) {
         let before = self.received.load(Ordering::Relaxed);
         eventually("messages arrive", || {

@@ -25,14 +25,14 @@ fn refusals(broker: &Broker, message: &str, common_name: &str) -> Vec<Value> {
     lines.filter(is_refusal).collect()
 }
 
-/// Of another cluster, with certificates of the same authority.
+/// A broker of another cluster, with certificates from the same CA.
 fn foreigner(cluster: &[Broker]) -> Broker {
     let dir = tempfile::tempdir().unwrap();
     let pki = cluster[0].pki.same_authority(dir.path());
     Broker::stranger(Path::new(PROGRAM), dir, pki, 7, OTHER_CLUSTER_ID, &[&cluster[0]])
 }
 
-/// Says that it is of this cluster, with certificates of another authority.
+/// A broker with this cluster's ID, and certificates from another CA.
 fn impostor(cluster: &[Broker]) -> Broker {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(dir.path(), 0);
@@ -60,14 +60,14 @@ fn peers_of_another_cluster_or_authority_are_named_in_the_log_and_the_cluster_go
         assert!(line["reason"].as_str().unwrap().starts_with("certificate refused: "), "{line}");
     }
     assert!(refused("fleet-8")["reason"].as_str().unwrap().contains("peer CA"));
-    // The impostor ends the handshake before it shows who it is; that it came is told all the same.
+    // The impostor aborts the handshake before identifying itself, but is still reported.
     let came = eventually("the impostor's call is told", || {
         let mut unnamed = refusals(&brokers[0], DIALLED_HERE, "");
         unnamed.pop()
     });
     let reason = came["reason"].as_str().unwrap();
     assert!(reason.contains("does not accept this broker's certificate"), "{came}");
-    // They don't take this cluster for theirs either.
+    // They reject this cluster too.
     for stranger in [&foreigner, &impostor] {
         eventually("the stranger names who it is not with", || {
             refusals(stranger, DIALLED_FROM_HERE, "fleet-0").pop()

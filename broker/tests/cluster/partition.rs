@@ -45,7 +45,7 @@ fn of_many_connections_with_one_client_id_one_stays() {
         client.send(&connect("device", Some("pump"), b"secret", false));
         client
     };
-    // All at once: nobody waits for its answer.
+    // Connect concurrently, without waiting for responses.
     let clients: Vec<Client> = (0..8).flat_map(|_| brokers.iter().map(connect_to)).collect();
     let answered = clients.into_iter().map(|mut client| {
         std::thread::spawn(move || {
@@ -63,7 +63,7 @@ fn of_many_connections_with_one_client_id_one_stays() {
         let sessions: u64 = statuses.iter().map(|status| status.sessions).sum();
         (open, sessions) == (1, 1)
     });
-    // It is the one that a ping comes back to.
+    // The surviving connection is the one that gets a PINGRESP.
     let mut alive = 0;
     for client in &mut granted {
         let told = client.try_send(&[0xC0, 0]).is_ok().then(|| client.receive()).flatten();
@@ -76,7 +76,7 @@ fn of_many_connections_with_one_client_id_one_stays() {
     assert_eq!(alive, 1);
 }
 
-/// A broker that serves whatever it may in a partition, alone for long enough.
+/// A broker configured to serve during a partition, isolated for long enough to do so.
 fn serving_alone() -> Vec<Broker> {
     let brokers = Broker::cluster_with(3, |raw| raw.partition_policy = PartitionPolicy::Serve);
     for other in &brokers[1..] {
@@ -88,7 +88,7 @@ fn serving_alone() -> Vec<Broker> {
     brokers
 }
 
-/// Connects; the reason code of the answer.
+/// Connects, and returns the CONNACK reason code.
 fn enter(broker: &Broker, client_id: &str, clean: bool) -> (u8, Client) {
     let mut client = Client::plain(broker.process.listener("plain"));
     client.send(&connect(client_id, Some("pump"), b"secret", clean));
@@ -123,7 +123,7 @@ fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
     }
     alone.process.log("this broker has rejoined the cluster");
     eventually("it serves with the cluster", || enter(alone, "durable", false).0 == 0);
-    // The cluster hears who is here: a newer connection elsewhere takes the identifier over.
+    // The cluster learns of these clients, so a newer connection elsewhere takes over.
     eventually("the other broker lets clients in", || enter(&brokers[1], "device", true).0 == 0);
     assert_eq!(publisher.expect(DISCONNECT).body[0], 0x8E);
 }
@@ -140,8 +140,8 @@ fn the_will_of_a_client_that_went_while_there_was_no_quorum_comes_when_there_is_
     for other in &brokers[1..] {
         other.process.signal("STOP");
     }
-    // Something is on its way when the client goes: its end waits behind that, and is given up with
-    // it. Were it first, the log would have it, and the quorum commit it later.
+    // A proposal is in flight when the client disconnects, so the disconnection queues behind it
+    // and is abandoned with it. Otherwise it would reach the Raft log and be committed later.
     publisher.send(&packet(0x33, b"\0\x04kept\0\x01\0x"));
     publisher.ping();
     drop(mourned);
@@ -151,7 +151,7 @@ fn the_will_of_a_client_that_went_while_there_was_no_quorum_comes_when_there_is_
         other.process.signal("CONT");
     }
     assert_eq!(watcher.acknowledged_message(), b"gone");
-    // It counts as connected nowhere: nothing more comes of it.
+    // The client no longer counts as connected, so nothing more is published for it.
     assert!(publish(&mut publisher, "wills", false) < 0x80);
     assert_eq!(watcher.acknowledged_message(), b"x");
 }

@@ -19,7 +19,7 @@ struct World {
 impl World {
     fn start(size: usize) -> Self {
         let brokers = Broker::cluster_with_voters(size, 3);
-        // Each at another broker first, the last ones among them, which have no vote.
+        // The clients start at different brokers, including the last, which is a learner.
         let places = [size - 1, 0, size - 1].map(|first| {
             let place = |at: usize| brokers[(first + at) % size].process.listener("plain");
             (0..size).map(place).collect()
@@ -80,8 +80,8 @@ impl World {
     }
 }
 
-/// The vote of the second broker goes to the last, the leader's as well; then one voter is killed
-/// that the others could not do without if a moved vote did not count.
+/// Moves the votes of the second broker and the leader, then kills a voter. The quorum survives
+/// only if the moved votes count.
 fn votes_move(size: usize) {
     let mut world = World::start(size);
     world.load.flows();

@@ -22,7 +22,7 @@ use crate::support::process::PROGRAM;
 /// The feature level from which brokers store records of kinds that they don't know.
 const ANY_KIND_FROM_LEVEL: u32 = 4;
 
-/// A cluster under load, whose brokers change their program.
+/// A cluster under load whose brokers switch binaries.
 struct Mixed {
     brokers: Vec<Broker>,
     load: Load,
@@ -32,7 +32,7 @@ struct Mixed {
 }
 
 impl Mixed {
-    /// Starts a broker anew with another program, and looks at all that a cluster does.
+    /// Restarts a broker with another binary, and checks all cluster functions.
     fn change(&mut self, number: usize, program: &Path, feature_level_max: Option<u16>) {
         let broker = &mut self.brokers[number];
         let before = broker.process.listener("plain");
@@ -47,7 +47,7 @@ impl Mixed {
         self.retain(number);
     }
 
-    /// A user more, by way of one broker, is enforced by all.
+    /// Adds a user through one broker, and checks that all enforce the change.
     fn change_policy(&mut self, number: usize) {
         self.users.push(format!("user-{}", self.users.len()));
         let users: Vec<&str> = self.users.iter().map(String::as_str).collect();
@@ -58,7 +58,7 @@ impl Mixed {
         self.policy = wanted;
     }
 
-    /// A retained message, by way of one broker, is found at all.
+    /// Retains a message through one broker, and checks that all serve it.
     fn retain(&mut self, number: usize) {
         self.retained += 1;
         let text = self.retained.to_string();
@@ -84,7 +84,7 @@ impl Mixed {
         self.brokers[number].try_log_in(client_id, "pump")
     }
 
-    /// Sends a record of a kind that no broker knows, and gives the HTTP status.
+    /// Sends a record of an unknown kind, and returns the HTTP status.
     fn add_unknown_kind(&mut self) -> u16 {
         let record = Opaque { kind: "later".into(), name: "x".into(), body: "{}".into() };
         let change = self.policy.change(vec![Record::Other(record)], Vec::new()).unwrap();
@@ -131,8 +131,8 @@ impl Mixed {
     }
 }
 
-/// Upgrades a cluster, takes it back and upgrades it again. With `held`, the previous version keeps
-/// the cluster at that feature level, as an older one would.
+/// Upgrades a cluster, rolls it back and upgrades it again. With `held`, the previous version caps
+/// the feature level, as an older one would.
 fn upgrade_twice(held: Option<u16>) {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let (previous, today) = (previous.as_path(), Path::new(PROGRAM));
@@ -184,7 +184,7 @@ fn a_cluster_that_was_held_at_feature_level_2_rises_with_its_upgrade_and_loses_n
 const CONF: &str = "user root\nlistener PORT 127.0.0.1\npersistence true\n\
     plugin mosquitto_dynamic_security.so\nplugin_opt_config_file rights.json\n";
 
-/// Whether the pump's session was there, and its client.
+/// Returns the pump's Session Present flag and its client.
 fn resume(broker: &Mosquitto) -> (u8, Client) {
     let mut pump = Client::plain(broker.address);
     let options = Options::new("p").login(Some("pump"), Some(b"secret"));

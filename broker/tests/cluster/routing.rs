@@ -21,7 +21,7 @@ fn after_the_suback_a_message_published_on_any_broker_arrives() {
     for (n, broker) in brokers.iter().enumerate() {
         let filter = format!("news/{n}/+");
         subscriber.subscribe(&filter, 0);
-        // At once: nothing is waited for between SUBACK and PUBLISH.
+        // Publish immediately after the SUBACK.
         broker.plain(&format!("publisher-{n}")).publish(&format!("news/{n}/a"), b"x");
         assert_eq!(subscriber.message(), (format!("news/{n}/a"), b"x".to_vec()));
     }
@@ -44,7 +44,7 @@ fn a_client_id_is_live_on_one_broker_and_its_session_follows() {
     assert_eq!(first.expect(DISCONNECT).body[0], 0x8E);
     assert_eq!(first.receive(), None);
     let mut publisher = brokers[2].plain("publisher");
-    // The filter moved with the session; who publishes may learn of it a moment later.
+    // The filter moved with the session; the publisher's broker may learn of it later.
     eventually("the session receives where it is now", || {
         publisher.publish("orders", b"go");
         publisher.ping();
@@ -77,7 +77,7 @@ fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
     brokers[lost].process.kill();
     let mut lost_broker = brokers.swap_remove(lost);
     leader(&brokers);
-    // Who is in stays in, and new clients come in: their claims need a leader.
+    // Existing clients stay connected, and new ones are accepted: their claims need a leader.
     subscriber.subscribe("news", 0);
     for (n, broker) in brokers.iter().enumerate() {
         let mut publisher = eventually("a client is let in", || {
@@ -88,7 +88,7 @@ fn the_others_go_on_when_the_leader_is_killed_and_it_comes_back() {
         assert_eq!(subscriber.message().1, b"x");
     }
     lost_broker.restart();
-    // It lets nobody in before it knows what the others' clients want to hear.
+    // It accepts no client until it has its peers' subscription interest.
     lost_broker.plain("late").publish("news", b"back");
     assert_eq!(subscriber.message().1, b"back");
 }

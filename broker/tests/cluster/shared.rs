@@ -32,7 +32,7 @@ fn publish(publishers: &mut [Client], messages: std::ops::Range<u32>) {
     }
 }
 
-/// Hears all members until they have been sent that many messages together; what each was sent.
+/// Receives `count` messages across all members, and returns each member's share.
 fn hear(members: &mut [Client], count: usize) -> Vec<Vec<u32>> {
     let mut heard = vec![Vec::new(); members.len()];
     eventually("every message has arrived", || {
@@ -61,7 +61,7 @@ fn each_message_goes_to_one_member_on_whatever_broker_it_is_and_the_work_is_spre
     }
     let mut publishers: Vec<Client> =
         (0..).zip(&brokers).map(|(n, broker)| broker.plain(&format!("publisher-{n}"))).collect();
-    // At once: everyone knows of every member whose SUBACK has left.
+    // No wait: every broker has learnt of a member before its SUBACK is sent.
     publish(&mut publishers, 0..180);
     let heard = hear(&mut members, 180);
     assert_once_each(&heard, 0..180);
@@ -98,7 +98,7 @@ fn the_others_of_a_group_go_on_when_members_leave_and_when_a_broker_is_lost() {
             broker.process.lines().iter().any(is_it)
         });
     }
-    // Nobody waits until the lost broker's interest is given up.
+    // Delivery does not wait for the lost broker's interest to expire.
     publish(&mut publishers, 60..120);
     let heard = hear(&mut members, 60);
     assert_once_each(&heard, 60..120);

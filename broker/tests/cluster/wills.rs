@@ -49,7 +49,7 @@ fn status(name: &str, payload: &str) -> (String, Vec<u8>) {
     (format!("status/{name}"), payload.into())
 }
 
-/// The first broker ends with its clients. Each will comes once, and is retained.
+/// Stops the first broker, and checks that each will is published once and retained.
 fn all_wills_come(durability: Durability, end: impl FnOnce(&mut Broker)) {
     let (mut brokers, mut watcher) = watched(durability);
     let names: Vec<String> = (0..20).map(|number| number.to_string()).collect();

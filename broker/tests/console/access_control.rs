@@ -13,7 +13,7 @@ use crate::support::mosquitto::{Mosquitto, publish};
 
 const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"";
 
-/// A stand-alone broker, asked through its socket.
+/// A stand-alone broker, queried through its socket.
 pub(super) struct Lone {
     pub(super) broker: Mosquitto,
 }
@@ -201,13 +201,13 @@ fn the_console_and_control_edit_one_document_in_turns() {
         eventually("the command is done", || lone.admits("fan", "p"));
         lone.ok(path::RIGHTS_USERS, &json!({"user": {"name": "fan", "title": "A fan"}}));
 
-        // The document alone has it all.
+        // The document contains the complete state.
         lone.broker.kill();
         std::fs::remove_dir_all(lone.broker.path("data")).unwrap();
         lone.start(&tables);
         assert!(lone.admits("valve", "console") && lone.admits("fan", "p"));
         assert_eq!(lone.ok(path::RIGHTS_READ, &user("fan"))["user"]["title"], "A fan");
-        // What the broker adds to a record to enforce it does not show, so no edit writes it back.
+        // The broker's internal additions to a record are hidden, so no edit writes them back.
         let read = lone.ok(path::RIGHTS_READ, &json!({"kind": "role", "name": "reader"}));
         assert_eq!(read["role"]["acls"].as_array().unwrap().len(), 1);
         assert_eq!((&read["owner"], &read["editable"]), (&json!("dynsec"), &json!(true)));

@@ -36,7 +36,7 @@ fn described(broker: &Broker, client_id: &str) -> ClientDetail {
     })
 }
 
-/// A client with a durable session, and whether the session was there.
+/// A client with a persistent session, and its Session Present flag.
 pub(crate) fn resume(broker: &Broker, client_id: &str) -> (Client, bool) {
     eventually("the client is let in", || {
         let mut client = Client::plain(broker.process.listener("plain"));

@@ -25,7 +25,7 @@ fn header<'a>(answer: &'a HttpMessage, name: &str) -> &'a str {
     answer.headers().find(|header| header.0 == name).map_or("", |header| header.1)
 }
 
-/// A broker with a `mosquitto.conf` that keeps nothing, and the address that it logs for its console.
+/// A broker with a `mosquitto.conf` without persistence, and its logged console address.
 fn alone(lines: &str) -> (Mosquitto, SocketAddr) {
     let broker = Mosquitto::started(&format!(
         "console_listen 127.0.0.1:0\n{lines}\nlistener PORT 127.0.0.1\n"

@@ -80,7 +80,7 @@ impl Browser {
         proof_of(&self.posts(at, path::LOGIN_LINKS, &json!({}), 200, ""))
     }
 
-    /// Where a `GET` is sent on to.
+    /// The redirect target of a `GET`.
     fn follows(&mut self, at: SocketAddr, path: &str) -> String {
         let answer = self.ask(at, "GET", path, "");
         let location = answer.headers().find(|header| header.0 == "location");
@@ -103,7 +103,7 @@ fn administer(broker: &Broker, path: &str, body: &Value) -> String {
     answer
 }
 
-/// Waits for an entry of the audit trail; gives the whole trail.
+/// Waits for an audit entry, and returns the whole trail.
 fn audited(broker: &Broker, actor: &str, part: &str) -> String {
     eventually(&format!("the audit has {part:?} of {actor:?}"), || {
         let text = broker.call("GET", path::AUDIT, "").1;

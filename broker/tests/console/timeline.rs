@@ -36,7 +36,7 @@ fn paged(broker: &Broker, path: &str, cursor: &str, rows: &str) -> Vec<Value> {
     }
 }
 
-/// The first answer of a broker that serves, and the client that got it.
+/// Connects until the broker is available, and returns the reason code and the client.
 fn knock(open: impl Fn() -> Client, client_id: &str, user: &str, password: &str) -> (u8, Client) {
     eventually("the broker answers", || {
         let mut client = open();

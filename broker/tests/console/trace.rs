@@ -22,7 +22,7 @@ fn poll<T: DeserializeOwned>(broker: &Broker, path: &str, request: &Value) -> T 
     })
 }
 
-/// Reads on in a trace, and moves the request's cursor.
+/// Reads the next trace events, and advances the request's cursor.
 fn events(broker: &Broker, request: &mut Value) -> Vec<TraceEvent> {
     let page: TracePage = poll(broker, path::TRACES_POLL, request);
     assert!(page.dropped == 0 && !page.ended);

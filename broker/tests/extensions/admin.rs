@@ -121,10 +121,10 @@ fn the_way_of_a_message_has_its_extensions_and_changes_nothing() {
     reader.assert_quiet();
 }
 
-/// What a caller with a token of this role reads of the extension `e`.
+/// Reads the extension `e` with a token of this role.
 fn read_as(broker: &Broker, role: &str) -> impl Fn(bool) -> ExtensionDetail {
     let mut names = (1..).map(|number| format!("{role}-{number}"));
-    // A try may make its token and lose the answer.
+    // An attempt may create its token but lose the response.
     let TokenCreated { token, .. } = eventually("a token is made", || {
         let body = json!({"name": names.next(), "role": role}).to_string();
         serde_json::from_str::<TokenCreated>(&broker.call("POST", path::TOKENS, &body).1).ok()

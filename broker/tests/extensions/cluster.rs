@@ -16,7 +16,7 @@ const KEYS: &str = "timer_seconds = 1\nallow.metrics = true";
 /// Three pieces.
 const LARGE: usize = 1_100_000;
 
-/// Notes in each payload where it has entered and left.
+/// Stamps each payload on publish and on delivery.
 fn stamps(version: &str) -> Vec<u8> {
     Module::new()
         .hook(

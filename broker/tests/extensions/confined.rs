@@ -13,7 +13,7 @@ const RECURSION: &str = "(call $deeper) PASS";
 const DEEPER: &str = "(func $deeper (call $deeper))";
 const NO_FUEL: &str = "the call used all its fuel of 1000000";
 
-/// Each misdeed with its name, and what the status says of it.
+/// Each fault, with its name and expected status message.
 const MISDEEDS: [(&str, &str, &str); 10] = [
     ("loop", LOOP, NO_FUEL),
     // An interpreter may use its own stack for each of these instructions.
@@ -28,7 +28,7 @@ const MISDEEDS: [(&str, &str, &str); 10] = [
     ("move", "(call $write TOPIC 'elsewhere') PASS", "add the topic to allow.publish"),
 ];
 
-/// Commits the misdeed that a payload names, after it has changed the message.
+/// Changes the message, then causes the fault that the payload specifies.
 fn villain() -> Vec<u8> {
     let body = cases("PAYLOAD", &MISDEEDS.map(|(name, body, _)| (name, body)), "PASS");
     let body = format!("(call $write CONTENT_TYPE 'touched') {body}");

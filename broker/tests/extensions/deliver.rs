@@ -6,7 +6,7 @@ use test_kit::guest::{cases, hook};
 use super::peer::{durable, shown};
 use super::{Rig, Service};
 
-/// Payloads that reach nobody, except that `boss` gets the first.
+/// Payloads that are not delivered, except the first to `boss`.
 const WITHHELD: [&str; 3] = ["secret", "noise", "bug"];
 
 /// Addresses each message to its receiver.

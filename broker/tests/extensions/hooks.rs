@@ -112,7 +112,7 @@ fn extensions_run_behind_schemas_by_order_and_then_by_name_until_one_refuses() {
     assert_eq!(reader.message(), "t 1 z a b", "the schema does not check the result");
 }
 
-/// Keeps `banned` out, and tells who comes and goes.
+/// Rejects `banned`, and reports connections and disconnections.
 fn doorman() -> Module {
     let refuse = ("banned", "(call $write REASON 'not you') (call $set_number CODE 0x8aL) REFUSE");
     let admit = "(call $set_attribute 'door' '{LISTENER}')

@@ -18,7 +18,7 @@ fn version(text: &str) -> Module {
     Module::new().hook("publish", &format!("(call $write PAYLOAD '{text}') PASS"))
 }
 
-/// Moves the load to its subscriber, and fails behind a later version on the same connection.
+/// Redirects the load to its subscriber. Fails if a later version has run on the connection.
 fn mover(number: usize) -> Vec<u8> {
     let to = cases(
         "TOPIC",
@@ -58,7 +58,7 @@ fn a_new_version_takes_over_between_two_messages_and_loses_none() {
     assert_eq!(tally.metrics.values().sum::<i64>().cast_unsigned(), last[0] + last[1]);
 }
 
-/// Modules and keys that no broker takes, each with a part of the complaint.
+/// Invalid modules and keys, each with part of the error message.
 fn mistakes() -> Vec<(Vec<u8>, String, &'static str)> {
     let good = version("new");
     let import = Module::new().with(r#"(import "env" "system" (func))"#).hook("publish", "PASS");

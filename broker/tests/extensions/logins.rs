@@ -48,7 +48,7 @@ fn log_in(broker: &Broker, name: &str, password: &str) -> Peer {
     peer
 }
 
-/// Knows a few users, each in another way.
+/// Authenticates a few users, each in a different way.
 fn directory(service: &Service) -> Vec<u8> {
     let ann =
         cases("PASSWORD", &[("right", ADMIT)], "(call $write REASON 'wrong password') REFUSE");

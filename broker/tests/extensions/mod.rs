@@ -43,11 +43,11 @@ fn table_keys(name: &str, keys: &str) -> String {
     format!("name = {name:?}\n{usual}{keys}\n")
 }
 
-/// A stand-alone broker with extensions. It has one worker, so whatever holds that holds all clients.
+/// A stand-alone broker with extensions. It has one worker, so a stall affects all clients.
 struct Rig(Single);
 
 impl Rig {
-    /// It is not started yet.
+    /// Does not start the broker.
     fn new() -> Self {
         let mut single = Single::new("");
         single.replace("workers = 2", "workers = 1");
@@ -65,7 +65,7 @@ impl Rig {
         this
     }
 
-    /// Writes the module to `NAME.wasm`, and gives its `[[extension]]` table.
+    /// Writes the module to `NAME.wasm`, and returns its `[[extension]]` table.
     fn table(&self, name: &str, module: &[u8], keys: &str) -> String {
         let file = self.path(&format!("{name}.wasm"));
         std::fs::write(&file, module).unwrap();
@@ -123,7 +123,7 @@ impl Rig {
         until_met(|| self.status(name), is_met)
     }
 
-    /// Waits for a line with this text in the extension's log, and gives the whole line.
+    /// Waits for this text in the extension's log, and returns the whole line.
     fn until_logged(&self, name: &str, text: &str) -> String {
         let find = |it: &ExtensionSummary| {
             it.tally.log.iter().find(|line| line.text.contains(text)).map(|line| line.text.clone())
@@ -155,7 +155,7 @@ impl DerefMut for Rig {
     }
 }
 
-/// The text of a guest that publishes with QoS 1.
+/// Guest code that publishes with QoS 1.
 fn publishing(topic: &str, payload: &str) -> String {
     format!("(call $publish '{topic}' '{payload}' '' '' '' 1 0)")
 }
@@ -240,13 +240,13 @@ fn install(
     after
 }
 
-/// An HTTP service that answers each request when the test says so. `test_servers::Web` answers at once.
+/// An HTTP service whose responses the test releases. `test_servers::Web` responds immediately.
 struct Service {
     listener: TcpListener,
     address: SocketAddr,
 }
 
-/// A request that waits for its answer.
+/// A pending request.
 struct Held {
     request: HttpMessage,
     stream: TcpStream,
@@ -268,7 +268,7 @@ impl Service {
         format!("allow.http = [{:?}]\n", self.url())
     }
 
-    /// The text of a guest that posts `body` to it, and leaves the status.
+    /// Guest code that posts `body` to the service, and leaves the status on the stack.
     fn post(&self, body: &str) -> String {
         format!("(call $http 'POST' '{}/ask' '' {body})", self.url())
     }
@@ -288,7 +288,7 @@ impl Service {
         held
     }
 
-    /// Whether nobody has connected since the last request.
+    /// Whether no connection has arrived since the last request.
     fn is_idle(&self) -> bool {
         self.listener.accept().is_err()
     }
@@ -299,7 +299,7 @@ impl Held {
         self.answer_with(status, "", body);
     }
 
-    /// Each of the `headers` ends with a line break. The connection ends with the answer.
+    /// Responds and closes the connection. Each header must end with a line break.
     fn answer_with(mut self, status: u16, headers: &str, body: &str) {
         let head = format!("{headers}connection: close\r\ncontent-length: {}\r\n", body.len());
         self.stream

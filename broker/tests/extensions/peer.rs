@@ -20,11 +20,11 @@ pub(super) struct Peer {
     link: BlockingConnection<TcpStream>,
     version: ProtocolVersion,
     last_id: u16,
-    /// The bytes of the packet that is being looked at.
+    /// The bytes of the current packet.
     last: Vec<u8>,
 }
 
-/// A client whose session outlives its connection.
+/// A client with a persistent session.
 pub(super) fn durable(client_id: &str) -> Options<'_> {
     Options::new(client_id).session(Session::Resumed { seconds: 3_600 })
 }
@@ -69,7 +69,7 @@ impl Peer {
         Self { link: BlockingConnection::new(tcp, version), version, last_id: 0, last: Vec::new() }
     }
 
-    /// Logs in at a cluster as `pump`, and outlasts an election.
+    /// Logs in to a cluster as `pump`, retrying during an election.
     pub(super) fn pump(broker: &Broker, options: Options<'_>) -> Self {
         let options = options.login(Some("pump"), Some(b"secret"));
         eventually("the broker lets the client in", || {
@@ -155,7 +155,7 @@ impl Peer {
         self.acknowledgement()
     }
 
-    /// The end of the oldest exchange of QoS 1 or 2, as by [`Self::publish`].
+    /// Completes the oldest QoS 1 or 2 exchange, with a result like [`Self::publish`].
     pub(super) fn acknowledgement(&mut self) -> Reply {
         let packet = self.packet();
         let (release, answer) = (Ack::from_packet(&packet).and_then(Ack::reply), reply_of(&packet));
@@ -166,7 +166,7 @@ impl Peer {
         if answer.0 == 0x10 { reply(0, "") } else { answer }
     }
 
-    /// Publishes a message that must pass, and waits until the broker has taken it.
+    /// Publishes a message, and waits until the broker has accepted it.
     #[track_caller]
     pub(super) fn pass(&mut self, topic: &str, payload: &str, qos: u8) {
         self.send(topic, payload, qos);
@@ -183,7 +183,7 @@ impl Peer {
         assert_eq!(self.acknowledgement(), reply(0, ""));
     }
 
-    /// Acknowledges the next message, and shows it to `look`.
+    /// Acknowledges the next message, and passes it to `look`.
     pub(super) fn message_with<T>(&mut self, look: impl FnOnce(&Publish<'_>) -> T) -> T {
         let (seen, ack) = match self.packet_after_releases() {
             Packet::Publish(it) => (look(&it), Ack::for_publish(it.qos, it.packet_id)),
@@ -193,7 +193,7 @@ impl Peer {
         seen
     }
 
-    /// The next message, as by [`shown`].
+    /// The next message, formatted by [`shown`].
     pub(super) fn message(&mut self) -> String {
         self.message_with(shown)
     }
@@ -209,7 +209,7 @@ impl Peer {
         all
     }
 
-    /// Nothing comes before the answer to a PINGREQ.
+    /// Asserts that no packet precedes the PINGRESP.
     #[track_caller]
     pub(super) fn assert_quiet(&mut self) {
         self.link.output().extend(request::PINGREQ);
@@ -226,14 +226,14 @@ impl Peer {
         }
     }
 
-    /// Says goodbye, and waits until the broker has closed the connection.
+    /// Sends DISCONNECT, and waits until the broker closes the connection.
     pub(super) fn leave(mut self) {
         self.assert_quiet();
         self.link.output().extend(request::DISCONNECT);
         while self.link.receive().is_ok() {}
     }
 
-    /// The next packet that is no PUBREL. Those are answered.
+    /// Acknowledges any PUBRELs, and returns the next other packet.
     fn packet_after_releases(&mut self) -> Packet<'_> {
         let mut bytes = self.link.receive().unwrap().bytes().to_vec();
         while let [0x62, _, high, low, ..] = bytes[..] {

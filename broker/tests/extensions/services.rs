@@ -13,7 +13,7 @@ use super::peer::{Peer, durable, shown};
 use super::{Held, Rig, Service, assert_has, publishing, relay};
 use crate::support::eventually;
 
-/// A module that makes the call which a payload names. The new payload tells how that went.
+/// A module that makes the call specified in a payload, and replaces it with the result.
 fn caller(calls: &[(&str, &str)]) -> Vec<u8> {
     let tell = |call| {
         format!(
@@ -37,7 +37,7 @@ impl Asker {
         Self { pump: rig.peer(topic), reader: rig.reader(&format!("{topic}-reader"), topic), topic }
     }
 
-    /// What the service has returned, and its result.
+    /// The service's return value and result.
     fn ask(&mut self, name: &str) -> String {
         self.pump.send(self.topic, name, 1);
         self.answer()

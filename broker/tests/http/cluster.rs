@@ -28,7 +28,7 @@ fn a_retry_at_any_broker_reaches_nobody_twice_also_at_once_and_after_the_leaders
                 scope.spawn(|| check(&curl.key("k").insist("/topics/t?qos=1", "open"), 200, ""));
             }
         });
-        // Each broker's last message comes behind whatever else that broker has sent.
+        // Each broker's last message follows all its others.
         for curl in &curls {
             check(
                 &curl.key(&format!("{last}{}", curl.url)).insist("/topics/t?qos=1", last),

@@ -93,7 +93,7 @@ impl Raw {
     }
 }
 
-/// The table of a listener for everybody, with more keys; `None` without curl.
+/// The table of an anonymous listener, with extra keys; `None` without curl.
 pub(crate) fn listener(keys: &str) -> Option<(String, SocketAddr)> {
     test_kit::has(&["curl"]).then(|| listener_table(keys))
 }
@@ -148,13 +148,13 @@ pub(crate) fn check(answer: &HttpMessage, status: u16, text: &str) {
     assert!(answer.status() == status && whole.contains(text), "no {status} {text:?}: {whole}");
 }
 
-/// One field of each line of a batch's answer.
+/// One field from each line of a batch response.
 fn column(answer: &HttpMessage, field: &str) -> Value {
     let field = |line: &str| serde_json::from_str::<Value>(line).unwrap()[field].take();
     answer.text().lines().map(field).collect()
 }
 
-/// Shows the client's next message.
+/// Passes the client's next message to `look`.
 fn next<T>(client: &mut Client, look: impl FnOnce(Publish<'_>) -> T) -> T {
     let got = client.expect(PUBLISH);
     let limits = DecodeLimits { sender: Sender::Server, ..DecodeLimits::default() };

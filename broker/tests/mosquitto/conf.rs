@@ -12,13 +12,9 @@ use test_servers::Pki;
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
 
-/// Not authorized, in MQTT 5.0.
 const NOT_AUTHORIZED: u8 = 0x87;
-/// User name or password is wrong, in MQTT 5.0.
 const BAD_USER_NAME_OR_PASSWORD: u8 = 0x86;
-/// The broker ends the connection for its administrator.
 const ADMINISTRATIVE_ACTION: u8 = 0x98;
-/// Nobody is subscribed.
 const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
 
 #[test]
@@ -218,7 +214,7 @@ fn a_certificate_names_its_client_and_its_permissions() {
     let mut nameless = Client::secure(broker.address, &pki.device());
     nameless.try_send(&connect("x", None, b"", true)).ok();
     nameless.until_closed();
-    // A certificate that can't be read is named, and the old one stays.
+    // An unreadable certificate is reported, and the old one stays active.
     pki.write("tls.crt", b"broken");
     broker.signal("HUP");
     broker.log("tls.crt");

@@ -182,7 +182,7 @@ fn a_queue_limit_beyond_the_packet_identifiers_is_taken_without_a_warning() {
     }
 }
 
-/// Two certificates that expired in 2021, and lists. `bad` was revoked after its first day.
+/// Two certificates that expired in 2021, and CRLs. `bad` was revoked after its first day.
 const EXPIRED: &str = r"
 issue server; touch index; echo 01 > serial; echo 01 > crlnumber
 printf '[ca]\ndefault_ca=a\n[p]\ncommonName=supplied\n[a]\ndatabase=index\nserial=serial\n' > ca.conf

@@ -5,10 +5,9 @@ use crate::support::mosquitto::{Mosquitto, publish};
 
 /// `mosquitto_passwd -b passwd bob bob`, of version 2.0.11.
 const BOB: &str = "bob:$7$101$DlWyOvsiGlykPezo$BtZGV7GZpfOKqyc5T2OKbE2gycsJkYI9wvq6ZyIg/HRPHKLmeyRZI0PZ0/pYmNrs8npSiRhd8ef/LD/9SUJkjg==\n";
-/// `mosquitto_passwd -b passwd empty ""`, of the same.
+/// `mosquitto_passwd -b passwd empty ""`, version 2.0.11.
 const EMPTY: &str = "empty:$7$101$nBAXzgbKtuzb8PbA$wlP2K0TXES7fADGiSiOKN7yt8sAq+xC7zPaTrYsZ2WbPhjBXAAfBiqOy1XGbDDTkuAiii8DLhP96vIPAlLduyA==\n";
 
-/// Not authorized, in MQTT 5.0.
 const NOT_AUTHORIZED: u8 = 0x87;
 const NO_MATCHING_SUBSCRIBERS: u8 = 0x10;
 const PACKET_TOO_LARGE: u8 = 0x95;
@@ -18,7 +17,7 @@ fn latin_1(text: &str) -> Vec<u8> {
     text.replace('\n', "\r\n").chars().map(|c| u8::try_from(u32::from(c)).unwrap()).collect()
 }
 
-/// The text as Windows saves it where it is told to use UTF-8.
+/// UTF-8 with a byte-order mark, as Windows saves it.
 fn with_mark(text: &str) -> Vec<u8> {
     ["\u{FEFF}", &text.replace('\n', "\r\n")].concat().into_bytes()
 }

@@ -12,12 +12,12 @@ use mqtt_client::{Message, Options, QoS, Session};
 use serde_json::{Value, json};
 use test_servers::{Web, hs256};
 
-/// What the service knows, and what it was asked.
+/// The service's configured responses and recorded requests.
 #[derive(Default)]
 struct State {
     /// Topics, or `*`, with the status that they get. `ann/…` gets 200 otherwise, and the rest 403.
     statuses: Vec<(&'static str, u16)>,
-    /// The header `Authorization` and the body of each question about a topic.
+    /// The `Authorization` header and body of each ACL request.
     checks: Vec<(String, Value)>,
 }
 
@@ -28,7 +28,7 @@ struct Service {
 }
 
 impl Service {
-    /// `root` is a superuser. Everybody logs in, except with the token `withdrawn`.
+    /// `root` is a superuser. Every login succeeds, except with the token `withdrawn`.
     fn start(backend: &str, more: &str, files: &[(&str, &str)]) -> Self {
         let state = Arc::<Mutex<State>>::default();
         let shared = Arc::clone(&state);

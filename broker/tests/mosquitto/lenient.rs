@@ -79,7 +79,7 @@ fn what_is_retained_here_is_retained_at_the_other_end_of_mosquittos_bridge() {
         publish(&mut here, "state/probe", false);
         there.message_before_ping()
     });
-    // What is published before that would be sent as retained to any subscriber.
+    // A message published earlier would be sent as retained to any subscriber.
     publish(&mut here, "state/lamp", true);
     eventually("the other broker retains it", || {
         let mut late = connected("late")?;

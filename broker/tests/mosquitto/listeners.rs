@@ -84,7 +84,7 @@ fn mosquittos_clients_find_each_listeners_own_certificate_passwords_permissions_
         let arguments = [user, &["-V", "5", "-q", "1", "-r", "-t", topic, "-m", topic]].concat();
         two.run("mosquitto_pub", port, ca, &arguments)
     };
-    // Each listener shows its own certificate, which the other's authority did not issue.
+    // Each listener presents its own certificate, which the other's CA did not issue.
     let Some(stranger) = pub_to(inside, OUTER_CA, &bob, "a") else { return };
     assert!(!stranger.status.success());
     let eve = ["-u", "eve", "-P", "bob"];
@@ -139,7 +139,7 @@ fn hang_up_reads_the_files_of_each_listener_again_and_sessions_keep_to_their_own
     });
     let (_, other) = client(two.outer_port, &two.outer, "other", "bob");
     assert_eq!(other.server_certificate(), outers);
-    // A file of one listener that is broken leaves everything as it was, and is named.
+    // An invalid file on one listener is reported, and nothing changes.
     two.broker.write("outer/acl", "usr bob\n");
     two.broker.write("inner/acl", "user bob\ntopic plant/a\n");
     two.outer.write("tls.crt", b"broken");

@@ -22,7 +22,7 @@ fn client(broker: &Mosquitto, options: &str) -> Output {
     client.args(options.split(' ')).current_dir(broker.directory.path()).output().unwrap()
 }
 
-/// Publishes; what the client says where it can't.
+/// Publishes, and returns the client's error output on failure.
 fn publish(broker: &Mosquitto, options: &str) -> Result<(), String> {
     let output = client(broker, options);
     match output.status.success() {
@@ -48,7 +48,7 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
         "{LISTENER}certfile server.crt\ncafile trusted.crt\nrequire_certificate true\n\
              use_identity_as_username true\nacl_file acl\n"
     ));
-    // The name in a certificate of version 1 is its subject's: no address can be in it.
+    // A version 1 certificate has only a subject name, so it cannot cover an IP address.
     for version in ["tlsv1.2", "tlsv1.3"] {
         for name in ["client", "device", "ec"] {
             let options = format!(
@@ -57,7 +57,7 @@ fn certificates_of_version_1_serve_on_both_sides_and_name_their_users() {
             assert_eq!(publish(&broker, &options), Ok(()), "{name} with {version}");
         }
     }
-    // It is in, under its own name, which may not publish.
+    // The client is accepted under its own name, which may not publish.
     let guest = "-V 5 --cafile ca.crt --insecure --cert guest.crt --key guest.key";
     let told = client(&broker, guest).stderr;
     assert!(String::from_utf8_lossy(&told).contains("Not authorized"), "{told:?}");

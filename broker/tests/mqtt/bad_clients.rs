@@ -8,19 +8,19 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const QUOTA_EXCEEDED: u8 = 0x97;
 
-/// Memory of the process when it has settled to less than `bytes` more than before.
+/// Waits until the process uses less than `bytes` more memory than before.
 fn until_grown_by_less(broker: &Broker, before: u64, bytes: u64) {
     eventually("memory is bounded", || resident(broker) < before + bytes);
 }
 
-/// It leaves out the program's code. The kernel drops and reads 70 MB of that as it likes.
+/// Excludes the executable's code, 70 MB of which the kernel pages in and out.
 fn resident(broker: &Broker) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.trim_end_matches("kB").trim().parse::<u64>().unwrap() * KIB
 }
 
-/// A client and what it hears of itself: served at once, whatever the others do.
+/// A client that receives its own messages, and must be served promptly throughout.
 struct Bystander {
     client: Client,
     count: u32,

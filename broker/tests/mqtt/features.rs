@@ -7,7 +7,6 @@ use std::process::{Command, Stdio};
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::mosquitto::{Mosquitto, publish};
 
-/// Not authorized, in MQTT 5.0.
 const NOT_AUTHORIZED: u8 = 0x87;
 
 /// Values below `$SYS` until there is one for each of these topics.
@@ -49,7 +48,7 @@ fn without_an_interval_there_are_no_sys_topics() {
     assert_eq!(broker.stop().code(), Some(0));
 }
 
-/// What a client says that python3 runs; `None`: there is no python3.
+/// The output of the Python client; `None` without python3.
 fn scram_client(broker: &Mosquitto, arguments: &[&str]) -> Option<Vec<String>> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scram_client.py");
     let port = broker.address.port().to_string();
@@ -81,16 +80,16 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
     assert_eq!(other[3], "disconnect 0x87");
     let wrong = scram_client(&broker, &["pump,1", "pencil", "pump,1", "pen"]).unwrap();
     assert_eq!(wrong[3], "disconnect 0x87");
-    // Who is not there looks like who is, each time.
+    // An unknown user is consistently indistinguishable from a known one.
     let nobody = [scram_client(&broker, &["eve", "x"]), scram_client(&broker, &["eve", "y"])];
     let [Some(first), Some(second)] = nobody else { panic!() };
     assert_eq!((&*first[0], &first), ("connack 0x87", &second));
     assert_eq!(scram_client(&broker, &["gate", "wrong"]).unwrap()[0], "connack 0x87");
-    // Another spelling of the name is the same user; the credential of most says how all are asked.
+    // An equivalent spelling is the same user; challenges use the most common parameters.
     assert_eq!(scram_client(&broker, &["\u{FF47}ate", "rubber"]).unwrap()[0], "connack 0x00");
     assert_eq!((&*said[2], &*first[2]), ("iterations 4096", "iterations 4096"));
     assert_eq!(broker.stop().code(), Some(0));
-    // The secret is kept over a restart, and another broker has another one.
+    // The secret survives a restart, and differs between brokers.
     broker.start(&["-c", "m.conf"]);
     assert_eq!(scram_client(&broker, &["eve", "x"]), Some(first.clone()));
     assert_eq!(broker.stop().code(), Some(0));
@@ -100,7 +99,7 @@ fn a_client_proves_its_password_without_sending_it_and_again_later() {
     assert_ne!(scram_client(&other, &["eve", "x"]), Some(first));
     assert_eq!(other.stop().code(), Some(0));
 
-    // Where no password is taken, none is proved.
+    // Without password authentication, SCRAM is unavailable too.
     broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\n");
     assert_eq!(scram_client(&broker, &["gate", "rubber"]).unwrap()[0], "connack 0x8c");
     assert_eq!(broker.stop().code(), Some(0));

@@ -11,7 +11,7 @@ use crate::support::node::{Node, Options, limits, policy};
 
 const QUOTA_EXCEEDED: u8 = 0x97;
 
-/// The answer to a CONNECT of `pump`, with the client that got it.
+/// Connects as `pump`, and returns the reason code and the client.
 fn enter(node: &Node, client_id: &str) -> (u8, Client) {
     let mut client = Client::plain(node.plain);
     let code = client.connect(client_id, Some("pump"), b"secret");
@@ -41,7 +41,7 @@ fn who_is_one_too_many_on_a_listener_is_told_so_over_tls_too_and_takes_no_place(
     let node = Node::start(Options { limits: limits(2, 1_000), ..Options::default() });
     let (first, mut second) = (enter(&node, "first"), enter(&node, "second"));
     assert_eq!((first.0, second.0), (0, 0));
-    // Is told when it says CONNECT, and has no place until then.
+    // It is rejected when it sends CONNECT, and occupies no slot until then.
     let mut dawdling = Client::plain(node.plain);
     let (code, mut third) = enter(&node, "third");
     assert_eq!(code, QUOTA_EXCEEDED);
@@ -72,16 +72,16 @@ fn who_is_one_too_many_on_a_listener_is_told_so_over_tls_too_and_takes_no_place(
 fn who_is_one_too_many_of_an_address_is_told_so() {
     let node = node(AdmissionLimits { per_address: 1, ..AdmissionLimits::NONE });
     let (code, _first) = enter(&node, "first");
-    // The looks whether the listeners are open came from the same address.
+    // The listener probes came from the same address.
     let before = node.admission.read().per_address;
     assert_eq!((code, enter(&node, "second").0), (0, QUOTA_EXCEEDED));
-    // The handshake of TLS comes first, and the answer after it.
+    // The response follows the TLS handshake.
     let mut secure = Client::secure(node.secure, &node.pki.device());
     assert_eq!(secure.connect("third", Some("pump"), b"secret"), QUOTA_EXCEEDED);
     assert_eq!(node.admission.read().per_address - before, 2);
 }
 
-/// The policy of `pump`, who may have so many connections.
+/// A policy that gives `pump` this connection quota.
 fn with_quota(connections: u32) -> Policy {
     let records = policy(&["pump"]).records().records().map(|record| (**record).clone()).collect();
     let limited = |record: Record| match record {
@@ -130,7 +130,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
     assert_eq!(granted, 1_000);
     other.publish("news", b"still here");
     assert_eq!(other.message().1, b"still here");
-    // Numbers are published at the end of a pass, after its answers.
+    // Metrics are published at the end of an event-loop iteration, after its responses.
     eventually("the numbers of what was granted and refused", || {
         let readings = node.worker_readings();
         let sum = |get: fn(&broker_cluster::threads::WorkerReading) -> u64| {
@@ -182,7 +182,7 @@ fn the_time_that_a_handshake_takes_is_part_of_the_connect_timeout() {
     let visit = |name: &str| Client::secure(node.secure, &node.pki.device()).log_in(name).ping();
     let waiting = connect_tcp(node.secure).unwrap();
     visit("one that comes later");
-    // The time of this one begins after that of the one that waits, and before its handshake.
+    // This client's timeout starts after the waiting client's, and before its handshake.
     let mut silent = Client::plain(node.plain);
     eventually("it is accepted", || node.plain_reading().connections == 1);
     (0..5).for_each(|number| visit(&format!("visitor-{number}")));

@@ -21,9 +21,9 @@ fn broker() -> Broker {
     })
 }
 
-/// Publishes until memory is scarce, half a megabyte at a time and each acknowledged, so that the
-/// broker looks in between; then goes on in small steps, which take far longer to the next mark than
-/// the broker takes to look again, until it is not read any more.
+/// Publishes acknowledged half-megabyte messages until memory is low, so that the broker samples in
+/// between. Then continues until backpressure starts, in steps too small to reach the next
+/// threshold between samples.
 fn fill_to_the_first_mark(
     broker: &Broker,
     is_held_back: &Arc<AtomicBool>,
@@ -42,7 +42,7 @@ fn fill_to_the_first_mark(
     })
 }
 
-/// A publisher that sends as much as the broker reads, up to 16 MB; `None` when it is not let in.
+/// A publisher that sends as much as the broker reads, up to 16 MB; `None` if rejected.
 fn publisher(broker: &Broker, number: usize) -> Option<std::thread::JoinHandle<Client>> {
     let mut client = Client::plain(broker.process.listener("plain"));
     match client.connect(&format!("publisher-{number}"), Some("pump"), b"secret") {
@@ -72,14 +72,14 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
     let mut watch = broker.plain("watch");
     let mut reader = broker.plain("reader");
     reader.subscribe("news", 1);
-    // The reader reads nothing, so all that is published for it waits.
+    // The subscriber does not read, so all its messages are queued.
     let is_held_back = Arc::new(AtomicBool::new(false));
     let mut publishers = vec![fill_to_the_first_mark(&broker, &is_held_back)];
     broker.process.log("memory pressure is high: pausing the heaviest publishers");
     let held_back = r#"publishers_held_back_total{reason="memory"}"#;
     eventually("the heaviest publisher waits", || broker.metric(held_back) > 0);
     is_held_back.store(true, Ordering::Relaxed);
-    // Nobody is refused before that, and the others are served.
+    // No client is rejected before that, and the others are served.
     assert_eq!(broker.metric(r#"limits_applied_total{limit="memory"}"#), 0);
     broker.plain("newcomer").ping();
     watch.ping();
@@ -95,7 +95,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
     broker.process.log("memory pressure is critical: new clients are refused");
     assert!(broker.metric(r#"limits_applied_total{limit="memory"}"#) > 0);
     assert_eq!(broker.metric("memory_pressure"), 2);
-    // Who is in is served.
+    // Connected clients are still served.
     watch.ping();
 
     let reading = std::thread::spawn(move || {

@@ -51,7 +51,7 @@ fn the_client_that_a_proxy_names_is_counted_and_logged_whatever_the_header() {
         };
         let (accepted, first) = connects("first");
         assert_eq!(accepted, 0, "{client}");
-        // Of all connections only those of the same client are one too many.
+        // Only connections from the same client exceed the limit.
         let (refused, _second) = connects("second");
         assert_eq!(refused, 0x97, "{client}");
         let line = |text: &str| broker.log_with(&[text, client]);
@@ -74,7 +74,7 @@ fn a_handshake_that_fails_is_logged_with_the_client_that_the_proxy_names() {
     }
 }
 
-/// A header with the addition about TLS: its flags, the result of the verification, and a common name.
+/// A header with the TLS TLV: flags, verification result and common name.
 fn with_tls(flags: u8, verdict: u8, name: &str) -> Vec<u8> {
     let length = u8::try_from(name.len()).unwrap();
     let addresses = [192, 0, 2, 9, 198, 51, 100, 1, 0x12, 0x67, 0x07, 0x5B];

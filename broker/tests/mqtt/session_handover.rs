@@ -12,19 +12,18 @@ use crate::support::eventually;
 use crate::support::standalone::Standalone;
 use broker_config::Durability;
 
-/// Times that another connection takes the session.
 const TAKE_OVERS: usize = 60;
 
-/// Messages that are acknowledged between two of them, at most.
+/// Maximum number of messages acknowledged between takeovers.
 const BETWEEN_MAX: u64 = 50;
 
 /// Reason Code: another connection claims the Client Identifier at the same time.
 const SERVER_BUSY: u8 = 0x89;
 
-/// Messages of each topic that wait for the client, at most.
+/// Maximum number of queued messages per topic.
 const WAITING_MAX: u64 = 1_000;
 
-/// Publishes for a client whose session is taken from it again and again, on all of these brokers.
+/// Publishes to a client whose session is repeatedly taken over across these brokers.
 fn check(addresses: &[SocketAddr], username: Option<&'static str>) {
     let (stop_subscriber, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let role = |client_id, stop: &Arc<AtomicBool>, from: usize| {
@@ -57,7 +56,7 @@ fn check(addresses: &[SocketAddr], username: Option<&'static str>) {
         let mut rival = Client::plain(addresses[number % addresses.len()]);
         let password: &[u8] = if username.is_some() { b"secret" } else { b"" };
         rival.send(&connect("subscriber", username, password, false));
-        // It may have lost the session again by then, perhaps before it was its own.
+        // The session may have been taken over again, even before it was attached.
         if let Some(packet) = rival.receive() {
             let answer = (packet.kind(), packet.body[0], packet.body[1]);
             let expected = [(CONNACK, 1, 0), (CONNACK, 0, SERVER_BUSY)];

@@ -50,7 +50,7 @@ fn a_client_that_does_not_read_gives_its_place_back_when_its_connection_ends() {
     // Another connection takes the identifier. The older one still reads nothing.
     let newer = stuck(&node, &mut publisher);
     eventually("the older one is forgotten", || sockets(&node) == 2);
-    // The client says that it sends no more, and reads nothing.
+    // The client half-closes the connection, and reads nothing.
     let Client::Plain(tcp) = &newer else { unreachable!("it is plain") };
     tcp.shutdown(Shutdown::Write).unwrap();
     eventually("the newer one is forgotten", || sockets(&node) == 1);
@@ -59,7 +59,7 @@ fn a_client_that_does_not_read_gives_its_place_back_when_its_connection_ends() {
     drop((older, newer));
 }
 
-/// Retained messages that can't be had: a search panics once it is told to, or takes until it is let go.
+/// A retained store whose searches panic on demand, or block until released.
 #[derive(Default)]
 struct Broken {
     panics: AtomicBool,
@@ -120,7 +120,7 @@ fn a_worker_whose_task_panics_ends_and_says_which() {
     let reason = node.failed_worker();
     assert!(reason.starts_with("its task \""), "{reason}");
     assert!(reason.ends_with("\" panicked: no retained messages"), "{reason}");
-    // Nobody is left waiting.
+    // No client is left waiting.
     client.until_closed();
 }
 
@@ -166,7 +166,7 @@ fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobod
             Client::Plain(tcp)
         })
         .collect();
-    // Nobody answers for the cluster: who comes last waits outside.
+    // The hub does not respond, so the last clients wait in the accept backlog.
     eventually("accepting waits", || node.plain_reading().paused > paused);
     assert!(node.plain_reading().connections < 2 * STORM as u64, "some are outside");
     node.run_hub();

@@ -23,7 +23,7 @@ fn node(protocol: Protocol, change: impl FnOnce(&mut Listener)) -> Node {
     Node::start(options)
 }
 
-/// A WebSocket of the library's own client half, as a stream of bytes.
+/// The library's WebSocket client, as a byte stream.
 struct WebSocketChannel<S> {
     websocket: WebSocket<S>,
     unread: Vec<u8>,
@@ -60,7 +60,7 @@ impl<S: Read + Write> Write for WebSocketChannel<S> {
     }
 }
 
-/// The handshake, with the subprotocols offered; the one chosen, or the HTTP status of a refusal.
+/// Offers these subprotocols. Returns the selected one, or the HTTP error status.
 fn upgrade<S: Read + Write>(
     stream: S,
     offers: Option<&'static str>,
@@ -68,7 +68,7 @@ fn upgrade<S: Read + Write>(
     upgrade_from(stream, offers, None)
 }
 
-/// The same of a web page.
+/// The same, from a web page's origin.
 fn upgrade_from<S: Read + Write>(
     stream: S,
     offers: Option<&'static str>,
@@ -100,7 +100,7 @@ fn websocket<S: Read + Write + Send + 'static>(stream: S) -> Client {
     Client::Other(Box::new(WebSocketChannel { websocket, unread: Vec::new() }))
 }
 
-/// What one client sends another over the listener under test, in both directions.
+/// Exchanges messages in both directions over the listener under test.
 fn talk(node: &Node, client: Client) {
     let mut client = client.log_in("under-test");
     client.subscribe("down/#", 0);
@@ -137,7 +137,7 @@ fn a_websocket_must_offer_mqtt() {
     assert_eq!(upgrade(tcp(), None).err(), Some(400));
     let (_, chosen) = upgrade(tcp(), Some("mqttv3.1")).ok().unwrap();
     assert_eq!(chosen, "mqttv3.1");
-    // What is no HTTP at all is closed, and the others serve on.
+    // A non-HTTP connection is closed without affecting the others.
     let mut stranger = Client::Plain(tcp());
     stranger.send(&connect("stranger", Some("pump"), b"secret", true));
     stranger.until_closed();

@@ -168,7 +168,7 @@ fn a_slow_reader_holds_nobody_up_and_loses_only_qos_0() {
     eventually("messages to the slow reader are dropped", || {
         node.worker_readings()[0].engine.dropped.slow_consumer > 0
     });
-    // What was not dropped arrives whole and in frames, once it reads.
+    // Once it reads, the remaining messages arrive intact.
     assert_eq!(slow.message().1.len(), payload.len());
     slow.ping_behind_messages();
 }
@@ -267,7 +267,7 @@ fn a_client_that_says_nothing_is_closed() {
     let node = Node::start(options);
     let mut silent = Client::plain(node.plain);
     assert_eq!(silent.receive(), None);
-    // The listener's places are given back.
+    // The listener's connection slots are released.
     eventually("nobody is connected", || node.plain_reading().connections == 0);
 }
 
@@ -338,11 +338,11 @@ fn a_worker_reads_nothing_while_the_hub_does_not_take_and_loses_nothing() {
         client.send(&connect(&format!("c{n}"), Some("pump"), b"secret", true));
     };
     let waiting = |node: &Node| node.worker_readings()[0].forwards_waiting;
-    // Two claims find room with the hub, the others wait in the worker.
+    // Two claims fit in the hub's queue; the others wait in the worker.
     clients.iter_mut().take(5).enumerate().for_each(|(n, client)| ask(n, client));
     eventually("claims wait in the worker", || waiting(&node) > 0);
     clients.iter_mut().enumerate().skip(5).for_each(|(n, client)| ask(n, client));
-    // Newcomers are taken in, so the worker has had a look at its sockets.
+    // New connections are accepted, so the worker has polled its sockets.
     let newcomers = [31, 32].map(|expected| {
         let newcomer = Client::plain(node.plain);
         eventually("the newcomer is in", || {
@@ -376,6 +376,6 @@ fn a_drain_moves_clients_away_at_its_pace_until_it_is_ended() {
         assert_eq!(client.expect(DISCONNECT).body[0], 0x8B);
     }
     node.tell_workers(|| drain_at(0));
-    // The drain is over: who comes stays.
+    // The drain has ended, so new clients stay connected.
     plain(&node, "back").ping();
 }

@@ -17,7 +17,7 @@ use super::versions::refused_by;
 const HELLO: u8 = 0;
 const REFUSED: u8 = 1;
 
-/// A peer that says whatever it is told to.
+/// A peer that sends arbitrary frames.
 struct Stranger(TlsStream<TcpStream>);
 
 impl Stranger {
@@ -46,15 +46,14 @@ impl Stranger {
         Some((frame[0], frame.split_off(9)))
     }
 
-    /// Waits for the end.
     async fn until_closed(&mut self) {
         let mut rest = Vec::new();
-        // Closed in either way.
+        // An error also means that the connection is closed.
         let _ = self.0.read_to_end(&mut rest).await;
     }
 }
 
-/// As a broker of wire versions 1 to 2 says it.
+/// The HELLO of a broker with wire versions 1 to 2.
 fn hello(cluster_id: &str, node: u8, name: &str) -> Vec<u8> {
     let text = |text: &str| [&[text.len() as u8], text.as_bytes()].concat();
     [&[1, 1, 2][..], &text(cluster_id), &[node], &text(name), &[2, 1, b'x']].concat()
@@ -62,7 +61,7 @@ fn hello(cluster_id: &str, node: u8, name: &str) -> Vec<u8> {
 
 struct Scene {
     ca: PeerCa,
-    /// Listens.
+    /// The listening end.
     here: End,
     /// A good peer, linked to it.
     good: End,
@@ -147,14 +146,14 @@ async fn another_brokers_name_or_node_id_or_cluster_is_refused_and_named() {
     let reason = scene.check(RefusalKind::Name, "stranger", Some(9)).await;
     assert!(reason.contains("is named good, but its certificate is for stranger"), "{reason}");
 
-    // The good one's, which is linked.
+    // The ID of the good peer, which is linked.
     let mut stranger = scene.stranger("stranger").await;
     stranger.say_hello(&hello(CLUSTER_ID, 3, "stranger")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
     let reason = scene.check(RefusalKind::NodeId, "stranger", Some(3)).await;
     assert!(reason.contains("has the node id of good"), "{reason}");
 
-    // A member's, which is not.
+    // The ID of a member that is not linked.
     scene.here.links.set_members([(NodeId(5), "away".to_owned())].into());
     let mut stranger = scene.stranger("other").await;
     stranger.say_hello(&hello(CLUSTER_ID, 5, "other")).await;

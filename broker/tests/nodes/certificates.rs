@@ -12,14 +12,14 @@ impl PeerCa {
         Self(Ca::root("peers"))
     }
 
-    /// A certificate for both sides of a connection with a host.
+    /// A client and server certificate for a host.
     pub(crate) fn issue(&self, name: &str, host: &str) -> Leaf {
         let mut params = named(name, &[host], ALWAYS);
         params.extended_key_usages = vec![ServerAuth, ClientAuth];
         self.0.issue(&params)
     }
 
-    /// TLS of a broker with this name in this cluster, trusting this authority.
+    /// The TLS configuration of this broker and cluster, trusting this CA.
     pub(crate) fn tls(&self, cluster_id: &str, name: &str) -> PeerTls {
         let leaf = self.issue(name, &peer_server_name(cluster_id));
         PeerTls::new(vec![der(&leaf.alone)], leaf.key_der(), &[der(&self.0.pem)]).unwrap()

@@ -27,17 +27,17 @@ pub(crate) async fn peer(ca: &PeerCa, node: u64, name: &str) -> End {
     end(ca.tls(CLUSTER_ID, name), node, name, None).await
 }
 
-/// What is known of a watch's trouble.
+/// The watch's reported error.
 pub(crate) fn problem(discovery: &Discovery) -> String {
     let Discovery::Watched(found) = discovery else { panic!("no watch") };
     found.clone().now().1.unwrap_or_default()
 }
 
-/// As much of an API server as a watch needs: what it answers to lists, and the lines of watches.
+/// A minimal API server that serves list responses and watch events.
 struct FakeApi {
     address: SocketAddr,
     list: Arc<Mutex<(u16, String)>>,
-    /// What it answers to watches; a refusal leaves with the next event.
+    /// The status for watch requests. An error is sent with the next event.
     watch: Arc<AtomicU16>,
     events: watch::Sender<String>,
     asked: Arc<Mutex<Vec<String>>>,
@@ -94,13 +94,13 @@ impl FakeApi {
         Self { address, list, watch, events, asked }
     }
 
-    /// Of what was asked, the watches.
+    /// The number of watch requests.
     fn watches(&self) -> usize {
         self.asked.lock().unwrap().iter().filter(|line| line.contains("watch=true")).count()
     }
 }
 
-/// Finds peers by the EndpointSlices that it tells of.
+/// Discovers peers from this server's EndpointSlices.
 fn slices_of(api: &FakeApi, port: u16) -> Discovery {
     Discovery::kubernetes(KubernetesPeers {
         service: "fleet-peers".to_owned(),
@@ -223,7 +223,7 @@ impl Etcd {
 
 pub(crate) fn registered(etcd: SocketAddr, end: &End) -> EtcdPeers {
     EtcdPeers {
-        // The first is never there.
+        // The first endpoint is always unreachable.
         endpoints: vec![server("127.0.0.1:1".parse().unwrap()), server(etcd)],
         prefix: "/dunlin/fleet/brokers/".to_owned(),
         advertise: end.address.to_string(),
@@ -248,7 +248,7 @@ async fn peers_register_in_etcd_find_each_other_and_stay_when_it_goes_and_comes_
     drop(etcd);
     soon("its loss is noticed", || a.links.status().discovery_problems > 0).await;
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
-    // With nothing of what was registered.
+    // All registrations are lost.
     let _etcd = Etcd::start(&program, address, peers).await;
     let c = peer(&ca, 3, "c").await;
     c.links.set_discovery(Discovery::etcd(registered(address, &c), "c"));

@@ -28,7 +28,7 @@ impl Admin {
         Some(Self { port, ca: behind("certificate-authority:").into(), token: behind("token:") })
     }
 
-    /// Asks as the administrator; the status.
+    /// Sends a request as the administrator, and returns the status.
     fn ask(&self, method: &str, path: &str, body: &str) -> u16 {
         let config = tls_client(&std::fs::read(&self.ca).unwrap(), None).unwrap();
         let tcp = connect_tcp(([127, 0, 0, 1], self.port).into(), DEADLINE).unwrap();

@@ -10,7 +10,6 @@ use super::certificates::PeerCa;
 use super::discovery::{Etcd, peer, problem, registered};
 use super::links::End;
 
-/// A file of this name and content.
 fn file(dir: &Path, name: &str, content: &str) -> PathBuf {
     let path = dir.join(name);
     std::fs::write(&path, content).unwrap();

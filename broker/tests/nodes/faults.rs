@@ -15,12 +15,12 @@ use super::retained::{payload_of, retain};
 /// Last acknowledged value of each topic.
 type Acknowledged = Arc<Mutex<BTreeMap<String, u64>>>;
 
-/// Writes 1, 2, 3 and so on to a topic, each once the one before is acknowledged; a value whose
-/// outcome is unknown is passed over. Ends with the node.
+/// Writes 1, 2, 3 and so on to a topic, awaiting each acknowledgement. Skips values whose outcome
+/// is unknown. Stops with the node.
 async fn write(meta: RaftGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
     let mut value = acknowledged.lock().unwrap().get(&topic).copied().unwrap_or(0);
     while !stop.load(Ordering::Relaxed) {
-        // Leaves room for those of unknown outcome.
+        // Skip past values whose outcome is unknown.
         value += 1;
         let command = retain(&topic, &value.to_le_bytes(), Millis::NEVER);
         if meta.propose(&command).await.is_ok() {
@@ -42,7 +42,7 @@ fn is_leader(node: &Node) -> bool {
 
 #[tokio::test]
 async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed() {
-    // Often enough that snapshots, purges and restarts meet.
+    // Frequent enough that snapshots, purges and restarts overlap.
     let timing = RaftTiming { snapshot_entries: 50, kept_entries: 10, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);
     let mut nodes: Vec<Option<Node>> = three(&cluster).await.into_iter().map(Some).collect();
@@ -51,7 +51,7 @@ async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed
     let mut writers = Vec::new();
     let start_writers = |node: &Node, writers: &mut Vec<_>| {
         for _ in 0..4 {
-            // A topic has one writer for ever: an order among several would be anyone's guess.
+            // Each topic has a single writer, because the order among several is undefined.
             let topic = format!("t/{}", writers.len());
             let acknowledged = Arc::clone(&acknowledged);
             let writer = write(node.meta.clone(), topic, acknowledged, Arc::clone(&stop));

@@ -93,7 +93,7 @@ pub(crate) async fn end_that_speaks(
     End { links, recorder, tls, address }
 }
 
-/// Passes bytes on, both ways, while it is told to; counts connections.
+/// A proxy that forwards while enabled, and counts connections.
 async fn network(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -135,7 +135,7 @@ async fn pass(
     }
 }
 
-/// A dials B over a network of its own; B dials nobody.
+/// A dials B through its own proxy; B does not dial.
 async fn pair() -> (End, End, watch::Sender<bool>) {
     let ca = PeerCa::new();
     let b = end(ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
@@ -162,7 +162,7 @@ async fn requests_are_answered_each_with_its_own_answer() {
     assert!(matches!(&unknown, LinkError::Refused { reason, .. } if reason.contains("200")));
     let nobody = a.links.request(NodeId(9), ECHO, b"").await.unwrap_err();
     assert_eq!(nobody, LinkError::NoLink { node: NodeId(9) });
-    // B has not dialled A, so it can't ask.
+    // B has not dialled A, so it cannot send requests.
     assert_eq!(b.links.status().live, []);
     assert_eq!(b.links.status().accepted, [NodeId(1)]);
 }
@@ -256,7 +256,7 @@ async fn new_certificates_are_used_from_the_next_connection_on() {
     let (a, b, _passes) = pair().await;
     let other = PeerCa::new();
     b.tls.store(Arc::new(other.tls(CLUSTER_ID, "b")));
-    // The link that stands is not touched.
+    // The established link is unaffected.
     assert_eq!(a.links.request(NodeId(2), ECHO, b"1").await.unwrap()[..], *b"1");
     let (gone, b_address) = (b.links.clone(), b.address);
     gone.stop();
@@ -276,7 +276,7 @@ async fn peers_are_found_behind_a_dns_name() {
     let (host, port) = ("localhost".to_owned(), b.address.port());
     a.links.set_discovery(Discovery::Dns { host, port });
     soon("link", || a.links.is_live(NodeId(2))).await;
-    // A name that no longer resolves does not cost the link.
+    // The link survives a name that no longer resolves.
     let (host, port) = ("nowhere.invalid".to_owned(), b.address.port());
     a.links.set_discovery(Discovery::Dns { host, port });
     assert_eq!(a.links.request(NodeId(2), ECHO, b"x").await.unwrap()[..], *b"x");
@@ -292,7 +292,7 @@ async fn a_node_leaves_itself_alone_and_links_a_peer_once_under_two_addresses() 
     let peers = [a.address, first_way, second_way].map(|address| address.to_string());
     a.links.set_discovery(Discovery::Static { peers: peers.to_vec() });
     soon("link", || a.links.is_live(NodeId(2))).await;
-    // The way that came second is tried now and then, in case the first one falls.
+    // The second route is probed periodically, in case the first fails.
     let tries = || by_first.load(Ordering::Relaxed) + by_second.load(Ordering::Relaxed);
     soon("more tries", || tries() >= 4).await;
     let up = LinkEvent::Up { node: NodeId(2), name: "b".to_owned() };

@@ -24,8 +24,8 @@ pub(crate) const CLUSTER_ID: &str = "01KTEST";
 /// How long anything may take before a test fails.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// For a test that counts on who leads. The nodes share the test's thread, and a busy
-/// machine must not cost the leader its place.
+/// Timing for tests that need a stable leader. The nodes share the test's thread, and a busy
+/// machine must not cause an election.
 pub(crate) fn steady() -> RaftTiming {
     let (election_min, election_max) = (Duration::from_secs(4), Duration::from_secs(6));
     RaftTiming { election_min, election_max, ..RaftTiming::default() }
@@ -105,7 +105,7 @@ impl Cluster {
     }
 }
 
-/// The port may be held for a moment yet by the node before.
+/// The previous node may still hold the port briefly.
 async fn bind(address: SocketAddr) -> tokio::net::TcpListener {
     let bind = async || Ok(tokio::net::TcpListener::bind(address).await?);
     within(DEADLINE).until_async("the port is free", bind).await.unwrap()
@@ -128,7 +128,7 @@ impl Node {
         timing: RaftTiming,
         tls: PeerTls,
     ) -> Self {
-        // A process that another test starts holds the lock of the node before until its exec.
+        // A process forked by another test holds the previous node's lock until its exec.
         let open = || DataDirectory::open(path).ok();
         let directory = crate::support::eventually("the data directory opens", open);
         let identity = Identity::open(&directory, &config.cluster_id, &config.name).unwrap();
@@ -150,13 +150,13 @@ impl Node {
         Self { id: identity.node_id, links, meta, _directory: Arc::new(directory) }
     }
 
-    /// Leaves in good order.
+    /// Shuts down gracefully.
     pub(crate) async fn stop(self) {
         self.meta.shutdown().await;
         self.links.stop();
     }
 
-    /// Vanishes without a word to the others.
+    /// Stops without notifying the peers.
     pub(crate) async fn kill(self) {
         self.links.stop();
         self.meta.abandon().await;

@@ -14,10 +14,10 @@ use test_kit::within;
 use super::node::DEADLINE;
 use super::node::{CLUSTER_ID, Cluster, Node, steady};
 
-/// The kind of a follower's question whether its copy of the state is new enough.
+/// The frame kind with which a follower checks that its state is up to date.
 const CONFIRM: u8 = FrameKind::CONSENSUS_FIRST + 7;
 
-/// Proposes until a leader takes it.
+/// Retries until a leader accepts the proposal.
 pub(crate) async fn propose(node: &Node, command: Command) -> Proposed {
     for _ in 0..10 {
         match node.meta.propose(&command).await {
@@ -38,7 +38,7 @@ fn change_on(node: &Node, record: Record) -> PolicyChange {
     applied.policy.change(vec![record], Vec::new()).unwrap()
 }
 
-/// Adds a user by way of `node`, and waits until all have it.
+/// Adds a user through `node`, and waits until all nodes have it.
 pub(crate) async fn add_user(name: &str, node: &Node, all: &[&Node]) -> Revision {
     let change = change_on(node, user(name));
     let to = change.to;
@@ -72,7 +72,7 @@ pub(crate) async fn found(first: &Node) {
     first.wait_for("leader of one", leads).await;
 }
 
-/// Adds and promotes by way of the leader.
+/// Adds and promotes a node through the leader.
 pub(crate) async fn join(leader: &Node, node: &Node) {
     leader.wait_linked(&[node]).await;
     step(leader, async || leader.meta.add_learner(node.id, node.links.name(), None).await).await;
@@ -81,7 +81,7 @@ pub(crate) async fn join(leader: &Node, node: &Node) {
     node.wait_for("voter", |s| s.role == RaftRole::Follower && is_serving(s)).await;
 }
 
-/// Takes a membership step once the one before is settled and the log has caught up.
+/// Changes membership once the previous change has settled and the log has caught up.
 async fn step(
     leader: &Node,
     take: impl AsyncFn() -> Result<GroupStatus, MembershipError>,
@@ -117,7 +117,7 @@ async fn a_cluster_is_bootstrapped_on_one_node_and_grows_to_three() {
     assert_eq!(nodes[1].meta.bootstrap().await, Err(MembershipError::AlreadyInitialised));
 
     let all: Vec<&Node> = nodes.iter().collect();
-    // By way of the leader itself, and by way of a follower.
+    // Through the leader, then through a follower.
     add_user("pump", &nodes[0], &all).await;
     add_user("valve", &nodes[2], &all).await;
     let status = nodes[0].meta.status();
@@ -199,7 +199,7 @@ async fn leadership_is_handed_over_on_request_and_on_shutdown() {
 
     b.wait_linked(&[&a, &c]).await;
     b.stop().await;
-    // At once, not after an election that the silence brings on.
+    // Immediately, without an election timeout.
     let is_leader = |node: &Node| node.meta.status().role == RaftRole::Leader;
     assert!(is_leader(&a) || is_leader(&c), "{:?}", a.meta.status());
     let other_leads = || leads(&a.meta.status()) || leads(&c.meta.status());
@@ -219,10 +219,10 @@ async fn a_removed_node_serves_no_more_also_after_a_restart() {
     let c = cluster.start(2).await;
     c.wait_linked(&[&a, &b]).await;
     assert_ne!(c.meta.status().phase, RaftPhase::Serving);
-    // The leader says why its copy of the state counts no more.
+    // The leader reports why this node's state is no longer valid.
     let refused = c.links.request(a.id, CONFIRM, &[]).await.unwrap_err();
     assert!(refused.to_string().contains("is not a member of this cluster"), "{refused}");
-    // It has no say in who leads, and the others are not disturbed by it.
+    // It has no vote, and does not disrupt the others.
     add_user("tap", &b, &[&a, &b]).await;
     assert_ne!(c.meta.status().phase, RaftPhase::Serving);
     assert!(leads(&a.meta.status()));
@@ -340,13 +340,13 @@ async fn a_policy_change_from_an_old_revision_conflicts() {
 async fn peers_of_another_cluster_or_authority_are_refused_by_name() {
     let cluster = Cluster::new(4);
     let a = cluster.start(0).await;
-    // Of another cluster, by an authority that both trust.
+    // Another cluster, with a CA that both trust.
     let tls = cluster.ca.tls("02KOTHER", "stray-1");
     let b = cluster.start_as(1, "02KOTHER", "stray-1", tls).await;
-    // Of this cluster, by an authority that nobody knows.
+    // This cluster, with an unknown CA.
     let tls = super::certificates::PeerCa::new().tls(CLUSTER_ID, "stray-2");
     let c = cluster.start_as(2, CLUSTER_ID, "stray-2", tls).await;
-    // Under a name that is not its certificate's.
+    // A name that does not match the certificate.
     let tls = cluster.ca.tls(CLUSTER_ID, "stray-3");
     let d = cluster.start_as(3, CLUSTER_ID, "fleet-3", tls).await;
 
@@ -360,8 +360,8 @@ async fn peers_of_another_cluster_or_authority_are_refused_by_name() {
             })
         }
     };
-    // The stray's certificate is good here, so the HELLO tells; the other way round it is the
-    // server's name that is wrong.
+    // The stray's certificate is valid here, so its HELLO is rejected. In the other direction, the
+    // server name is wrong.
     soon("foreign cluster", refused("stray-1", "certificate refused")).await;
     soon("foreign authority", refused("stray-2", "certificate refused")).await;
     soon("foreign name", refused("stray-3", "is named fleet-3")).await;

@@ -44,7 +44,7 @@ fn count(node: &Node, filter: &str) -> usize {
     count
 }
 
-/// Of the size of the largest packet that brokers of a cluster take, with others before it.
+/// Uses a cluster's maximum packet size, preceded by other packets.
 #[tokio::test]
 async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() {
     let cluster = Cluster::new(3);
@@ -70,7 +70,7 @@ async fn the_largest_packet_is_committed_by_way_of_a_follower_and_reaches_all() 
     let began = Instant::now();
     for (operations, first) in proposed {
         let mut outcome = first.await;
-        // A slow machine holds an election, or takes longer than a client is let wait, who then publishes again.
+        // A slow machine may cause an election or a timeout. A client would then publish again.
         while matches!(outcome, Err(ProposeError::TimedOut | ProposeError::Unavailable))
             && began.elapsed() < DEADLINE
         {
@@ -89,7 +89,7 @@ async fn many_messages_share_log_entries_and_the_last_of_a_topic_stays() {
     let cluster = Cluster::with_timing(3, steady());
     let nodes = three(&cluster).await;
     let before = nodes[2].meta.status().last_log_index.unwrap();
-    // By way of a follower: each topic is written three times, in order.
+    // Write each topic three times, in order, through a follower.
     let mut proposed = Vec::new();
     for round in 0..3u8 {
         for topic in 0..500 {

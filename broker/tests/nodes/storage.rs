@@ -73,7 +73,7 @@ async fn a_torn_last_batch_is_cut_and_counted_wherever_it_was_torn() {
         assert_eq!(indices(&group), [1, 2], "torn at {torn_at}");
         assert!(report.cut_bytes > 0, "torn at {torn_at}");
         assert_eq!((report.records, report.cut_records), (2, 0));
-        // It goes on where it was cut.
+        // Writing resumes at the truncation point.
         writer.append_durably(vec![entry(3)]).await.unwrap();
         writer.close();
         let (writer, group, report) = open(directory.path());
@@ -99,7 +99,7 @@ async fn whole_records_behind_a_hole_in_the_last_batch_are_counted_and_cut() {
     let (writer, group, report) = open(directory.path());
     assert_eq!(indices(&group), [1]);
     assert_eq!(report.cut_records, 3);
-    // As long as the damaged one: what stood behind that one must not come back.
+    // Same length as the damaged entry: the entries after that must not reappear.
     writer.append_durably(vec![entry(2)]).await.unwrap();
     writer.close();
     let (writer, group, report) = open(directory.path());
@@ -142,7 +142,7 @@ async fn damage_inside_the_batch_before_the_last_is_refused() {
     writer.close();
     let whole = fs::read(&path).unwrap();
     let second = start + 20 + 14 + entry(2).payload.len();
-    // In the first record of the batch, and in the second: what follows in it tells.
+    // Damage the batch's first record, then its second: the records that follow reveal it.
     for position in [start + 60, second.next_multiple_of(8) + 60] {
         let mut damaged = whole.clone();
         damaged[position] ^= 0x10;
@@ -243,7 +243,7 @@ async fn a_closed_log_takes_nothing_and_says_so() {
 
 const CHILD_DIRECTORY: &str = "DUNLIN_TEST_LOG_DIRECTORY";
 
-/// Not a test of its own: the process that the next one kills.
+/// The child process that the next test kills.
 #[tokio::test]
 async fn child_writes_until_it_is_killed() {
     let Some(directory) = std::env::var_os(CHILD_DIRECTORY) else { return };
@@ -366,7 +366,7 @@ async fn a_log_that_was_purged_again_and_again_is_read_from_the_first_segment_th
     assert_eq!(indices(&group), (30..=40).collect::<Vec<_>>());
     assert_eq!(group.purged.as_ref().map(|(index, _)| *index), Some(29));
     writer.close();
-    // Its purge lost, the same log has a hole.
+    // Without its purge record, the same log has a gap.
     let last = segments(directory.path()).into_iter().filter(|path| path.extension().is_some());
     let last = last.max().unwrap();
     let mut content = fs::read(&last).unwrap();

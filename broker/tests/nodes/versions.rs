@@ -16,7 +16,7 @@ fn wire(from: u16, to: u16) -> SupportedVersions {
     SupportedVersions { wire: (from, to), ..SupportedVersions::default() }
 }
 
-/// Knows no feature level but the first.
+/// Supports only the first feature level.
 fn of_before() -> SupportedVersions {
     SupportedVersions { wire: (1, 1), feature_level_max: 1, program: "0.0.9".to_owned() }
 }
@@ -39,7 +39,7 @@ async fn a_link_has_the_newest_version_that_both_ends_speak() {
     }
 }
 
-/// Waits for a refusal of this kind; its reason.
+/// Waits for a rejection of this kind, and returns its reason.
 pub(crate) async fn refused_by(links: &Links, kind: RefusalKind) -> String {
     let found = || {
         let refusals = links.status().refusals;
@@ -58,7 +58,7 @@ async fn a_peer_without_a_version_in_common_is_refused_and_both_are_named() {
     for part in ["runs version 9.9.9 with link protocol 7 to 9", "1 to 2", "upgrade the older"] {
         assert!(reason.contains(part), "{reason}");
     }
-    // And it hears why.
+    // The rejected peer receives the reason.
     let heard = refused_by(&a.links, RefusalKind::TurnedAway).await;
     assert!(heard.contains("7 to 9"), "{heard}");
     assert!(!a.links.is_live(NodeId(2)));
@@ -95,7 +95,7 @@ async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones
     first.wait_linked(&[&old, &second]).await;
     old.meta.transfer_leader(Some(first.id)).await.unwrap();
     first.wait_for("leader", leads).await;
-    // While these are committed, the leader looks often enough.
+    // These commits give the leader enough time to check.
     for number in 0..30 {
         add_user(&format!("user-{number}"), &first, &[&old, &first, &second]).await;
     }
@@ -105,7 +105,7 @@ async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones
     for node in [&first, &second, &renewed] {
         soon("the level rises", || level(node) == FEATURE_LEVEL_MAX).await;
     }
-    // What is on the disk says so too.
+    // The state on disk agrees.
     second.stop().await;
     let second = cluster.start(2).await;
     soon("the level is read", || level(&second) == FEATURE_LEVEL_MAX).await;

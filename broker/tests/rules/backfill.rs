@@ -17,7 +17,7 @@ use crate::support::eventually;
 const CREATE: &str = "CREATE TABLE t (id bigint, n int, client text, at bigint, arrival serial)";
 const COUNT: &str = "SELECT count(*) FROM t";
 
-/// A sink, and a rule whose queue is much shorter than the past.
+/// A sink, and a rule whose queue is much shorter than the stream's history.
 fn tables(postgres: &Postgres, start: &str) -> String {
     let sql = r#"SELECT int(trim(payload)) AS n, clientid, timestamp FROM "plant/a""#;
     let statement = "INSERT INTO t VALUES (${id}, ${n}, ${clientid}, ${timestamp})";
@@ -27,7 +27,7 @@ fn tables(postgres: &Postgres, start: &str) -> String {
         + &format!("stream = {{ name = \"plant\", start = {start:?} }}\n")
 }
 
-/// Whether so many messages wait in the rule's queue, and in its stream.
+/// Whether the rule has these backlogs in its queue and its stream.
 fn waiting(queued: u64, left: u64) -> impl Fn(&IntegrationStatus) -> bool {
     move |status| {
         status.queue.is_some_and(|queue| queue.messages == queued)

@@ -4,7 +4,7 @@ use super::fixture::Single;
 use super::{republish, rule};
 use crate::support::eventually;
 
-/// Whether the rule's trail says that it is at work, and that this would be the given death.
+/// Whether the rule's crash marker shows an evaluation in progress, with this crash count.
 fn is_evaluating(broker: &Single, death: u8) -> bool {
     let files = std::fs::read_dir(broker.path("data")).unwrap().map(|entry| entry.unwrap().path());
     let mut trails = files.filter(|file| file.extension().is_some_and(|it| it == "trail"));
@@ -27,7 +27,7 @@ fn a_message_that_the_broker_has_died_at_three_times_is_a_dead_letter() {
     assert_eq!(broker.drained("r").counts.delivered, 1);
 }
 
-/// Five of them have room for such a message at once, and one writes its dead letter at a time.
+/// Five rules can process such a message at once; dead letters are written one at a time.
 #[test]
 fn rules_that_take_turns_on_a_large_message_each_get_their_result() {
     let sql = |n: usize| format!(r#"SELECT {} AS v FROM "in""#, ["qos", "payload.t"][n % 2]);

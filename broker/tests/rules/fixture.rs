@@ -114,7 +114,7 @@ impl Single {
         self.call::<DeadLetterList>("POST", path::DEAD_LETTERS_LIST, &request).letters
     }
 
-    /// Replays or discards. Gives the numbers of taken and remaining letters.
+    /// Replays or discards dead letters. Returns the processed and remaining counts.
     pub(crate) fn take(&self, path: &str, name: &str) -> (u64, u64) {
         let answer: DeadLettersTaken = self.call("POST", path, &json!({"name": name}).to_string());
         (answer.taken, answer.remaining)

@@ -23,7 +23,7 @@ fn a_run_of_bad_messages_longer_than_all_batches_does_not_block_the_good_one_beh
     let Some(postgres) = Postgres::start() else { return };
     postgres.sql("CREATE TABLE t (n serial, query tsquery)");
     for is_ordered in [true, false] {
-        // The parser of this type answers with the code of a wrong statement.
+        // This type's parser returns the error code of an invalid statement.
         let statement = "INSERT INTO t (query) VALUES (to_tsquery('simple', ${payload}))";
         let broker = into_postgres(&postgres, statement, is_ordered);
         broker.publish("in", &["a b &"; 20]);

@@ -19,7 +19,7 @@ use crate::support::process::program;
 const ALL: &str = r#"SELECT * FROM "in""#;
 const POST: &str = r#"{ sink = { name = "web", body = "${payload}" } }"#;
 
-/// A web service that answers with a given status, and notes the bodies that it took.
+/// A web service that returns a given status, and records the accepted bodies.
 struct Service {
     web: Web,
     status: Arc<AtomicU16>,

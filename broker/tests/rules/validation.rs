@@ -16,7 +16,7 @@ use crate::support::eventually;
 const REFUSE: &str = "";
 const DIVERT: &str = "on_failure = { action = 'divert', topic = 'out/bad' }";
 
-/// The schema `small`, which takes the numbers up to 9 on `out/checked`.
+/// The schema `small`, which accepts numbers up to 9 on `out/checked`.
 fn schema(keys: &str) -> String {
     format!(
         "[[schema]]\nname = 'small'\ntopics = ['out/checked']\n{keys}\n\

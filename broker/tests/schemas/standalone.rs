@@ -18,7 +18,7 @@ use crate::support::process::program;
 
 const REFUSED: &str = "invalid configuration; keeping the previous one";
 
-/// What `mqtt-broker check` says if it fails.
+/// The output of `mqtt-broker check`, if it fails.
 fn complaint(broker: &Single) -> Option<String> {
     let check = program().args(["check", "--config"]).arg(broker.path("broker.toml")).output();
     let check = check.unwrap();

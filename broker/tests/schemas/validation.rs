@@ -35,7 +35,7 @@ fn the_way_of_a_message_has_the_verdict_of_its_schemas_and_follows_a_diversion()
 fn a_publisher_that_has_to_wait_for_its_turn_loses_nothing_when_it_leaves() {
     let broker = Single::started(&table("t", "", &[&json_schema(TEMPERATURE)]));
     let (mut reader, mut pump) = (broker.subscriber("t"), broker.client("pump"));
-    // Together they take more steps than two passes have.
+    // Together they exceed the budget of two event-loop iterations.
     let payload = |number| format!(r#"{{"temperature": {number}, "x": "{}"}}"#, "x".repeat(12_000));
     (0..100).for_each(|number| pump.send(&publish("t", payload(number).as_bytes())));
     drop(pump);

@@ -27,9 +27,9 @@ use crate::support::eventually;
 use crate::support::node::policy;
 use crate::support::process::{connection, program};
 
-/// Everybody may use this topic. A message there follows those that must not arrive.
+/// A topic open to all users. Its message follows those that must not arrive.
 const FENCE: &str = "fence";
-/// What the auto-subscription is for `ann`.
+/// The auto-subscription of `ann`.
 const AUTOMATIC: &str = "old/ann/b";
 const NOT_AUTHORIZED: u8 = 0x87;
 
@@ -93,7 +93,7 @@ struct Device {
 }
 
 impl Device {
-    /// Takes a message, or returns the body of another packet.
+    /// Records a message, or returns the body of another packet.
     fn read(&mut self) -> Option<Vec<u8>> {
         let packet = self.client.receive().unwrap();
         if packet.kind() != PUBLISH {
@@ -107,7 +107,7 @@ impl Device {
         None
     }
 
-    /// Sends a packet, and says whether it was authorised.
+    /// Sends a packet, and returns whether it was authorised.
     fn may(&mut self, packet: &[u8]) -> bool {
         self.client.send(packet);
         let body = std::iter::repeat_with(|| self.read()).flatten().next().unwrap();

@@ -9,7 +9,7 @@ use test_kit::certificates::{ALWAYS, Leaf, named};
 
 const DAY: u64 = 86_400;
 
-/// Writes `NAME.crt` and `NAME.key`, a year old and with so many days left. Returns the end.
+/// Writes a year-old `NAME.crt` and `NAME.key` with `days_left`. Returns the expiry time.
 fn write(broker: &Mosquitto, name: &str, days_left: u64) -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let at = |second| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(second);

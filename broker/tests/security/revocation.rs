@@ -41,7 +41,7 @@ impl Device {
         Revocation::of_certificate(&self.certificate, Reason::KeyCompromise).unwrap()
     }
 
-    /// The first answer of a broker that serves, and the client that got it.
+    /// Connects until the broker is available, and returns the reason code and the client.
     fn knock(&self, broker: &Broker, client_id: &str) -> (u8, Client) {
         eventually("the broker answers", || {
             let address = broker.process.listener("secure");

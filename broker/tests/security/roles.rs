@@ -15,7 +15,7 @@ use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::process::connection;
 
-/// A connection that is kept between requests.
+/// A keep-alive connection.
 struct Caller(Http);
 
 impl Caller {
@@ -45,7 +45,7 @@ impl Caller {
         Self::connect(broker, &broker.pki.showing(&data["tls.crt"], &data["tls.key"]))
     }
 
-    /// The status, and the answer with its head.
+    /// Returns the status, and the response with its headers.
     fn call(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
         let answer = self.0.ask(method, path, body.as_bytes()).unwrap();
         (answer.status(), format!("{}{}", answer.head, answer.text()))
@@ -135,7 +135,7 @@ fn every_operation_of_the_openapi_document_exists_and_needs_its_role() {
     let (code, answer) = Caller::stranger(broker).call("GET", "/v1/nothing", "");
     assert!(!exists(code, &answer), "{answer}");
     for (needed, method, path) in operations(&document) {
-        // Without a body, a request that is let in changes nothing.
+        // Without a body, an authorised request changes nothing.
         let (code, answer) = Caller::stranger(broker).call(&method, &path, "");
         let is_right = (code == 401) == needed.is_some();
         assert!(is_right && exists(code, &answer), "{method} {path}: {answer}");

@@ -17,7 +17,7 @@ fn start(lines: &str, conf: &str) -> Option<(Mosquitto, Openssl)> {
     Some((broker, openssl))
 }
 
-/// Whose handshake is refused ends up with a closed connection.
+/// Waits for the close that follows a rejected handshake.
 fn until_closed(mut client: &TcpStream) {
     let _ = client.read_to_end(&mut Vec::new());
 }
@@ -65,7 +65,7 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
         let connect =
             format!("openssl s_client -connect {} {options} < /dev/null || true", broker.address);
         let parts = [&[port.as_str(), "127.0.0.1:"][..], expected].concat();
-        // A second has room for a few lines only.
+        // The log is limited to a few lines per second.
         let line =
             crate::support::eventually(&format!("{options:?}: a line with {parts:?}"), || {
                 openssl.run(&connect);

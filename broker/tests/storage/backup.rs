@@ -39,7 +39,7 @@ fn restored(broker: &Broker, path: &str, backup: &[u8]) -> Restored {
     serde_json::from_slice(&answer).unwrap()
 }
 
-/// A client with a session that outlives the connection, and whether there was one.
+/// A client with a persistent session, and its Session Present flag.
 fn durable(broker: &Broker) -> (Client, bool) {
     enter(broker, "away")
 }
@@ -52,7 +52,7 @@ fn enter(broker: &Broker, client_id: &str) -> (Client, bool) {
     (client, connack[0] == 1)
 }
 
-/// A broker with a user, a retained message, and a session for which a message waits.
+/// A broker with a user, a retained message, and a session with a queued message.
 fn full() -> Broker {
     let broker = Broker::founded();
     let (mut away, _) = durable(&broker);
@@ -65,7 +65,7 @@ fn full() -> Broker {
     broker
 }
 
-/// It has what [`full`] had, and works.
+/// Checks that the broker works and has the state from [`full`].
 fn has_all(broker: &Broker) {
     let mut reader = eventually("clients are let in", || broker.try_log_in("reader", "pump"));
     reader.subscribe("kept", 0);
@@ -134,13 +134,13 @@ fn a_backup_that_is_made_while_messages_come_ends_at_one_of_them_for_all_session
         assert_eq!(marker.publish_acknowledged("news", b"end"), 0);
         let lasts = sessions.map(|client_id| last_of(&broker, client_id));
         assert!(lasts[0] > 100 && lasts.iter().all(|last| *last == lasts[0]), "{lasts:?}");
-        // Between two of them messages have come: each is of a moment of its own.
+        // Messages arrived between the backups, so each captures a different moment.
         assert!(lasts[0] > last_of_all, "{lasts:?} behind {last_of_all}");
         last_of_all = lasts[0];
     }
 }
 
-/// How many messages a session has, one number behind the other.
+/// Counts a session's messages, which must be numbered consecutively.
 fn last_of(broker: &Broker, client_id: &str) -> u64 {
     let (mut client, was_there) = enter(broker, client_id);
     assert!(was_there, "the session");
@@ -199,7 +199,7 @@ fn what_can_not_be_restored_is_refused_and_the_broker_stays_empty() {
     assert!(body.message.contains("allow_foregin"), "{}", body.message);
     let body = refused(&empty, path::BACKUP, b"");
     assert_eq!(body.reason, Reason::MethodNotAllowed);
-    // It can be founded anew all the same; then a backup would replace what it has.
+    // It can still be bootstrapped; a restore would then overwrite its state.
     empty.found();
     let body = refused(&empty, path::RESTORE, &whole);
     assert_eq!(body.reason, Reason::AlreadyInitialised);
@@ -238,7 +238,7 @@ fn refused_get(broker: &Broker) -> ErrorBody {
 #[test]
 fn questions_for_the_status_never_block_a_restore() {
     let backup = backup(&full());
-    // A question seldom falls into the moment at which the state is installed.
+    // A request rarely coincides with the installation of the state.
     for _ in 0..60 {
         let broker = Broker::start();
         std::thread::scope(|threads| {

@@ -6,7 +6,7 @@ use crate::support::metrics::number;
 use crate::support::standalone::Standalone;
 use mqtt_client::{Options, ProtocolVersion, Session};
 
-/// Connects a client whose session outlives the connection.
+/// Connects a client with a persistent session.
 fn connect(broker: &Standalone, client_id: &str) -> Client {
     let mut client = Client::plain(broker.address);
     let options = Options::new(client_id).session(Session::Resumed { seconds: 3600 });
@@ -31,8 +31,8 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
     let mut payload: Vec<u8> = Vec::from_iter(0..251).repeat(packet / 251 + 1);
     payload.truncate(packet - 100);
     assert_eq!(publisher.publish_acknowledged("t", b"before"), 0);
-    // On a busy machine the commit outlasts the broker's patience (0x83). The log keeps its order, so a
-    // later acknowledgement settles whether the message is kept. If not, a client sends it again.
+    // On a busy machine the commit times out (0x83). The Raft log is ordered, so a later
+    // acknowledgement settles whether the message was stored. If not, a client resends it.
     eventually("the message is kept", || {
         assert!(matches!(publisher.publish_acknowledged("t", &payload), 0 | 0x83));
         eventually("the log goes on", || {

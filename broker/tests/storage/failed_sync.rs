@@ -10,7 +10,7 @@ use crate::support::client::{CONNACK, Client, PUBACK, connect, packet};
 use crate::support::eventually;
 use crate::support::process::PROGRAM;
 
-/// While the file that the environment names is there, nothing can be synced.
+/// Makes every sync fail while the file specified in the environment exists.
 const FAILING: &str = r#"
 #include <errno.h>
 #include <stdlib.h>
@@ -42,7 +42,7 @@ int fsync(int descriptor)
 }
 "#;
 
-/// A program that runs the broker so that its fsync fails while `switch` is there.
+/// A wrapper that makes the broker's fsync fail while `switch` exists.
 fn program(dir: &Path, switch: &Path) -> PathBuf {
     let (source, library) = (dir.join("failing.c"), dir.join("failing.so"));
     fs::write(&source, FAILING).unwrap();
@@ -100,7 +100,7 @@ fn a_failed_fsync_ends_the_process_and_what_it_did_not_keep_is_not_acknowledged(
     broker.restart();
     let mut subscriber = enter(&broker);
     subscriber.subscribe("r", 0);
-    // What was not acknowledged may be there, as it was written: never something else.
+    // An unacknowledged message may survive, but only intact.
     let (topic, payload) = subscriber.message();
     assert!(topic == "r" && [&b"kept"[..], b"lost"].contains(&&payload[..]), "{payload:?}");
 }

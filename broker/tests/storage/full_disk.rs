@@ -46,7 +46,7 @@ fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_roo
     eventually("it is counted", || metric("messages_dropped_total{reason=\"disk_full\"}") > 0);
     assert_eq!(publisher.publish_acknowledged("live", b"on"), 0);
     assert_eq!(live.message(), ("live".to_owned(), b"on".to_vec()));
-    // A session is found, and what it fetches is done with.
+    // A session can still be resumed, and its messages acknowledged.
     let mut durable = broker.resume("durable");
     assert_eq!(durable.acknowledged_message(), b"message 0");
     durable.ping_behind_messages();
@@ -66,7 +66,6 @@ fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_roo
     broker.kill();
 }
 
-/// The broker that leads.
 fn leader(brokers: &[Broker]) -> Option<usize> {
     brokers.iter().position(|broker| broker.status().raft.role == Role::Leader)
 }
@@ -125,7 +124,7 @@ fn a_leader_whose_disk_is_full_hands_over_and_the_others_go_on_acknowledging() {
         status.raft.caught_up && brokers[0].metric("disk_low") == 0
     });
     for payload in &kept {
-        // One that was not acknowledged may have come as well.
+        // An unacknowledged message may also arrive.
         while durable.acknowledged_message() != *payload {}
     }
 }

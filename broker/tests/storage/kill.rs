@@ -12,11 +12,10 @@ use crate::support::metrics::number;
 use crate::support::standalone::Standalone;
 use mqtt_client::{Message, Options, QoS, Session};
 
-/// Times that the broker is killed.
 const KILLS: u64 = 100;
 
-/// Messages acknowledged between a start and the kill after it, at most: each time another count,
-/// so that the kill meets another moment.
+/// Maximum number of messages acknowledged before each kill. The count varies, so that kills hit
+/// different points.
 const BETWEEN_MAX: u64 = 100;
 
 #[test]
@@ -108,7 +107,7 @@ fn connect_with_will(client_id: &str, expiry_seconds: u32, will: Option<(&str, u
     connect_with(options)
 }
 
-/// A client that is let in, with whether its session was there.
+/// An accepted client, and its Session Present flag.
 fn enter(broker: &Standalone, connect: &[u8]) -> (Client, bool) {
     eventually("it is let in", || {
         let mut client = Client::try_plain(broker.address).ok()?;
@@ -131,7 +130,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
     let (left, _) = enter(&broker, &connect_with_will("left", 3600, Some(("will/left", 1))));
     drop(left);
     let (_stays, _) = enter(&broker, &connect_with_will("stays", 3600, Some(("will/stays", 1))));
-    // Two whose sessions are to end soon, away and connected.
+    // Two clients whose sessions expire soon: one offline, one connected.
     let (brief, _) = enter(&broker, &connect_with_will("brief", 1, None));
     drop(brief);
     let (_short, _) = enter(&broker, &connect_with_will("short", 1, None));
@@ -158,7 +157,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
     });
     wills.sort_unstable();
     assert_eq!(wills, ["will/left", "will/stays"]);
-    // The watcher's and those of the wills are left.
+    // The sessions of the watcher and of the clients with wills remain.
     eventually("the sessions have ended", || number(broker.metrics, "durable_sessions") == 3);
     let (_brief, is_present) = enter(&broker, &connect_with_will("brief", 1, None));
     assert!(!is_present);

@@ -14,7 +14,7 @@ const SESSIONS: usize = 20;
 const MESSAGES: usize = 200;
 const BYTES: usize = 1000;
 
-/// A client whose session is kept, and has nothing that waits.
+/// A client with a persistent session and an empty queue.
 fn returning(broker: &Standalone, client_id: &str) -> Client {
     let mut client = broker.resume(client_id);
     client.ping();
@@ -65,7 +65,7 @@ fn messages_on_the_disk_come_in_order_and_survive_kill_9() {
     fetch(&mut client, 3, 0..MESSAGES / 2);
     client.ping_behind_messages();
     drop(client);
-    // What the client has acknowledged is kept a moment later; what is not by then comes again.
+    // Acknowledgements are persisted shortly afterwards; until then messages can be redelivered.
     let waiting = (SESSIONS * MESSAGES - MESSAGES / 2) as u64;
     eventually("the acknowledgements are kept", || {
         metric("durable_queued{unit=\"messages\"}") == waiting
@@ -127,7 +127,7 @@ fn backend(broker: &Broker) -> Client {
 
 #[test]
 fn a_broker_that_missed_a_snapshot_gets_the_segments_and_serves_from_them_after_kill_9() {
-    // More than the log keeps behind a snapshot.
+    // More than the Raft log retains after a snapshot.
     const COUNT: u8 = 160;
     let large = |number: u8| vec![number; 1_000_000];
     let mut brokers = Broker::cluster_with(3, |raw| raw.sessions.queued_bytes_max = 1 << 30);

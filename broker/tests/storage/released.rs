@@ -21,7 +21,6 @@ use crate::support::node::policy;
 /// The state is written twice: before the snapshot of a stored directory, and after it.
 const ROUNDS: [&str; 2] = ["snapshot", "log"];
 const FOR_EVER: Session = Session::Resumed { seconds: u32::MAX };
-/// The reason code Banned.
 const BANNED: u8 = 0x8A;
 
 fn record(kind: &str, name: &str, mut body: Value) -> Record {
@@ -136,7 +135,7 @@ fn force_snapshot(broker: &Broker) {
     });
 }
 
-/// Today's broker starts on the data directory, and has the state of both rounds.
+/// Checks that the current broker loads the state of both rounds from the data directory.
 fn assert_opens(broker: &mut Broker, level: u16) {
     broker.process.binary = crate::support::process::PROGRAM.into();
     restart(broker, level);

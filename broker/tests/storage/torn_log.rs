@@ -12,7 +12,7 @@ use crate::support::client::{Client, PUBACK, packet};
 use crate::support::eventually;
 use crate::support::node::policy;
 
-/// The first bytes of each record in a log segment, and the length of what stands before its body.
+/// The magic bytes of a log record, and its header length.
 const MAGIC: &[u8] = b"DREC";
 const HEADER_BYTES: usize = 20;
 /// Records start at multiples of this.
@@ -45,7 +45,7 @@ fn kill(broker: &mut Broker) {
     broker.process.kill();
 }
 
-/// The line that says what was cut.
+/// The log line that reports the truncation.
 fn cut(broker: &Broker) -> Value {
     let line = broker
         .process
@@ -68,7 +68,7 @@ fn half_a_record_behind_the_last_is_cut_and_reported_and_the_broker_catches_up()
     file.write_all_at(half, tail.end as u64).unwrap();
     brokers[torn].restart();
     let line = cut(&brokers[torn]);
-    // Zeros at the end can't be told from what was never written.
+    // Trailing zeros are indistinguishable from unwritten space.
     let written = half.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     assert_eq!((&line["offset"], &line["cut_bytes"]), (&tail.end.into(), &written.into()));
     assert_eq!(line["path"], tail.path.to_str().unwrap());
@@ -108,7 +108,7 @@ fn a_log_that_is_damaged_in_the_middle_ends_the_start_with_the_way_out_and_the_o
     }
     assert!(publisher.publish_acknowledged("r", b"without it") < 0x80);
 
-    // The way out, as it says.
+    // Recover as the message advises.
     let gone = brokers[good].status().raft.members;
     let gone = gone.into_iter().find(|member| member.name == format!("fleet-{bad}")).unwrap();
     fs::remove_dir_all(&brokers[bad].raw.data_dir).unwrap();
@@ -142,12 +142,12 @@ fn a_log_that_ends_in_the_middle_of_a_record_is_cut_before_it_and_serves() {
     let cut_bytes = line["cut_bytes"].as_u64().unwrap();
     assert!(cut_bytes > 0 && cut_bytes <= left as u64, "{line}");
 
-    // QoS 1, retained: the acknowledgement says that it is committed.
+    // QoS 1, retained: the acknowledgement confirms the commit.
     let body = [&[0, 1, b'r'][..], &[0, 7, 0], b"kept"].concat();
     let mut publisher = broker.plain("publisher");
     publisher.send(&packet(0x33, &body));
     publisher.expect(PUBACK);
-    // What is written behind the cut is read again.
+    // Entries written after the truncation survive a restart.
     kill(&mut broker);
     broker.restart();
     let mut subscriber = broker.plain("subscriber");

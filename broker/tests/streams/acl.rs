@@ -5,7 +5,7 @@ use mqtt_client::{Options, Session};
 use super::rig::{DURABLE, ROOMY, Reader, publish, table};
 use crate::rules::fixture::Single;
 
-/// Everybody may publish and subscribe, and has these further lines of an ACL file.
+/// Allows all clients to publish and subscribe, and adds these ACL file lines.
 fn grant(broker: &Single, lines: &str) {
     std::fs::write(broker.path("acl"), format!("topic readwrite #\n{lines}\n")).unwrap();
 }

@@ -8,7 +8,6 @@ use mqtt_client::{Ack, Inbox, Options, Packet, PacketId, QoS, ReasonCode, reques
 
 use super::rig::{Link, Listening, connect};
 
-/// A message as its reader gets it.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     pub(crate) topic: String,

@@ -23,7 +23,7 @@ use crate::support::node::policy;
 pub(crate) const ROOMY: &str = "retention.bytes = 67108864";
 /// A payload is its number, padded to this size. A few hundred of them fill a chunk.
 pub(crate) const PAYLOAD_BYTES: usize = 1_000;
-/// A session that outlives its connection.
+/// A persistent session.
 pub(crate) const DURABLE: Session = Session::Resumed { seconds: 3_600 };
 /// Messages that a publisher has in flight.
 const WINDOW: usize = 20;
@@ -51,7 +51,7 @@ pub(crate) fn cluster(size: usize, tables: &str) -> Vec<Broker> {
     brokers
 }
 
-/// Gives the streams and the right to a new cluster, and returns its policy.
+/// Adds the streams and the replay permission to a new cluster, and returns its policy.
 pub(crate) fn add_streams(brokers: &[Broker], tables: &str) -> Policy {
     brokers.iter().for_each(|broker| broker.until_feature_level(8));
     let (before, tables) = (policy(&["pump"]), tables.parse::<toml::Table>().unwrap());
@@ -99,7 +99,7 @@ impl Listening for Broker {
     }
 }
 
-/// Connects with MQTT 5.0, also through an election.
+/// Connects with MQTT 5.0, retrying during an election.
 pub(super) fn connect(broker: &impl Listening, options: Options<'_>) -> Link {
     eventually("the broker lets a client in", || {
         let (address, user) = broker.listener();

@@ -41,7 +41,7 @@ fn segments(broker: &Broker) -> Vec<PathBuf> {
     files.map(|file| file.unwrap().path()).collect()
 }
 
-/// Changes a byte of a message on the disk, and gives its file.
+/// Corrupts one byte of a message on disk, and returns its file.
 fn damage(broker: &Broker, number: u64) -> PathBuf {
     eventually("the chunks have left the memory", || broker.metric("durable_cache_bytes") == 0);
     let payload = format!("\0{number}     ").into_bytes();
@@ -96,11 +96,11 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
 
 #[test]
 fn a_join_finds_damage_and_gets_the_whole_stream() {
-    // A member that is only away may still catch up from the log.
+    // A member that is merely offline may still catch up from the Raft log.
     let (brokers, newcomer) =
         Broker::cluster_and_newcomer(2, |raw| raw.sessions.durable_cache_bytes = 1);
     let mut brokers = fill(brokers);
-    // More entries than the log keeps behind a snapshot.
+    // More entries than the Raft log retains after a snapshot.
     let mut publisher = brokers[0].plain("publisher");
     for _ in 0..1_100 {
         eventually("it is kept", || publisher.publish_acknowledged("plant/b", b"0") == 0);

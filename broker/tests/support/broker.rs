@@ -33,7 +33,7 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// A broker alone: started, not founded.
+    /// Starts a single broker without bootstrapping it.
     pub(crate) fn start() -> Self {
         let dir = Arc::new(tempfile::tempdir().unwrap());
         let pki = Arc::new(Pki::new(dir.path(), 1));
@@ -57,8 +57,8 @@ impl Broker {
         broker
     }
 
-    /// Brokers that know each other's addresses; the first founds the cluster, the others become
-    /// voters, one step at a time, and the policy has the user `pump`.
+    /// Starts brokers with static peers. The first bootstraps the cluster, the others become voters
+    /// in turn, and the policy has the user `pump`.
     pub(crate) fn cluster(size: usize) -> Vec<Self> {
         Self::cluster_with(size, |_| {})
     }
@@ -68,7 +68,7 @@ impl Broker {
         Self::cluster_of(Path::new(PROGRAM), size, change)
     }
 
-    /// The same, of another program.
+    /// The same, with another binary.
     pub(crate) fn cluster_of(
         program: &Path,
         size: usize,
@@ -77,7 +77,7 @@ impl Broker {
         Self::founded_from(Self::unfounded(program, size, change), size)
     }
 
-    /// The same; the last ones stay without a vote.
+    /// The same, but the last brokers remain learners.
     pub(crate) fn cluster_with_voters(size: usize, voters: usize) -> Vec<Self> {
         Self::founded_from(Self::unfounded(Path::new(PROGRAM), size, |_| {}), voters)
     }
@@ -92,7 +92,7 @@ impl Broker {
         (Self::founded_from(brokers, size), newcomer)
     }
 
-    /// Brokers whose first one makes itself a cluster as it is told; the others become voters.
+    /// Bootstraps the first broker with `found`, and promotes the others to voters.
     pub(crate) fn cluster_founded_by(size: usize, found: impl FnOnce(&Self)) -> Vec<Self> {
         let brokers = Self::unfounded(Path::new(PROGRAM), size, |_| {});
         found(&brokers[0]);
@@ -136,8 +136,7 @@ impl Broker {
         }
     }
 
-    /// A broker that doesn't belong to the cluster whose brokers' addresses it is given: its
-    /// cluster id is another, or the authority of its certificates is.
+    /// A broker that has a cluster's peer addresses, but a different cluster ID or CA.
     pub(crate) fn stranger(
         program: &Path,
         dir: tempfile::TempDir,
@@ -155,7 +154,6 @@ impl Broker {
         Self::spawn(program, &Arc::new(dir), &Arc::new(pki), raw, ordinal)
     }
 
-    /// How others find it.
     pub(crate) fn as_peer(&self) -> StaticPeer {
         let address = self.raw.peers.as_ref().unwrap().listen.to_string();
         StaticPeer { name: self.name.clone(), address }
@@ -178,7 +176,7 @@ impl Broker {
         broker
     }
 
-    /// Starts the process again, with what is on its disk.
+    /// Restarts the process with its existing data.
     pub(crate) fn restart(&mut self) {
         self.try_restart();
         self.process.log("started");
@@ -229,7 +227,7 @@ impl Broker {
         assert_eq!(code, 200, "{answer}");
     }
 
-    /// Makes `other` a member, and a voter where it is to vote.
+    /// Adds `other` as a member, and promotes it if `votes` is set.
     fn admit(brokers: &[Self], other: usize, votes: bool) {
         let status = brokers[other].status();
         let (node_id, name) = (status.node_id, status.name);
@@ -242,7 +240,7 @@ impl Broker {
         Self::until_accepted(brokers, path::VOTERS, &serde_json::to_string(&voter).unwrap());
     }
 
-    /// Asks the first broker, and the next one whenever a broker says that it doesn't lead.
+    /// Tries the brokers in turn until the leader accepts the request.
     fn until_accepted(brokers: &[Self], path: &str, body: &str) {
         let mut asked = 0;
         eventually(&format!("{path} accepts {body}"), || {
@@ -265,7 +263,7 @@ impl Broker {
         self.until_enforced(&wanted.revision().to_string());
     }
 
-    /// Makes the policy `wanted` where it is `before`; a leader may be missing for a while.
+    /// Changes the policy from `before` to `wanted`, retrying while there is no leader.
     pub(crate) fn change_policy(&self, before: &Policy, wanted: &Policy) {
         let is_new = |record: &Record| {
             before.records().get(&record.key()).is_none_or(|known| **known != *record)
@@ -276,7 +274,7 @@ impl Broker {
         let revision = wanted.revision().to_string();
         eventually("the policy is changed", || {
             let (code, _) = self.call("POST", path::POLICY_CHANGES, &body);
-            // What could not be answered may have been done all the same.
+            // A request that failed may still have been applied.
             code == 200 || self.status().policy.applied_revision == revision
         });
     }
@@ -289,7 +287,7 @@ impl Broker {
         eventually("the feature level rises", || self.metric("feature_level") >= level);
     }
 
-    /// A client on the listener without TLS, if the broker lets it in now.
+    /// A client on the plaintext listener, if the broker accepts it now.
     pub(crate) fn try_log_in(&self, client_id: &str, username: &str) -> Option<Client> {
         let mut client = Client::try_plain(self.process.listener("plain")).ok()?;
         client.try_send(&connect(client_id, Some(username), b"secret", true)).ok()?;
@@ -297,8 +295,8 @@ impl Broker {
         (answer.kind() == CONNACK && answer.body[1] == 0).then_some(client)
     }
 
-    /// A client on the listener without TLS, logged in as `pump`. It outlasts an election, and takes
-    /// any other refusal for a failure.
+    /// A client on the plaintext listener, logged in as `pump`. Retries during an election, and
+    /// panics on any other rejection.
     pub(crate) fn plain(&self, client_id: &str) -> Client {
         let address = self.process.listener("plain");
         let (code, client) = eventually("a leader grants the client identifier", || {

@@ -40,7 +40,7 @@ pub(crate) const DISCONNECT: u8 = 14;
 /// The session of a client that does not start clean.
 const FOR_AN_HOUR: Session = Session::Resumed { seconds: 3600 };
 
-/// Whatever else carries bytes.
+/// Any other byte transport.
 pub(crate) trait Channel: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Channel for T {}
@@ -72,12 +72,12 @@ impl Client {
         connect_tcp(address).map(Self::Plain)
     }
 
-    /// Connects and shakes hands.
+    /// Connects and completes the TLS handshake.
     pub(crate) fn try_secure(address: SocketAddr, config: &Arc<ClientConfig>) -> io::Result<Self> {
         Self::try_secure_over(connect_tcp(address)?, config)
     }
 
-    /// Shakes hands on a connection.
+    /// Completes the TLS handshake on an existing connection.
     pub(crate) fn try_secure_over(
         mut tcp: TcpStream,
         config: &Arc<ClientConfig>,
@@ -116,7 +116,7 @@ impl Client {
         }
     }
 
-    /// Puts bytes on the wire that TLS knows nothing of.
+    /// Writes raw bytes to the socket, bypassing TLS.
     pub(crate) fn send_beneath_tls(&mut self, bytes: &[u8]) {
         let Self::Secure(stream) = self else { panic!("no TLS") };
         stream.sock.write_all(bytes).unwrap();
@@ -142,7 +142,7 @@ impl Client {
         }
     }
 
-    /// Whether the broker has closed the connection by now; what else it has sent is thrown away.
+    /// Whether the broker has closed the connection. Discards pending input.
     pub(crate) fn is_closed(&mut self) -> bool {
         let Self::Secure(stream) = self else { panic!("no TLS") };
         stream.sock.set_nonblocking(true).unwrap();
@@ -193,7 +193,7 @@ impl Client {
         packet
     }
 
-    /// CONNECT and its answer's reason code.
+    /// Sends CONNECT, and returns the CONNACK reason code.
     pub(crate) fn connect(
         &mut self,
         client_id: &str,
@@ -220,7 +220,7 @@ impl Client {
         self.send(&publish(topic, payload));
     }
 
-    /// QoS 1: waits for PUBACK; its reason code.
+    /// Publishes with QoS 1, and returns the PUBACK reason code.
     pub(crate) fn publish_acknowledged(&mut self, topic: &str, payload: &[u8]) -> u8 {
         self.send(&publish_qos1(topic, payload, false));
         let acknowledgement = self.expect(PUBACK);
@@ -228,7 +228,7 @@ impl Client {
         acknowledgement.body.get(2).copied().unwrap_or(0)
     }
 
-    /// A PUBLISH of QoS 1 without properties, acknowledged; its payload.
+    /// Acknowledges a QoS 1 PUBLISH without properties, and returns its payload.
     pub(crate) fn acknowledged_message(&mut self) -> Vec<u8> {
         let packet = self.expect(PUBLISH);
         assert_eq!(packet.first & 0x06, 0x02, "QoS 1: {packet:?}");
@@ -253,14 +253,14 @@ impl Client {
         }
     }
 
-    /// The next message, if it comes before the answer to a PINGREQ.
+    /// Sends PINGREQ, and returns the next message if it precedes the PINGRESP.
     pub(crate) fn message_before_ping(&mut self) -> Option<(String, Vec<u8>)> {
         self.send(&request::PINGREQ);
         let packet = self.receive()?;
         (packet.kind() == PUBLISH).then(|| message_of(&packet))
     }
 
-    /// PINGREQ, and its answer behind whatever else comes before.
+    /// Sends PINGREQ, and skips packets until the PINGRESP.
     pub(crate) fn ping_behind_messages(&mut self) {
         self.send(&request::PINGREQ);
         loop {
@@ -301,7 +301,6 @@ fn encoded(encode: impl FnOnce(&mut Vec<u8>) -> Result<(), mqtt_client::Error>) 
     bytes
 }
 
-/// A SUBSCRIBE to one filter.
 pub(crate) fn subscribe_to(filter: &str, qos: u8) -> Vec<u8> {
     let qos = QoS::from_u8(qos).unwrap();
     encoded(|out| request::subscribe(V5, PacketId::MIN, &[filter], qos, out))
@@ -313,7 +312,7 @@ pub(crate) fn subscribe_to_a_hundred(number: usize) -> Vec<u8> {
     encoded(|out| request::subscribe(V5, PacketId::MIN, &filters, QoS::AtLeastOnce, out))
 }
 
-/// Any bytes behind a fixed header. The packet need not be valid.
+/// A fixed header followed by any bytes. The packet need not be valid.
 pub(crate) fn packet(first: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![first];
     let mut length = body.len();
@@ -346,14 +345,13 @@ pub(crate) fn connect_with(options: Options<'_>) -> Vec<u8> {
     encoded(|out| options.keep_alive(60).encode(V5, out))
 }
 
-/// A will with a Will Delay Interval.
 pub(crate) fn delayed_will(message: Message<'_>, seconds: u32) -> Will<'_> {
     let Message { topic, payload, qos, retain, .. } = message;
     let properties = WillProperties { delay_seconds: Some(seconds), ..WillProperties::default() };
     Will { topic, payload, qos, retain, properties }
 }
 
-/// CONNECT of MQTT 5.0 as `pump` with a session that outlives the connection, and a will of QoS 2.
+/// An MQTT 5.0 CONNECT as `pump`, with a persistent session and a QoS 2 will.
 pub(crate) fn connect_with_will(
     client_id: &str,
     topic: &str,

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A file system of 64 MiB, for as long as it is there.
+/// A 64 MiB file system, unmounted on drop.
 pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
 impl SmallDisk {
@@ -22,7 +22,6 @@ impl SmallDisk {
         Some(Self(path.to_owned()))
     }
 
-    /// Fills the disk up to its last byte.
     pub(crate) fn fill(&self) {
         let mut file = File::create(self.0.join("others")).unwrap();
         let block = vec![1; 64 << 10];
@@ -37,7 +36,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        // The broker may have files open still: lazily.
+        // Unmount lazily, because the broker may still have files open.
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }

@@ -19,10 +19,10 @@ use test_kit::within;
 use super::client::{connect, connect_tcp, subscribe_to};
 use super::eventually;
 
-/// Messages that a publisher has on their way at once.
+/// Maximum number of messages in flight per publisher.
 const WINDOW: usize = 20;
 
-/// Silence after which a client looks whether it is to stop.
+/// Idle time after which a client checks its stop flag.
 const READ_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Far longer than a killed broker takes to come back, or the others to elect a leader.
@@ -31,12 +31,12 @@ const LETS_IN_WITHIN: Duration = Duration::from_secs(120);
 /// Wait before a broker that can't be reached is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Where brokers listen; a client tries one after the other.
+/// Broker addresses, which a client tries in turn.
 pub(crate) type Places = Arc<Mutex<Vec<SocketAddr>>>;
 
 type Link = BlockingConnection<TcpStream>;
 
-/// What a client of a test is, and when it is to stop.
+/// A test client's settings and stop flag.
 #[derive(Clone)]
 pub(crate) struct Role {
     pub(crate) client_id: &'static str,
@@ -46,7 +46,7 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Connects to whichever broker lets it in; `None` when it is to stop, and may.
+    /// Connects to any broker that accepts it. Returns `None` if stopped and `may_stop` is set.
     fn open(&self, may_stop: bool) -> Option<(Link, bool)> {
         let mut attempt = 0;
         let opened = within(LETS_IN_WITHIN).every(RETRY_PAUSE).until("a broker lets it in", || {
@@ -61,7 +61,7 @@ impl Role {
         opened.expect(self.client_id)
     }
 
-    /// Connects to the session; says whether there was one.
+    /// Connects, and returns the Session Present flag.
     fn open_at(&self, address: SocketAddr) -> Result<(Link, bool)> {
         let mut link = Link::new(connect_tcp(address)?, V5);
         let password: &[u8] = if self.username.is_some() { b"secret" } else { b"" };
@@ -77,7 +77,7 @@ impl Role {
 
 /// Sends numbered messages of one QoS, each until it is acknowledged.
 pub(crate) struct Publisher {
-    /// The last number of which all before it are acknowledged.
+    /// All messages up to this number are acknowledged.
     pub(crate) acknowledged: Arc<AtomicU64>,
     thread: JoinHandle<u64>,
 }
@@ -92,12 +92,12 @@ struct Sending {
 }
 
 impl Publisher {
-    /// Publishes until it is to stop.
+    /// Publishes until stopped.
     pub(crate) fn start(role: Role, topic: &'static str, qos: u8) -> Self {
         Self::start_with(role, topic, qos, Arc::new(AtomicU64::new(u64::MAX)))
     }
 
-    /// As [`Self::start`], but no message beyond the one that `last` says at the time.
+    /// Like [`Self::start`], but never publishes beyond the current value of `last`.
     pub(crate) fn start_with(
         role: Role,
         topic: &'static str,
@@ -115,7 +115,7 @@ impl Publisher {
         };
         let thread = std::thread::spawn(move || {
             while let Some((mut link, _)) = role.open(sending.on_the_way.is_empty()) {
-                // Whatever breaks the connection, the next one goes on.
+                // After any connection error, reconnect and continue.
                 if sending.serve(&mut link, &role).is_ok() {
                     break;
                 }
@@ -125,7 +125,7 @@ impl Publisher {
         Self { acknowledged, thread }
     }
 
-    /// Waits until everything that was sent is acknowledged; the last number.
+    /// Waits for all acknowledgements, and returns the last number.
     pub(crate) fn finish(self) -> u64 {
         self.thread.join().unwrap()
     }
@@ -158,7 +158,7 @@ impl Sending {
     }
 
     fn take(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
-        // This fails on DISCONNECT: a broker that lost its quorum sends its clients away.
+        // This fails on DISCONNECT, which a broker sends when it loses quorum.
         let ack = frame.ack()?;
         // A PUBCOMP with this reason answers a repeated PUBREL.
         let is_repeated = ack.reason == ReasonCode::PacketIdentifierNotFound;
@@ -181,19 +181,19 @@ impl Sending {
     }
 }
 
-/// Every message as it came, by topic.
+/// All messages in arrival order, by topic.
 pub(crate) type Received = Arc<Mutex<BTreeMap<String, Vec<u64>>>>;
 
 /// Receives numbered messages and acknowledges them.
 pub(crate) struct Subscriber {
     pub(crate) received: Received,
-    /// Times that the session was found on a new connection.
+    /// How often the session was resumed.
     pub(crate) resumed: Arc<AtomicU64>,
     thread: JoinHandle<()>,
 }
 
 impl Subscriber {
-    /// Connects, subscribes with QoS 2, and goes on until it is to stop.
+    /// Connects, subscribes with QoS 2, and receives until stopped.
     pub(crate) fn start(role: Role, filter: &str) -> Self {
         let (received, resumed) = (Received::default(), Arc::<AtomicU64>::default());
         let (mut link, _) = role.open(false).unwrap();
@@ -270,7 +270,7 @@ pub(crate) fn until_received(received: &Received, topic: &str, last: u64) {
     }
 }
 
-/// Waits until each of these publishers has more acknowledged that it publishes from now on.
+/// Waits until each publisher has newly published messages acknowledged.
 pub(crate) fn until_flows(counts: &[&AtomicU64]) {
     let acknowledged = || counts.iter().map(|count| count.load(Ordering::Relaxed));
     let before: Vec<u64> = acknowledged().collect();
@@ -294,7 +294,7 @@ pub(crate) fn check_load(subscriber: Subscriber, stop: &AtomicBool, last: [u64; 
     resumed
 }
 
-/// Every number up to the last has come, in order; what came twice did so behind its first time.
+/// Checks that every number up to `last` arrived in order, ignoring later duplicates.
 pub(crate) fn check_complete(numbers: &[u64], last: u64) {
     let mut seen = BTreeSet::new();
     let first_times: Vec<u64> = numbers.iter().copied().filter(|n| seen.insert(*n)).collect();

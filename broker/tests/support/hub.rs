@@ -10,7 +10,7 @@ use broker_core::interest::{FilterTable, InterestChange, InterestSeq, RemoteInte
 use broker_core::types::{Claim, ClientId};
 use tokio::sync::{mpsc, oneshot};
 
-/// Serves until nobody is left to ask.
+/// Runs until all senders are dropped.
 pub(crate) async fn run(workers: Arc<[WorkerHandle]>, mut queue: mpsc::Receiver<ToHub>) {
     let table = Arc::new(FilterTable::new(workers.len() as u8, 1));
     let mut hub = Hub {
@@ -31,7 +31,7 @@ struct Hub {
     table: Arc<FilterTable>,
     holders: HashMap<ClientId, (WorkerId, Claim)>,
     claims: u64,
-    /// Updates under way: whose interest, and how many workers have not applied it yet.
+    /// Pending updates: the source worker, and how many workers have yet to apply each.
     updates: HashMap<InterestUpdateId, (WorkerId, InterestSeq, usize)>,
     next: u64,
 }

@@ -8,8 +8,7 @@ use super::durable::{
     Places, Publisher, Role, Subscriber, check_complete, until_flows, until_received,
 };
 
-/// A subscriber and two publishers, one of QoS 1 and one of QoS 2, that go on whatever becomes of the
-/// brokers.
+/// A subscriber, a QoS 1 publisher and a QoS 2 publisher that survive broker failures.
 pub(crate) struct Load {
     subscriber: Subscriber,
     publishers: [Publisher; 2],
@@ -19,7 +18,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Starts the subscriber and the publishers, each with where it tries to connect, in order.
+    /// Starts the subscriber and the publishers, each with its ordered list of addresses.
     pub(crate) fn start(places: [Vec<SocketAddr>; 3]) -> Self {
         let places = places.map(|places| Places::new(Mutex::new(places)));
         let (stop, stop_subscriber) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
@@ -35,7 +34,7 @@ impl Load {
         Self { subscriber, publishers, places, stop, stop_subscriber }
     }
 
-    /// A broker listens elsewhere now.
+    /// Updates a broker's address.
     pub(crate) fn broker_moved(&self, before: SocketAddr, after: SocketAddr) {
         for places in &self.places {
             let mut places = places.lock().unwrap();
@@ -43,12 +42,12 @@ impl Load {
         }
     }
 
-    /// Waits until messages of both kinds are acknowledged that are published from now on.
+    /// Waits until new messages of both QoS levels are acknowledged.
     pub(crate) fn flows(&self) {
         until_flows(&self.publishers.each_ref().map(|publisher| &*publisher.acknowledged));
     }
 
-    /// All that was acknowledged has come, in order, and what was of QoS 2 once.
+    /// Checks that all acknowledged messages arrived in order, and exactly once for QoS 2.
     pub(crate) fn finish(self) {
         self.stop.store(true, Ordering::Relaxed);
         let last = self.publishers.map(Publisher::finish);

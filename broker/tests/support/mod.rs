@@ -16,10 +16,10 @@ pub(crate) mod standalone;
 
 pub(crate) use test_kit::{DEADLINE, eventually};
 
-/// Whether this process may open thousands of files. If not, the test is left out.
+/// Whether this process may open thousands of files. If not, the test is skipped.
 pub(crate) fn may_open_many_files() -> bool {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    /// For all tests that do so, at the same time.
+    /// Enough for all such tests to run concurrently.
     const FILES: u64 = 16_384;
     let maximum = getrlimit(Resource::Nofile).maximum;
     if maximum.is_some_and(|most| most < FILES) {

@@ -10,7 +10,6 @@ use super::process::binary;
 /// A directory of files and the broker that runs in it.
 pub(crate) struct Mosquitto {
     launcher: Launcher,
-    /// Where it tells its numbers.
     pub(crate) metrics: SocketAddr,
 }
 
@@ -39,7 +38,7 @@ impl Mosquitto {
         self.start(&["-c", "m.conf"]);
     }
 
-    /// Starts the program and waits until it listens.
+    /// Starts the broker and waits until it listens.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
         self.listen(arguments).unwrap();
     }
@@ -55,7 +54,7 @@ impl Mosquitto {
     }
 }
 
-/// Publishes with QoS 1; the reason code of the answer.
+/// Publishes with QoS 1, and returns the PUBACK reason code.
 pub(crate) fn publish(client: &mut Client, topic: &str, is_retained: bool) -> u8 {
     client.send(&publish_qos1(topic, b"x", is_retained));
     client.expect(PUBACK).body.get(2).copied().unwrap_or(0)

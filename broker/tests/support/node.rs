@@ -42,7 +42,6 @@ pub(crate) struct Node {
     _dir: tempfile::TempDir,
 }
 
-/// What a test may choose.
 pub(crate) struct Options {
     pub(crate) workers: u8,
     pub(crate) limits: ListenerLimits,
@@ -50,7 +49,7 @@ pub(crate) struct Options {
     pub(crate) engine: EngineConfig,
     pub(crate) policy: Policy,
     pub(crate) client_certificates: ClientCertificates,
-    /// Bound of the queue to the hub.
+    /// Capacity of the hub's queue.
     pub(crate) hub_queue: usize,
     /// Otherwise it starts with [`Node::run_hub`].
     pub(crate) hub_runs: bool,
@@ -76,7 +75,6 @@ impl Default for Options {
     }
 }
 
-/// So many connections of a listener, and so many new ones a second.
 pub(crate) fn limits(connections: u32, connections_per_second: u32) -> ListenerLimits {
     ListenerLimits { connections, connections_per_second, ..ListenerLimits::default() }
 }
@@ -207,7 +205,7 @@ impl Node {
         runtime.spawn(super::hub::run(Arc::clone(&self.workers), queue));
     }
 
-    /// Waits until both listeners accept, and have forgotten who asked.
+    /// Waits until both listeners accept connections and the probes have closed.
     pub(crate) fn wait_until_open(&self) {
         for address in [self.plain, self.secure] {
             eventually("the listener accepts", || TcpStream::connect(address).ok());
@@ -222,7 +220,6 @@ impl Node {
         });
     }
 
-    /// Hands every worker a message.
     pub(crate) fn tell_workers(&self, message: impl Fn() -> ToWorker) {
         for worker in self.workers.iter() {
             worker.inbox.blocking_send(message()).unwrap();
@@ -238,12 +235,11 @@ impl Node {
         self.workers.iter().map(|worker| worker.counters.handshakes_waiting()).sum()
     }
 
-    /// Of the plain listener.
     pub(crate) fn plain_reading(&self) -> ListenerReading {
         self.listeners[0].read()
     }
 
-    /// Waits until a worker has ended by itself; says why.
+    /// Waits for a worker to fail, and returns the cause.
     pub(crate) fn failed_worker(&mut self) -> String {
         let ended = eventually("a worker has ended", || {
             self.threads.iter().position(std::thread::JoinHandle::is_finished)

@@ -14,7 +14,7 @@ use test_servers::Pki;
 
 use super::{DEADLINE, eventually};
 
-/// The configuration of broker `fleet-0` alone; tests change what they need.
+/// The base configuration of a single broker, `fleet-0`.
 pub(crate) fn config(pki: &Pki) -> RawConfig {
     let (data, tables) = (pki.path("data"), pki.tables());
     let (peers, admin) = (free_address(), free_address());
@@ -34,14 +34,13 @@ pub(crate) fn admin(config: &RawConfig) -> &RawAdmin {
     config.admin.as_ref().unwrap()
 }
 
-/// Writes the file.
 pub(crate) fn write_config(pki: &Pki, config: &RawConfig, name: &str) -> PathBuf {
     let path = pki.dir.join(format!("{name}.toml"));
     std::fs::write(&path, config.render()).unwrap();
     path
 }
 
-/// Today's program.
+/// The current build.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_mqtt-broker");
 
 /// The binary under test. `DUNLIN_TEST_BROKER` selects another build.
@@ -49,7 +48,7 @@ pub(crate) fn binary() -> PathBuf {
     std::env::var_os("DUNLIN_TEST_BROKER").unwrap_or_else(|| PROGRAM.into()).into()
 }
 
-/// The program, to be called with arguments.
+/// A command for the broker binary.
 pub(crate) fn program() -> Command {
     broker_command(binary())
 }
@@ -69,14 +68,14 @@ impl Process {
         self.launcher.lines().into_iter().map(parse).collect()
     }
 
-    /// Waits for the line with this message; the last one.
+    /// Waits for this message, and returns its latest log line.
     pub(crate) fn log(&self, message: &str) -> Value {
         eventually(&format!("log line {message:?}"), || {
             self.lines().into_iter().rev().find(|line| line["message"] == message)
         })
     }
 
-    /// What went wrong according to the log; a test that expects nothing asserts that it is empty.
+    /// The problems reported in the log.
     pub(crate) fn complaints(&self) -> Vec<Value> {
         let is_bad = |line: &Value| !matches!(line["level"].as_str(), Some("INFO" | "DEBUG"));
         self.lines().into_iter().filter(is_bad).collect()

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use test_kit::Openssl;
 use test_kit::http::HttpMessage;
 
-/// What it does with a request.
+/// How the server handles a request.
 #[derive(Clone)]
 pub(crate) enum Serves {
     /// Answers with this status and body.
@@ -16,7 +16,7 @@ pub(crate) enum Serves {
     Ocsp(Arc<Openssl>, &'static str),
     /// Closes the connection.
     Nothing,
-    /// Leaves it open, and says nothing.
+    /// Keeps the connection open without responding.
     Silence,
 }
 

@@ -10,10 +10,9 @@ use super::client::{CONNACK, Client, connect};
 use super::durable::{Places, Role};
 use super::process::binary;
 
-/// A broker on its own, for everybody.
+/// A stand-alone broker that allows anonymous clients.
 pub(crate) struct Standalone {
     launcher: Launcher,
-    /// Where it tells its numbers.
     pub(crate) metrics: SocketAddr,
 }
 
@@ -34,14 +33,14 @@ impl Standalone {
         self.spawn().unwrap();
     }
 
-    /// Waits until the process has ended by itself, having said this.
+    /// Waits until the process exits with this message.
     pub(crate) fn wait_for_end(&mut self, said: &str) {
         let status = self.wait();
         assert!(!status.success(), "{status}");
         self.log(said);
     }
 
-    /// A client whose session outlives its connection, once the broker lets it in.
+    /// Connects with a persistent session, retrying until accepted.
     pub(crate) fn resume(&self, client_id: &str) -> Client {
         super::eventually("the broker lets a client in", || {
             let mut client = Client::try_plain(self.address).ok()?;

@@ -119,7 +119,7 @@ mod tests {
 
     const HOUR: i64 = 3_600;
 
-    /// The files of a listener whose certificate lives for so many days from 2030 on, and that start.
+    /// A listener's files with a certificate valid for `days` from 2030, and that start time.
     fn living(days: u64) -> (Expiry, i64) {
         let mut params = rcgen::CertificateParams::default();
         params.not_before = rcgen::date_time_ymd(2030, 1, 1);

@@ -124,7 +124,7 @@ fn a_file_that_cant_be_used_is_named_with_what_to_do() {
             assert!(error.contains(part), "{certificate}, {key}: {part:?} is not in: {error}");
         }
     }
-    // The command that a message has does what it says.
+    // The command suggested in the error works.
     let error = files.error("server.crt", "new-secret.key");
     let command = error.split('`').nth(1).unwrap();
     files.openssl.run(&format!("{command} -passin pass:x"));

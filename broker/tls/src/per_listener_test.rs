@@ -43,7 +43,7 @@ impl Ca {
         }
     }
 
-    /// A client that trusts this authority and shows a certificate of it.
+    /// A client that trusts this CA and presents a certificate issued by it.
     fn client(&self, serial: u64) -> Arc<ClientConfig> {
         let mut params = params(&[], ALWAYS);
         params.serial_number = Some(serial.into());
@@ -52,7 +52,7 @@ impl Ca {
     }
 }
 
-/// Whether the two come to terms.
+/// Whether the handshake succeeds.
 fn shake(server: Arc<ServerConfig>, client: &Arc<ClientConfig>) -> bool {
     let name = ServerName::try_from("localhost").unwrap();
     let mut client = ClientConnection::new(Arc::clone(client), name).unwrap();
@@ -142,7 +142,7 @@ fn a_certificate_that_a_list_names_is_refused_from_the_next_reading_on() {
     store.reload(false);
     let error = store.status().last_reload_error.unwrap();
     assert!(error.message.contains("revocation list"), "{error:?}");
-    // Who is not asked needs no list.
+    // A listener that requests no client certificate needs no CRL.
     assert!(shake(store.listener(0, NONE).unwrap(), &one));
 }
 

@@ -18,11 +18,11 @@ use crate::target::{Target, Version};
 
 /// How long a request or an acknowledgement may take.
 const WITHIN: Duration = Duration::from_secs(30);
-/// Devices that make their sessions at a time.
+/// Sessions created concurrently.
 const AT_ONCE: usize = 500;
 /// A publisher's pause between two messages.
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long the publishers are watched while nobody lists.
+/// Duration of the baseline measurement, without list requests.
 const UNDISTURBED: Duration = Duration::from_secs(3);
 
 /// Measures the client list's page latency for each sort order and for searches, and the worst
@@ -156,7 +156,7 @@ impl Harness<'_> {
         })
     }
 
-    /// Gives the longest wait for a PUBACK.
+    /// Returns the longest wait for a PUBACK.
     async fn publish(&self, is_kept: bool, is_over: &AtomicBool) -> Result<Duration> {
         let name = format!("publisher-{}", u8::from(is_kept));
         let (mut connection, _) = self.target.connect(self.devices, Options::new(&name)).await?;

@@ -18,7 +18,7 @@ use crate::target::{Connection, Target, TargetArgs};
 const KEEP_ALIVE: u16 = 300;
 /// How often they send PINGREQ while they are held.
 const PING: Duration = Duration::from_secs(120);
-/// How long the broker is waited for until it has no work left.
+/// The longest wait for a broker to become idle.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
 /// Opens many idle connections, and reports the cost of opening one and, with --pid, the memory per
@@ -49,35 +49,35 @@ pub struct IdleArgs {
     output: OutputArgs,
 }
 
-/// What idle connections cost.
+/// The cost of idle connections.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// Connections that were opened.
     pub connections: usize,
     /// Seconds from the first to the last CONNACK.
     pub seconds: f64,
-    /// Connections opened each second.
+    /// Connections opened per second.
     pub opened_per_second: f64,
-    /// The broker's CPU time for each opened connection, in microseconds, where its process is known.
+    /// Broker CPU-microseconds per opened connection, if its process ID is known.
     pub cpu_micros_per_connection: Option<f64>,
-    /// The broker's memory for each connection, in bytes, where its process is known.
+    /// Broker memory per connection in bytes, if its process ID is known.
     pub bytes_per_connection: Option<f64>,
     /// Connections that the broker had closed at the end.
     pub closed: usize,
 }
 
-/// What to open.
+/// The benchmark's settings.
 #[derive(Clone)]
 pub struct Settings {
     /// The broker.
     pub target: Target,
-    /// Its process id, when it runs on this machine.
+    /// The broker's process ID, if it is local.
     pub pid: Option<u32>,
     /// Number of connections.
     pub connections: usize,
-    /// Connections that are being opened at a time, at least 1.
+    /// Concurrent connection attempts, at least 1.
     pub opening: usize,
-    /// Connections opened each second at most.
+    /// Maximum new connections per second.
     pub per_second: Option<f64>,
     /// How long they are held.
     pub hold: Duration,
@@ -86,7 +86,7 @@ pub struct Settings {
 /// `mqtt-bench idle`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &IdleArgs) -> Result<()> {
     ensure!(args.per_second.is_none_or(|rate| rate > 0.0), "--per-second must be above 0");
     let report = run(&Settings {
@@ -187,7 +187,7 @@ async fn hold(connections: &mut Vec<Connection>, length: Duration) -> usize {
     }
 }
 
-/// Writes what is to be written and reads what has come.
+/// Flushes pending output and reads available input.
 fn is_open(connection: &mut Connection, cx: &mut std::task::Context<'_>) -> bool {
     if matches!(connection.poll_flush(cx), Poll::Ready(Err(_))) {
         return false;

@@ -5,18 +5,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-/// What a process holds and uses at rest.
+/// The resource usage of an idle process.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct IdleUsage {
     /// Resident memory that no other process shares, in bytes.
     pub private_bytes: u64,
-    /// What of that is in no file: heap, stacks, and changed data of the program.
+    /// The part that is not file-backed: heap, stacks and modified data pages.
     pub anonymous_bytes: u64,
     /// CPU time in percent of one core.
     pub cpu_percent: f64,
     /// Threads.
     pub threads: usize,
-    /// How often a thread woke up, all of them together.
+    /// Wake-ups per second, over all threads.
     pub wakes_per_second: f64,
 }
 
@@ -25,7 +25,7 @@ pub struct IdleUsage {
 struct Threads {
     count: usize,
     cpu: Duration,
-    /// Voluntary context switches: each is a thread that had slept.
+    /// Voluntary context switches, each of which is one wake-up.
     wakes: u64,
 }
 
@@ -57,7 +57,7 @@ fn threads(pid: u32) -> Result<Threads> {
     let mut sum = Threads::default();
     for thread in std::fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?.flatten()
     {
-        // One that has ended meanwhile counts no more.
+        // Skip threads that have exited meanwhile.
         let read = |file: &str| std::fs::read_to_string(thread.path().join(file));
         let (Ok(times), Ok(status)) = (read("schedstat"), read("status")) else { continue };
         sum.count += 1;
@@ -69,7 +69,8 @@ fn threads(pid: u32) -> Result<Threads> {
     Ok(sum)
 }
 
-/// Nanoseconds on a core come first: /proc/PID/stat counts in hundredths of a second, which is more than is used here.
+/// The first field is CPU time in nanoseconds. The 10 ms resolution of /proc/PID/stat is too
+/// coarse.
 fn cpu(schedstat: &str) -> Option<Duration> {
     Some(Duration::from_nanos(schedstat.split_whitespace().next()?.parse().ok()?))
 }

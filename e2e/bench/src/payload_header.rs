@@ -12,7 +12,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// Bytes of a stamp, so the least size of a payload.
+    /// The size of a stamp, which is the minimum payload size.
     pub const BYTES: usize = 20;
 
     /// Writes it over the first bytes of a payload that has at least [`Self::BYTES`].
@@ -23,7 +23,7 @@ impl Stamp {
         payload[16..20].copy_from_slice(&self.publisher.to_be_bytes());
     }
 
-    /// Reads it; `None` when the payload is shorter, so not ours.
+    /// Reads a stamp; `None` if the payload is too short.
     #[inline]
     #[must_use]
     pub fn read(payload: &[u8]) -> Option<Self> {

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// How often a process is looked at while it is waited for.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(250);
-/// A process that uses less between two looks does no work any more: a twentieth of a core.
+/// A process is idle if it uses less CPU time between polls: 5% of a core.
 const QUIET: Duration = Duration::from_millis(12);
 
-/// Files that a process needs beside its connections.
+/// File descriptors reserved for uses other than connections.
 pub(crate) const FILES_RESERVED: u64 = 256;
 
-/// What a process has used.
+/// A process's resource usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
     /// CPU time of all its threads, user and system.
@@ -23,7 +23,7 @@ pub struct Usage {
     pub resident_bytes: u64,
 }
 
-/// What process `pid` has used so far.
+/// The resource usage of process `pid` so far.
 ///
 /// # Errors
 /// No such process, or no /proc.
@@ -72,7 +72,7 @@ fn resident_kibibytes(status: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Waits until the process has no work left, at most for `within`, and returns what it has used then.
+/// Waits up to `within` for the process to become idle, and returns its resource usage.
 ///
 /// # Errors
 /// As [`usage`].
@@ -98,10 +98,10 @@ pub(crate) fn binaries(given: Option<&Path>) -> Result<PathBuf> {
     Ok(own.parent().context("cannot locate this binary's directory")?.to_owned())
 }
 
-/// A runtime of one thread.
+/// Creates a single-threaded runtime.
 ///
 /// # Errors
-/// The system gives it no event queue.
+/// The event queue can't be created.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -109,10 +109,10 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
         .context("cannot start a runtime")
 }
 
-/// Sees to it that this process may open as many connections.
+/// Raises the open-file limit to allow `connections` connections.
 ///
 /// # Errors
-/// It may not.
+/// The limit can't be raised far enough.
 pub(crate) fn allow_connections(connections: usize) -> Result<()> {
     let wanted = connections as u64 + FILES_RESERVED;
     let limit = raise_open_files(wanted);
@@ -120,8 +120,8 @@ pub(crate) fn allow_connections(connections: usize) -> Result<()> {
     Ok(())
 }
 
-/// Raises this process's limit of open files to `wanted`, or as far as the system lets it, and returns the limit that then
-/// holds. Child processes inherit it.
+/// Raises the open-file limit towards `wanted`, and returns the new limit. Child processes inherit
+/// it.
 #[must_use]
 pub fn raise_open_files(wanted: u64) -> u64 {
     let limits = getrlimit(Resource::Nofile);

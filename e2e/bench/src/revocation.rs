@@ -131,7 +131,7 @@ impl Harness<'_> {
         Ok(target.connect(n, Options::new(&format!("device-{n}")).keep_alive(0)).await?.0)
     }
 
-    /// Revokes so many certificates that nobody has.
+    /// Fills the revocation list with `entries` unused certificates.
     fn fill(&self, pattern: &Revocation, entries: u32) -> Result<()> {
         let entry = |n: u32| {
             let serial = Serial::from_bytes(&((1 << 126) | u128::from(n)).to_be_bytes()).ok()?;
@@ -158,7 +158,7 @@ impl Harness<'_> {
         }
     }
 
-    /// Of the broker that has most.
+    /// The highest resident memory of any broker.
     fn resident(&self) -> Result<u64> {
         let mut pids = self.brokers.nodes.iter().filter_map(|node| node.pid());
         pids.try_fold(0, |most, pid| Ok(usage(pid)?.resident_bytes.max(most)))

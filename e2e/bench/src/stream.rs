@@ -18,7 +18,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Whether its TLS session is an earlier one, resumed.
+    /// Whether the TLS session was resumed.
     pub(crate) fn is_resumed(&self) -> bool {
         let Self::Tls(stream) = self else { return false };
         stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed)

@@ -18,7 +18,7 @@ use crate::template::qos_of;
 pub(crate) const SUBSCRIBING: usize = 16;
 /// Filters of one SUBSCRIBE.
 pub(crate) const FILTERS_PER_PACKET: usize = 100;
-/// How long the broker is waited for until it has no work left.
+/// The longest wait for a broker to become idle.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Longest filter: its length has two bytes.
 const FILTER_BYTES_MAX: usize = 65_535;
@@ -55,7 +55,7 @@ pub struct SubscribeArgs {
     output: OutputArgs,
 }
 
-/// What subscriptions cost.
+/// The cost of subscriptions.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// Filters that were subscribed to.
@@ -64,28 +64,28 @@ pub struct Report {
     pub connections: usize,
     /// Seconds from the first SUBSCRIBE to the last SUBACK.
     pub seconds: f64,
-    /// Subscriptions added each second.
+    /// Subscriptions added per second.
     pub subscriptions_per_second: f64,
-    /// The broker's CPU time for each subscription, in microseconds, where its process is known.
+    /// Broker CPU-microseconds per subscription, if its process ID is known.
     pub cpu_micros_per_subscription: Option<f64>,
-    /// The broker's memory for each subscription, in bytes, where its process is known.
+    /// Broker memory per subscription in bytes, if its process ID is known.
     pub bytes_per_subscription: Option<f64>,
-    /// The load without them.
+    /// The load results before subscribing.
     pub load_before: Option<load::Report>,
-    /// The load with them.
+    /// The load results after subscribing.
     pub load_after: Option<load::Report>,
 }
 
-/// What to subscribe to.
+/// The benchmark's settings.
 #[derive(Clone)]
 pub struct Settings {
     /// The broker.
     pub target: Target,
-    /// Its process id, when it runs on this machine.
+    /// The broker's process ID, if it is local.
     pub pid: Option<u32>,
     /// How many filters, at least 1.
     pub filters: usize,
-    /// Connections that share them out, at least 1.
+    /// Connections to spread the filters over, at least 1.
     pub connections: usize,
     /// The filters; `{n}` stands for a number.
     pub filter: String,
@@ -98,7 +98,7 @@ pub struct Settings {
 /// `mqtt-bench subscribe`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &SubscribeArgs) -> Result<()> {
     ensure!(args.filter.contains("{n}"), "--filter needs {{n}}: the filters must differ");
     ensure!(args.filter.len() < FILTER_BYTES_MAX / 2, "--filter is too long");

@@ -4,9 +4,9 @@ use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Longest latency that is told apart, in nanoseconds: a minute.
+/// The highest recordable latency in nanoseconds: one minute.
 const LATENCY_NANOS_MAX: u64 = 60_000_000_000;
-/// Digits of a latency that are kept.
+/// The histogram's significant digits.
 const DIGITS: u8 = 3;
 
 /// Counts of one thread; those of several are added up.
@@ -14,18 +14,18 @@ const DIGITS: u8 = 3;
 pub struct Tally {
     /// Nanoseconds from sending to receiving.
     latencies: Histogram<u64>,
-    /// Messages that came again.
+    /// Duplicate deliveries.
     pub duplicates: u64,
-    /// Messages that are none of this run's.
+    /// Messages that don't belong to this run.
     pub foreign: u64,
-    /// Deliveries that did not come.
+    /// Lost deliveries.
     pub lost: u64,
-    /// Messages that were due and not sent: the broker did not keep up with the rate.
+    /// Scheduled messages that were not sent because the broker did not keep up.
     pub skipped: u64,
 }
 
 impl Tally {
-    /// Nothing counted.
+    /// Creates an empty tally.
     ///
     /// # Errors
     /// Never: the histogram's bounds are constants.
@@ -35,7 +35,7 @@ impl Tally {
         Ok(Self { latencies, duplicates: 0, foreign: 0, lost: 0, skipped: 0 })
     }
 
-    /// Counts one message that took so long.
+    /// Records one message's latency.
     #[inline]
     pub fn record(&mut self, nanos: u64) {
         self.latencies.saturating_record(nanos);
@@ -72,15 +72,15 @@ impl Tally {
 /// Quantiles of the time from sending to receiving, in microseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Latency {
-    /// Messages that were looked at.
+    /// The number of samples.
     pub samples: u64,
-    /// Half of the messages took no longer.
+    /// The median.
     pub p50: f64,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1,000 took no longer.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// None took longer.
+    /// The maximum.
     pub max: f64,
 }
 

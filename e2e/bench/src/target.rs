@@ -16,12 +16,12 @@ use tokio_rustls::TlsConnector;
 
 use crate::stream::Stream;
 
-/// A connection that is not accepted by then has failed.
+/// The connect timeout.
 const CONNECT_WITHIN: Duration = Duration::from_secs(20);
 /// Connections from one source address: each needs a port of its own. Linux has about 28,000, and
 /// searches for milliseconds once half of them are taken.
 pub(crate) const PER_SOURCE: usize = 5_000;
-/// Session tickets that a device has room for.
+/// The size of a device's session ticket cache.
 const TICKETS_KEPT: usize = 16;
 
 /// A connection of the generator.
@@ -49,12 +49,12 @@ impl From<Version> for ProtocolVersion {
     }
 }
 
-/// A user name and an optional password.
+/// A username and an optional password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
     /// The User Name.
     pub username: String,
-    /// The Password; it is in no log and no report.
+    /// The password, which is never logged or reported.
     pub password: Option<String>,
 }
 
@@ -111,7 +111,7 @@ impl TargetArgs {
     /// Resolves the host and reads the certificates.
     ///
     /// # Errors
-    /// In words, with what to change.
+    /// The host can't be resolved, or the TLS settings are invalid.
     pub fn target(&self) -> Result<Target> {
         let port = self.port.unwrap_or(if self.ca.is_some() { 8883 } else { 1883 });
         let address = (self.host.as_str(), port)
@@ -140,15 +140,15 @@ impl TargetArgs {
 pub struct Target {
     /// Its address.
     pub address: SocketAddr,
-    /// TLS, where it is spoken.
+    /// The TLS settings, if TLS is used.
     pub tls: Option<Tls>,
-    /// Who logs in; `None`: nobody in particular.
+    /// The credentials; `None` connects anonymously.
     pub login: Option<Login>,
-    /// The protocol.
+    /// The MQTT protocol version.
     pub version: Version,
 }
 
-/// How TLS is spoken.
+/// Client TLS settings.
 #[derive(Clone)]
 pub struct Tls {
     connector: TlsConnector,
@@ -156,10 +156,10 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads PEM files: the authorities that are trusted and, where there is one, the client certificate's chain and key.
+    /// Reads the trusted CAs and the optional client chain and key from PEM files.
     ///
     /// # Errors
-    /// A file that can't be read or holds something else; a name that no certificate can hold.
+    /// A file is unreadable or invalid, or `name` is not a valid server name.
     pub fn read(ca: &Path, pair: Option<(&Path, &Path)>, name: &str) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(ca)? {
@@ -182,7 +182,7 @@ impl Tls {
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name })
     }
 
-    /// The same for another device, which keeps its session tickets to itself.
+    /// A copy with a separate session ticket cache.
     pub(crate) fn with_own_tickets(&self) -> Self {
         let mut config = ClientConfig::clone(self.connector.config());
         config.resumption = rustls::client::Resumption::in_memory_sessions(TICKETS_KEPT);
@@ -230,11 +230,11 @@ impl Target {
         self.login.as_ref().map_or(options, |login| login.add_to(options))
     }
 
-    /// Opens connection number `n`, with TLS where it is spoken, and sends nothing of MQTT yet. Source addresses are those of
-    /// [`Target::connect`].
+    /// Opens connection `n`, with TLS if configured, without sending CONNECT. Uses the same source
+    /// addresses as [`Target::connect`].
     ///
     /// # Errors
-    /// What the system or TLS said.
+    /// The connection or the TLS handshake fails.
     pub async fn open(&self, n: usize) -> Result<Connection> {
         Ok(Connection::new(self.open_stream(n).await?, self.version.into()))
     }
@@ -260,7 +260,8 @@ impl Target {
     }
 }
 
-/// The source address of connection `n` to `broker`: the system's choice for the first, and beyond loopback for all.
+/// The source address of connection `n`. The OS chooses it for the first connections, and for all
+/// non-loopback brokers.
 fn source(broker: IpAddr, n: usize) -> Option<Ipv4Addr> {
     let last = 1 + n / PER_SOURCE;
     match broker {

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::task::Waker;
 
-/// Messages that may wait for their time to be sent; a broker that is so far behind does not keep up.
+/// The maximum backlog of scheduled messages. Beyond it, the broker is not keeping up.
 pub const DUE_MAX: usize = 65_536;
 
 /// A publisher's window.
@@ -14,10 +14,10 @@ pub struct Window {
     receivers: u32,
     sent: u64,
     done: u64,
-    /// Receivers that still wait, by sequence number modulo `size`.
+    /// Outstanding deliveries, by sequence number modulo `size`.
     remaining: Vec<u32>,
     lost: u64,
-    /// With a rate: when the messages were due that may be sent now.
+    /// With a rate limit, the scheduled times of the messages that may be sent.
     due: Option<VecDeque<u64>>,
     skipped: u64,
     waker: Option<Waker>,
@@ -60,13 +60,13 @@ impl Window {
         self.sent - self.done
     }
 
-    /// Messages that all receivers have, or that were given up.
+    /// Messages that are fully delivered or counted as lost.
     #[must_use]
     pub fn done(&self) -> u64 {
         self.done
     }
 
-    /// Deliveries that did not come.
+    /// Lost deliveries.
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.lost
@@ -91,13 +91,13 @@ impl Window {
         (sequence, due.unwrap_or(now))
     }
 
-    /// One receiver has message `sequence`.
+    /// Records one delivery of message `sequence`.
     #[inline]
     pub fn received(&mut self, sequence: u64) {
         self.count_down(sequence, false);
     }
 
-    /// One receiver will never have the messages from `from` to before `to`: it got number `to`.
+    /// Records a sequence gap: one receiver missed the messages `from..to`.
     #[inline]
     pub fn missed(&mut self, from: u64, to: u64) {
         for sequence in from.max(self.done)..to.min(self.sent) {
@@ -105,7 +105,8 @@ impl Window {
         }
     }
 
-    /// Counts everything on its way as lost, so that a publisher goes on after a loss that no later message shows.
+    /// Counts all in-flight messages as lost, to unblock a publisher after a loss that no sequence
+    /// gap reveals.
     pub fn give_up(&mut self) {
         for sequence in self.done..self.sent {
             let at = self.slot(sequence);
@@ -126,7 +127,7 @@ impl Window {
         }
     }
 
-    /// Wakes the publisher when there is room again.
+    /// Registers a waker for when the window has capacity again.
     pub fn park(&mut self, waker: &Waker) {
         match &self.waker {
             Some(known) if known.will_wake(waker) => {}

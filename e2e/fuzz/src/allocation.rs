@@ -21,7 +21,7 @@ thread_local! {
 }
 
 fn count(allocated: usize, freed: usize) {
-    // A thread that ends may free what is left without being counted.
+    // Deallocations during thread exit may go uncounted.
     let _ = COUNT.try_with(|cell| {
         let mut count = cell.get();
         count.allocated = count.allocated.wrapping_add(allocated);
@@ -52,7 +52,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-/// What a piece of work took.
+/// The memory usage of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     /// Bytes allocated, whether freed or not.
@@ -61,8 +61,8 @@ pub struct Usage {
     pub peak: usize,
 }
 
-/// Does the work and says what memory it took on this thread; 0 where [`CountingAllocator`] is not
-/// the allocator.
+/// Runs `work` and returns its memory usage on this thread, or 0 unless [`CountingAllocator`] is
+/// the global allocator.
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Usage) {
     let before = COUNT.get();
     COUNT.set(Count { peak: before.live, ..before });

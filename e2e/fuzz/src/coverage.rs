@@ -21,8 +21,8 @@ pub(crate) unsafe extern "C" fn __sanitizer_cov_8bit_counters_init(start: *mut u
     LENGTH.store((stop as usize).saturating_sub(start as usize), Ordering::Relaxed);
 }
 
-/// The counters, eight at a time: nearly all are 0 in one execution. The compiler aligns the section;
-/// what stands outside of whole words is left out.
+/// The counters as words of eight, since nearly all are 0 in one execution. The compiler aligns the
+/// section; bytes outside whole words are ignored.
 fn words() -> &'static [AtomicU64] {
     let (start, length) = (START.load(Ordering::Relaxed), LENGTH.load(Ordering::Relaxed));
     if start.is_null() {
@@ -45,17 +45,16 @@ pub(crate) fn reset() {
     }
 }
 
-/// What the executions so far have reached.
+/// The accumulated edge coverage.
 #[derive(Debug, Default)]
 pub(crate) struct Reached {
-    /// For each edge a bit for each range of counts it was passed: 1, 2, 3, 4-7, 8-15, 16-31,
-    /// 32-127, more.
+    /// One bit per edge and hit-count bucket: 1, 2, 3, 4-7, 8-15, 16-31, 32-127, more.
     ranges: Vec<[u8; 8]>,
     edges: usize,
 }
 
 impl Reached {
-    /// Adds what was counted since [`reset`]; whether any of it is new.
+    /// Merges the counts since [`reset`]. Returns whether they add coverage.
     pub(crate) fn add(&mut self) -> bool {
         let words = words();
         self.ranges.resize(words.len(), [0; 8]);
@@ -77,7 +76,7 @@ impl Reached {
         is_new
     }
 
-    /// How many edges were passed at least once.
+    /// The number of covered edges.
     pub(crate) const fn edges(&self) -> usize {
         self.edges
     }

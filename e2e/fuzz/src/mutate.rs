@@ -2,16 +2,16 @@
 
 use crate::random::Random;
 
-/// Bytes that are often at the border of something.
+/// Common boundary values.
 const BORDERS: [u8; 12] = [0, 1, 2, 3, 4, 5, 0x7F, 0x80, 0x81, 0xC0, 0xED, 0xFF];
-/// Changes made to one input before it is tried.
+/// The maximum number of mutations per input.
 const CHANGES_MAX: usize = 6;
 
 /// Longest piece that is copied or removed at a time.
 const PIECE_BYTES_MAX: usize = 32;
 
-/// Changes `input`, which stays within `bytes_max`. `other` is another input to take pieces of,
-/// `words` are what the target's language is made of.
+/// Mutates `input` within `bytes_max`. `other` is an input to splice from, and `words` is the
+/// target's dictionary.
 pub(crate) fn mutate(
     input: &mut Vec<u8>,
     other: &[u8],

@@ -5,14 +5,14 @@
 pub struct Random(u64);
 
 impl Random {
-    /// A sequence of its own for each seed.
+    /// Creates an independent sequence for each seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         // Never 0, which would stay 0.
         Self(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1)
     }
 
-    /// Any number.
+    /// The next random number.
     pub fn number(&mut self) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -25,7 +25,7 @@ impl Random {
         (self.number() >> 11) as usize % end.max(1)
     }
 
-    /// One of these; `None` when there is none.
+    /// A random element; `None` if the slice is empty.
     pub fn choose<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.below(of.len()))
     }

@@ -15,25 +15,25 @@ use crate::random::Random;
 use crate::shrink::shrink;
 use crate::targets::Target;
 
-/// How long a run goes on.
+/// The limits of a fuzzing run.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// At most this long.
+    /// The time limit.
     pub time: Duration,
-    /// At most so many executions.
+    /// The maximum number of executions.
     pub executions: u64,
-    /// What the random choices derive from.
+    /// The random seed.
     pub seed: u64,
 }
 
-/// What a run did.
+/// The results of a run.
 #[derive(Debug)]
 pub struct Report {
     /// Inputs tried.
     pub executions: u64,
     /// Inputs in the corpus at the end.
     pub inputs: usize,
-    /// Edges of the program reached; 0 where it is not instrumented.
+    /// Covered edges; 0 without instrumentation.
     pub edges: usize,
     /// The first input that failed.
     pub failure: Option<Failure>,
@@ -42,31 +42,31 @@ pub struct Report {
 /// An input that failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// What the target said, with the place.
+    /// The panic message and location.
     pub message: String,
     /// Where the input is written.
     pub file: PathBuf,
 }
 
-/// A file of the run can't be had.
+/// An I/O error on one of the run's files.
 #[derive(Debug, thiserror::Error)]
 #[error("write {}", path.display())]
 pub struct RunError {
     /// The file.
     pub path: PathBuf,
-    /// What the system said.
+    /// The underlying error.
     pub source: std::io::Error,
 }
 
-/// What the last panic said.
+/// The last panic message.
 static PANIC: Mutex<String> = Mutex::new(String::new());
-/// Executions so far: stands still when an input never ends.
+/// The execution counter, which stops advancing when an input hangs.
 static EXECUTIONS: AtomicU64 = AtomicU64::new(0);
 
-/// An execution that takes longer counts as one that never ends.
+/// A longer execution counts as a hang.
 const HANG_SECONDS: u64 = 30;
 
-/// Has panics told to the runner in place of the terminal.
+/// Captures panic messages instead of printing them.
 fn take_panics() {
     std::panic::set_hook(Box::new(|info| {
         if let Ok(mut text) = PANIC.lock() {
@@ -75,7 +75,7 @@ fn take_panics() {
     }));
 }
 
-/// Tries one input; what the target says of it if it fails.
+/// Runs one input, and returns the panic message if it fails.
 #[must_use]
 pub fn replay(target: &Target, input: &[u8]) -> Option<String> {
     take_panics();
@@ -132,7 +132,7 @@ fn name_of(input: &[u8]) -> u64 {
     })
 }
 
-/// Ends the process when an input never ends.
+/// Exits the process when an input hangs.
 fn watch(name: &'static str, current: PathBuf) {
     std::thread::spawn(move || {
         let mut last = u64::MAX;
@@ -195,7 +195,7 @@ impl<'a> Runner<'a> {
         Ok(None)
     }
 
-    /// Half of the time it builds on what was found last: that is where the unknown is.
+    /// Half of the mutations start from recent finds, which are most likely to add coverage.
     fn vary(&mut self, input: &mut Vec<u8>) {
         const RECENT: usize = 50;
         let count = self.corpus.len();

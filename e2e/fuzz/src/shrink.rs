@@ -1,9 +1,9 @@
 //! Minimises a failing input. Pure, except for the target.
 
-/// Tries after which it is short enough.
+/// The maximum number of shrinking attempts.
 const TRIES_MAX: usize = 2_000;
 
-/// The shortest found of the inputs that still fail: pieces are left out, large ones first.
+/// Minimises a failing input by removing chunks, largest first.
 pub(crate) fn shrink(input: &[u8], mut fails: impl FnMut(&[u8]) -> bool) -> Vec<u8> {
     let mut best = input.to_vec();
     let mut piece = best.len() / 2;

@@ -10,8 +10,8 @@ use broker_fuzz::{Limits, TARGETS, Target, replay, run};
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-/// One after the other, as panics are taken for the whole process. The corpus, then so many inputs
-/// made of it: `make fuzz` goes on from there.
+/// Runs the targets sequentially, because the panic hook is process-wide. Each gets its corpus and
+/// some mutations; `make fuzz` runs more.
 #[test]
 fn targets_hold_for_their_corpus_and_the_runner_finds_what_does_not_hold() {
     const EXECUTIONS: u64 = 300;

@@ -97,7 +97,7 @@ impl Reference {
         rule.map_or(self.defaults.contains(&action), |rule| rule.allows)
     }
 
-    /// The same for what a client writes.
+    /// As [`Self::allows`], for a topic or filter as the client sends it.
     pub fn allows_spelling(&self, action: &str, mount: &str, text: &str) -> bool {
         let real = resolve(mount, text);
         let needs_replay = action == "Subscribe" && is_replay(text);
@@ -154,7 +154,7 @@ pub fn resolve(mount: &str, text: &str) -> String {
     }
 }
 
-/// Whether a subscription reads a stream's past, or joins a consumer group.
+/// Whether a subscription replays a stream or joins a consumer group.
 pub fn is_replay(text: &str) -> bool {
     text.contains("@first") || text.contains("/$stream/")
 }

@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
-/// From when and until when something is valid, in seconds from the beginning of 2030.
+/// A validity period, in seconds since the start of 2030.
 pub type Dates = (i64, i64);
 
 /// In seconds.
@@ -30,7 +30,7 @@ pub fn unix(seconds: i64) -> Duration {
     Duration::from_secs((date_time_ymd(2030, 1, 1).unix_timestamp() + seconds).cast_unsigned())
 }
 
-/// What a certificate for these hosts says.
+/// Certificate parameters for these hosts.
 pub fn params(hosts: &[&str], (from, until): Dates) -> CertificateParams {
     let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
     let mut params = CertificateParams::new(hosts).expect("names of hosts");
@@ -39,7 +39,7 @@ pub fn params(hosts: &[&str], (from, until): Dates) -> CertificateParams {
     params
 }
 
-/// The same with a common name.
+/// Certificate parameters with a common name.
 pub fn named(name: &str, hosts: &[&str], dates: Dates) -> CertificateParams {
     let mut params = params(hosts, dates);
     params.distinguished_name.push(DnType::CommonName, name);
@@ -68,7 +68,7 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// A certificate that is signed with its own key.
+    /// A self-signed certificate.
     pub fn self_signed(params: &CertificateParams) -> Self {
         let key = new_key();
         let alone = params.self_signed(&key).expect("a certificate").pem();
@@ -136,7 +136,7 @@ impl Ca {
         self.issue(&params(&["localhost"], dates))
     }
 
-    /// Its revocation list with this number.
+    /// Issues a CRL with this number.
     pub fn list(
         &self,
         number: u64,
@@ -176,7 +176,7 @@ pub fn roots(pem: &[u8]) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// A client that trusts `ca`, and may show a chain with its key. All are PEM.
+/// A client that trusts `ca` and optionally presents a chain and key, all in PEM.
 pub fn tls_client(ca: &[u8], shows: Option<(&[u8], &[u8])>) -> Result<Arc<ClientConfig>> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)

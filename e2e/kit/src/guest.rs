@@ -43,7 +43,7 @@ pub const IMPORTS: [(&str, &str); 3] = [
     ),
 ];
 
-/// The memory below the literals is the test's own.
+/// Memory below the literals is available to the test.
 const LITERALS_AT: usize = 1_024;
 
 /// Each hook begins with an empty heap.
@@ -93,7 +93,7 @@ pub struct Module {
 }
 
 impl Module {
-    /// One without hooks.
+    /// Creates a module without hooks.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -86,7 +86,7 @@ pub struct Http<S = StreamOwned<ClientConnection, TcpStream>> {
 }
 
 impl Http {
-    /// Speaks TLS with a server whose certificate has this name.
+    /// Uses TLS, and verifies the server's certificate against `name`.
     pub fn secure(tcp: TcpStream, name: &str, config: &Arc<ClientConfig>) -> io::Result<Self> {
         let name = name.to_owned().try_into().map_err(io::Error::other)?;
         let tls = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
@@ -95,7 +95,7 @@ impl Http {
 }
 
 impl<S: Read + Write> Http<S> {
-    /// Speaks over any stream.
+    /// Uses an existing stream.
     pub fn over(stream: S) -> Self {
         Self { stream: BufReader::new(stream), headers: String::new() }
     }
@@ -124,7 +124,7 @@ impl<S: Read + Write> Http<S> {
     pub fn once(self, method: &str, path: &str, body: &[u8]) -> io::Result<HttpMessage> {
         let mut this = self.with_header("connection", "close");
         let mut answer = this.ask(method, path, body)?;
-        // A body without a length ends here. Not every server says goodbye before it closes.
+        // A body without a length ends at EOF. Some servers close without close_notify.
         let _ = this.stream.read_to_end(&mut answer.body);
         Ok(answer)
     }

@@ -51,9 +51,9 @@ list() { # NAME [OPTION...]: NAME.pem and NAME.der
 at() { date -u -d "$1" +%Y%m%d%H%M%SZ; }
 "#;
 
-/// The lines that a user of Mosquitto types.
+/// The commands with which Mosquitto users create a CA.
 ///
-/// Source: mosquitto-tls(7), with options in place of what it asks for.
+/// Source: mosquitto-tls(7), with options instead of interactive prompts.
 const AUTHORITY: &str = "
 openssl req -new -x509 -days 30 -nodes -newkey rsa:2048 -keyout ca.key -out ca.crt -subj '/CN=My CA'
 issue() { # NAME [OPTIONS]: a certificate of version 1, unless there are extensions
@@ -87,8 +87,8 @@ impl Openssl {
         this
     }
 
-    /// Makes the CA of Mosquitto's manual, and runs `lines`. The test is left out where `openssl`
-    /// is not installed, or makes no certificates of version 1 any more.
+    /// Creates the CA from Mosquitto's manual, and runs `lines`. Skips the test if `openssl` is
+    /// missing or no longer creates version 1 certificates.
     pub fn as_for_mosquitto(lines: &str) -> Option<Self> {
         Self::with_words("").with_authority(lines)
     }

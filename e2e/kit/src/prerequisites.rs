@@ -4,10 +4,10 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
 
-/// `run-tests` names in it the file that lists left-out tests: `test`, a tab, `need`.
+/// Set by `run-tests` to the file that lists skipped tests: `test`, a tab, `need`.
 const LEFT_OUT_FILE: &str = "DUNLIN_TEST_LEFT_OUT";
 
-/// Programs whose Debian package has another name.
+/// Executables whose Debian package has a different name.
 const PACKAGES: [(&str, &[&str]); 14] = [
     ("age", &["age-keygen"]),
     ("default-jdk-headless", &["javac"]),
@@ -25,14 +25,14 @@ const PACKAGES: [(&str, &[&str]); 14] = [
     ("strongswan-pki libstrongswan-standard-plugins", &["pki"]),
 ];
 
-/// Whether nothing may be left out: `DUNLIN_TEST_REQUIRE` is `all`.
+/// Whether skipping tests is forbidden: `DUNLIN_TEST_REQUIRE` is `all`.
 #[must_use]
 pub fn is_all_required() -> bool {
     std::env::var_os("DUNLIN_TEST_REQUIRE").is_some_and(|what| what == "all")
 }
 
-/// Reports that the calling test is left out. `need` is what to install or to run for it, and is
-/// the same text for all tests with that need. Call it on the test's own thread.
+/// Reports the calling test as skipped. `need` describes the missing prerequisite, identically for
+/// all tests that share it. Call it on the test's own thread.
 ///
 /// # Panics
 /// `DUNLIN_TEST_REQUIRE` is `all`, or the list can't be written.
@@ -53,8 +53,8 @@ fn or_left_out(found: Option<PathBuf>, need: &str) -> Option<PathBuf> {
     found
 }
 
-/// Finds a program on `PATH`, or where Debian and Kubernetes' tests put servers. Without it, the
-/// test is [`left_out`].
+/// Finds an executable on `PATH`, or in the server directories of Debian and Kubernetes' tests. If
+/// it is missing, the test is [`left_out`].
 #[must_use]
 pub fn program(name: &str) -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).unwrap_or_default();
@@ -120,7 +120,7 @@ pub fn kubeconfig() -> Option<PathBuf> {
     or_left_out(path, "etcd and kube-apiserver, on PATH or in KUBEBUILDER_ASSETS")
 }
 
-/// A program of the previous version. If that is not built, the test is [`left_out`].
+/// A binary of the previous version. If it is not built, the test is [`left_out`].
 #[must_use]
 pub fn previous(name: &str) -> Option<PathBuf> {
     let broker = std::env::var_os("DUNLIN_PREVIOUS_BROKER").map(PathBuf::from);

@@ -12,8 +12,8 @@ use anyhow::{Context as _, Result, anyhow};
 
 use crate::wait::{DEADLINE, Probed, Wait, within};
 
-/// Sends a signal such as `TERM` to a process, and says whether that process exists. The shell has
-/// `kill` built in, and not every system has the program.
+/// Sends a signal such as `TERM`, and returns whether the process exists. Uses the shell's built-in
+/// `kill`, since not every system has the binary.
 pub fn signal(name: &str, process: impl ToString) -> bool {
     let mut shell = Command::new("sh");
     shell.args(["-c", "kill -s $0 $1", name, &process.to_string()]);
@@ -47,7 +47,7 @@ impl Process {
         Ok(Self { child, log: None, is_asked_to_end: false })
     }
 
-    /// Starts the command, and appends all that it prints to the file `log`.
+    /// Starts the command, and appends its output to the file `log`.
     pub fn logged(command: &mut Command, log: &Path) -> Result<Self> {
         Self::logged_with_input(command, log, Stdio::null())
     }
@@ -64,21 +64,21 @@ impl Process {
         Ok(this)
     }
 
-    /// When dropped, it gets SIGTERM and the time to end by itself.
+    /// Stops the process gracefully with SIGTERM when dropped.
     #[must_use]
     pub fn ending_in_order(mut self) -> Self {
         self.is_asked_to_end = true;
         self
     }
 
-    /// What a [logged](Self::logged) process has printed so far.
+    /// The output of a [logged](Self::logged) process so far.
     pub fn printed(&self) -> String {
         let Some((log, before)) = &self.log else { return String::new() };
         let all = fs::read(log).unwrap_or_default();
         String::from_utf8_lossy(all.get(*before..).unwrap_or_default()).into_owned()
     }
 
-    /// Waits while it starts. Fails at once if it ends, and the error holds what it printed.
+    /// Polls during start-up. Fails immediately with the process's output if it exits.
     pub fn until<P: Probed>(
         &mut self,
         wait: Wait,
@@ -92,13 +92,13 @@ impl Process {
         outcome.and_then(|found| found).with_context(|| format!("it printed:\n{}", self.printed()))
     }
 
-    /// Waits until it takes connections.
+    /// Waits until the process accepts connections.
     pub fn until_listening(&mut self, address: SocketAddr) -> Result<()> {
         let what = format!("{address} listens");
         self.until(within(DEADLINE), &what, |_| TcpStream::connect(address).is_ok())
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn ended_within(&mut self, limit: Duration) -> Result<ExitStatus> {
         within(limit).until("the process ends", || self.child.try_wait().ok().flatten())
     }

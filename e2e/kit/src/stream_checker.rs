@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The stream whose retention no run reaches.
+/// The stream that never reaches its retention limit.
 pub const WHOLE: &str = "whole";
 /// The stream that is trimmed all the time.
 pub const SHORT: &str = "short";
@@ -15,14 +15,14 @@ pub const GROUP: &str = "workers";
 /// A topic of one publisher, and a message's number on it.
 pub type Numbered = (String, u64);
 
-/// How a client reads, and so what it is promised.
+/// A reader's role, which determines its delivery guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Reads [`WHOLE`] in a durable session.
     Durable,
     /// Reads [`WHOLE`] in clean sessions, each after the last identifier that it has seen.
     Resuming,
-    /// Reads [`SHORT`] in a durable session, and is away for so long that retention overtakes it.
+    /// Reads [`SHORT`] in a durable session, and stays offline until retention overtakes it.
     Overtaken,
     /// Reads [`SHORT`] for one connection, from its oldest message.
     Visitor,
@@ -45,7 +45,7 @@ impl Role {
         Self::CAST.into_iter().find(|role| reader.starts_with(&format!("{role:?}-")))
     }
 
-    /// Whether its session outlives a connection. That of every other member does.
+    /// Whether the session is persistent. Among group members, every second one is.
     #[must_use]
     pub const fn is_durable(self, number: usize) -> bool {
         matches!((self, number % 2), (Self::Durable | Self::Overtaken, _) | (Self::Member, 0))
@@ -61,7 +61,7 @@ impl Role {
         }
     }
 
-    /// What it subscribes to at every connect, without the final `#`.
+    /// The filter to subscribe to on every connect, without the final `#`.
     #[must_use]
     pub fn prefix(self, last_id: Option<u64>) -> String {
         match (self, last_id) {
@@ -73,12 +73,12 @@ impl Role {
     }
 }
 
-/// What a broker tells of a message's place in its stream.
+/// A message's stream position, as reported by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamPosition {
     /// The message's identifier.
     pub id: u64,
-    /// The messages just before it that retention has taken from this reader.
+    /// The number of preceding messages that this reader lost to retention.
     pub missed: u64,
 }
 
@@ -91,31 +91,31 @@ impl StreamPosition {
     }
 }
 
-/// What publishers and readers have seen. Each error begins with the name of its rule.
+/// Checks the history of publishers and readers. Each error starts with the violated rule.
 #[derive(Debug, Default)]
 pub struct StreamChecker {
-    /// Each has whether its QoS is 2. A publisher that repeats QoS 1 makes a new message.
+    /// The value is true for QoS 2. A QoS 1 retransmission is a new message.
     acknowledged: BTreeMap<Numbered, bool>,
     sent_again: BTreeSet<Numbered>,
-    /// All that anybody has read, by identifier.
+    /// All messages that were read, by ID.
     stored: BTreeMap<u64, Numbered>,
     readers: BTreeMap<String, Vec<StreamPosition>>,
-    /// What the members have had together, once there is one.
+    /// The messages received by the consumer group, once it has a member.
     group: Option<BTreeSet<u64>>,
 }
 
 impl StreamChecker {
-    /// A publisher has the acknowledgement of a message for the streams.
+    /// Records the acknowledgement of a stream message.
     pub fn acknowledge(&mut self, message: Numbered, is_qos2: bool) {
         self.acknowledged.insert(message, is_qos2);
     }
 
-    /// A publisher repeats a message. Its first copy may have been refused, so it may follow later ones.
+    /// Records a retransmission. It may follow later messages if the first copy was rejected.
     pub fn send_again(&mut self, message: Numbered) {
         self.sent_again.insert(message);
     }
 
-    /// A reader exists, even if it never gets a message.
+    /// Registers a reader, which may never receive a message.
     pub fn expect(&mut self, reader: &str) {
         if Role::of(reader) == Some(Role::Member) {
             self.group.get_or_insert_default();
@@ -124,7 +124,7 @@ impl StreamChecker {
         }
     }
 
-    /// A reader has a message.
+    /// Records a delivery to a reader.
     ///
     /// # Errors
     /// It is a repeat or out of order, or its identifier is that of another message.
@@ -153,13 +153,13 @@ impl StreamChecker {
         Ok(())
     }
 
-    /// Messages in the streams, and the times that a reader was told of a gap.
+    /// The number of stream messages, and of gaps reported to readers.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         (self.stored.len(), self.readers.values().flatten().filter(|it| it.missed > 0).count())
     }
 
-    /// Judges the whole. Ask again while messages may be on their way.
+    /// Checks the whole history. Retry while messages may be in flight.
     ///
     /// # Errors
     /// A message is missing, or is stored twice or out of its publisher's order.
@@ -195,7 +195,7 @@ impl StreamChecker {
     fn check_reader(&self, reader: &str, places: &[StreamPosition]) -> Result<(), String> {
         let role = Role::of(reader);
         let is_short = matches!(role, Some(Role::Overtaken | Role::Visitor));
-        // Nobody knows the oldest message of the short stream at the time of a SUBSCRIBE.
+        // The short stream's oldest message at the time of a SUBSCRIBE is unknown.
         let mut next = (!is_short).then_some(0);
         for &StreamPosition { id, missed } in places {
             let gap = next.map_or(missed, |next| self.stored.range(next..id).count() as u64);

@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use tokio::time::Instant;
 
-/// The longest wait for anything that has to happen. It ends a test that hangs. On a machine that
-/// others use, seven brokers on two cores lose their leader now and then, and find another.
+/// The timeout for any expected event, which ends a hung test. It allows for leader elections when
+/// seven brokers run on two cores of a shared machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What a probe returns. `false`, `None` and an error mean "not yet".
+/// A probe result. `false`, `None` and an error mean "not yet".
 pub trait Probed {
-    /// What the wait returns.
+    /// The value returned on success.
     type Found;
-    /// What was found, or what is still missing.
+    /// Returns the value, or the unmet condition.
     fn found(self) -> Result<Self::Found>;
 }
 
@@ -46,8 +46,8 @@ pub struct Wait {
     pause_max: Duration,
 }
 
-/// Waits at most for `limit`. The pause after a probe is four times as long as the probe: one that
-/// starts a program or shakes hands would otherwise take a core from what it waits for.
+/// Waits up to `limit`. Pauses four times as long as each probe took, so that probes with a
+/// subprocess or a handshake don't starve the system under test.
 pub const fn within(limit: Duration) -> Wait {
     Wait { limit, pause_min: Duration::from_millis(10), pause_max: Duration::from_millis(400) }
 }
@@ -63,7 +63,7 @@ impl Wait {
         Self { pause_min: pause, pause_max: self.pause_max.max(pause), ..self }
     }
 
-    /// Repeats `probe` until it finds something. The error names `what`, and the last reason.
+    /// Repeats `probe` until it succeeds. The error includes `what` and the last failure.
     pub fn until<P: Probed>(self, what: &str, mut probe: impl FnMut() -> P) -> Result<P::Found> {
         let started = Instant::now();
         loop {
@@ -107,13 +107,13 @@ impl Wait {
     }
 }
 
-/// Repeats `probe` until it finds something, and panics at the [`DEADLINE`].
+/// Repeats `probe` until it succeeds, and panics at the [`DEADLINE`].
 #[track_caller]
 pub fn eventually<P: Probed>(what: &str, probe: impl FnMut() -> P) -> P::Found {
     within(DEADLINE).until(what, probe).expect("waited in vain")
 }
 
-/// As [`eventually`], while the runtime's other tasks go on.
+/// As [`eventually`], without blocking the runtime.
 pub async fn soon<P: Probed>(what: &str, mut probe: impl FnMut() -> P) -> P::Found {
     within(DEADLINE).until_async(what, async || probe()).await.expect("waited in vain")
 }

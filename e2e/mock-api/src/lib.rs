@@ -21,7 +21,7 @@ use tokio::sync::{broadcast, watch};
 
 use store::{Refused, Store};
 
-/// Watch events that a slow watcher may be behind.
+/// The maximum backlog of a slow watcher.
 const EVENTS_MAX: usize = 1 << 16;
 
 type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
@@ -125,7 +125,7 @@ impl MockApi {
         self.tell(events);
     }
 
-    /// From now on requests whose "METHOD path" begins so are refused with 403, as by a missing right or a webhook.
+    /// Rejects requests with this "METHOD path" prefix with 403, like RBAC or a webhook.
     ///
     /// # Panics
     /// A request's handling panicked before.
@@ -133,18 +133,18 @@ impl MockApi {
         self.store.lock().expect("lock").refused.push(request.to_owned());
     }
 
-    /// From now on requests whose "METHOD path" begins so wait for their answer until [`release_all`](Self::release_all), as
-    /// with a server that is slow.
+    /// Delays requests with this "METHOD path" prefix until [`release_all`](Self::release_all),
+    /// like a slow server.
     pub fn hold(&self, request: &str) {
         self.held.send_modify(|held| held.push(request.to_owned()));
     }
 
-    /// No request is held any more.
+    /// Releases all delayed requests.
     pub fn release_all(&self) {
         self.held.send_replace(Vec::new());
     }
 
-    /// Nothing is refused any more.
+    /// Stops rejecting requests.
     ///
     /// # Panics
     /// A request's handling panicked before.
@@ -172,7 +172,7 @@ impl MockApi {
 
     fn tell(&self, events: Vec<(String, Value)>) {
         for event in events {
-            // No watcher yet is no failure.
+            // There may be no watchers yet.
             let _ = self.events.send(Arc::new(event));
         }
     }
@@ -220,7 +220,7 @@ impl MockApi {
 
     fn watch(&self, collection: &str, query: &str) -> Answer {
         let selector = selector(query);
-        // Everything after the list's version that is already there comes first; then what happens.
+        // Replay the changes since the list's resourceVersion, then stream live events.
         let from: u64 =
             parameter(query, "resourceVersion").and_then(|v| v.parse().ok()).unwrap_or(0);
         let (backlog, receiver) = {

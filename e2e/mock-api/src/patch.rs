@@ -18,7 +18,7 @@ pub(crate) fn merge(into: &mut Value, from: &Value) {
     }
 }
 
-/// Removes what a field manager applied before and no longer does.
+/// Removes the fields that a field manager no longer applies.
 pub(crate) fn remove_missing(object: &mut Value, before: &Value, now: &Value) {
     let (Some(fields), Some(before)) = (object.as_object_mut(), before.as_object()) else { return };
     for (key, old) in before {

@@ -18,7 +18,7 @@ pub(crate) struct Store {
     pub(crate) refusals: Vec<String>,
 }
 
-/// An answer that is not 200.
+/// An error response.
 pub(crate) struct Refused {
     pub(crate) status: StatusCode,
     reason: &'static str,
@@ -42,7 +42,7 @@ impl Refused {
         Self { status: StatusCode::CONFLICT, reason, message: message.to_owned() }
     }
 
-    /// The Status object of the answer.
+    /// The response's Status object.
     pub(crate) fn body(&self) -> Value {
         json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
             "reason": self.reason, "message": self.message, "code": self.status.as_u16()})
@@ -63,7 +63,7 @@ pub(crate) fn is_in(collection: &str, path: &str) -> bool {
     }
 }
 
-/// Whether an object has every label that a selector asks for.
+/// Whether an object matches a label selector.
 pub(crate) fn selected(object: &Value, selector: &[(String, String)]) -> bool {
     selector.iter().all(|(key, value)| object["metadata"]["labels"][key] == value.as_str())
 }
@@ -110,7 +110,7 @@ impl Store {
             .collect()
     }
 
-    /// Refuses a request, "METHOD path", that shall be.
+    /// Rejects a request ("METHOD path") if the test has configured that.
     pub(crate) fn check(&mut self, request: &str) -> Result<(), Refused> {
         if !self.refused.iter().any(|refused| request.starts_with(refused.as_str())) {
             return Ok(());
@@ -181,7 +181,7 @@ impl Store {
         }
         if let Some(current) = &current {
             keep_other_half(path, current, &mut object);
-            // A write that changes nothing is none: no new version, no event.
+            // A no-op write creates no resourceVersion and no event.
             if *current == object {
                 self.writes.push(format!("NOOP {path}"));
                 return Ok((object, Vec::new()));
@@ -207,7 +207,8 @@ impl Store {
         Ok((current, events))
     }
 
-    /// Stores an object: versions, generation, the end of what has a deletionTimestamp and no finalizer, owners' garbage.
+    /// Stores an object, and handles resourceVersion, generation, finalizers and garbage
+    /// collection.
     pub(crate) fn put(&mut self, path: &str, mut object: Value) -> Vec<(String, Value)> {
         self.version += 1;
         let before = self.objects.get(path);
@@ -253,7 +254,7 @@ impl Store {
             .map(|(path, _)| path.clone())
             .collect();
         for path in owned {
-            // It may have gone with another one meanwhile.
+            // A cascading deletion may have removed it already.
             let Some(mut object) = self.objects.get(&path).cloned() else { continue };
             let left: Vec<Value> = owners(&object)
                 .iter()
@@ -279,7 +280,7 @@ fn owners(object: &Value) -> &[Value] {
     object["metadata"]["ownerReferences"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// A write to the object leaves its status alone, and the other way round.
+/// A write to the object preserves its status, and vice versa.
 fn keep_other_half(path: &str, current: &Value, object: &mut Value) {
     // Only the custom resources here have the subresource; pods' and StatefulSets' statuses come through `MockApi::put`.
     if path.ends_with("/status") {

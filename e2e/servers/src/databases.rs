@@ -64,8 +64,7 @@ impl Postgres {
         self.sql_in(DATABASE, statements)
     }
 
-    /// The number of statements that [`USER`] has run, by the server's own count. Those that only
-    /// begin or end a transaction are left out.
+    /// The server's count of statements run by [`USER`], excluding transaction control.
     pub fn questions(&self) -> u64 {
         let count = format!(
             "SELECT coalesce(sum(calls), 0) FROM pg_stat_statements WHERE userid = '{USER}'::regrole \
@@ -74,7 +73,7 @@ impl Postgres {
         self.sql_in("postgres", &count).parse().expect("a number")
     }
 
-    /// A source that asks this server over TLS.
+    /// An identity provider that queries this server over TLS.
     pub fn source(&self, query: &str) -> SqlSource {
         sql_source(&self.server, query)
     }
@@ -120,7 +119,7 @@ impl MariaDb {
         run(&mut self.server.site.command("mariadb", &arguments), statements)
     }
 
-    /// A source that asks this server over TLS.
+    /// An identity provider that queries this server over TLS.
     pub fn source(&self, query: &str) -> SqlSource {
         sql_source(&self.server, query)
     }

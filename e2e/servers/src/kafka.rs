@@ -19,7 +19,7 @@ const QUICK: &str = "-Xmx512m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC";
 pub struct Kafka {
     /// The process.
     pub server: Server,
-    /// One more way to the server, without TLS and login. Kafka keeps its clients on it.
+    /// A proxy to the server, without TLS or authentication. Kafka advertises it to its clients.
     pub link: Proxy,
 }
 
@@ -137,7 +137,7 @@ impl KafkaAdmin {
         i64::from_be_bytes(*self.ask((2, 1), &list_offsets).last_chunk()?).try_into().ok()
     }
 
-    /// Limits the bytes that producers with this client identifier may write in a second.
+    /// Sets the producer quota of a client ID, in bytes per second.
     pub fn set_quota(&self, client_id: &str, bytes: u32) {
         let entity = [&Self::ONE[..], &text("client-id"), &text(client_id)].concat();
         let quota = [&text("producer_byte_rate")[..], &f64::from(bytes).to_be_bytes()].concat();

@@ -20,7 +20,7 @@ impl Oidc {
         Self::start_with(None)
     }
 
-    /// The same, with a client for a console that takes people back at this URL.
+    /// Starts the provider with a console client that has this redirect URI.
     pub fn for_console(redirect_uri: &str) -> Option<Self> {
         Self::start_with(Some(redirect_uri))
     }
@@ -54,8 +54,9 @@ impl Oidc {
         response["access_token"].as_str().unwrap_or_else(|| panic!("no token: {text}")).to_owned()
     }
 
-    /// Opens an authorisation URL as a browser does, and logs in. Gives the URL that the browser is
-    /// sent back to. `ada` is in `sre`, `olga` in `on-call`, and both are in `staff` with `vera`.
+    /// Opens an authorisation URL as a browser does, and logs in. Returns the URL that the browser
+    /// is sent back to. `ada` is in `sre`, `olga` in `on-call`, and both are in `staff` with
+    /// `vera`.
     pub fn log_in(&self, url: &str, name: &str) -> String {
         self.server.site.write("cookies", "");
         let arguments = "-sS --noproxy 127.0.0.1 --cacert ca.pem -b cookies -c cookies -o page
@@ -78,7 +79,7 @@ impl Oidc {
         }
     }
 
-    /// A source that finds the provider's keys by discovery.
+    /// An identity provider configuration that uses OIDC discovery.
     pub fn source(&self) -> JwtSource {
         JwtSource {
             issuer: Some(format!("https://{}", self.server.address())),

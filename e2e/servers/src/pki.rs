@@ -37,7 +37,7 @@ pub fn tls_paths(server_certificate: PathBuf, server_key: PathBuf) -> TlsPaths {
 pub struct Pki {
     /// The directory. Its `ca.crt` is the root.
     pub dir: PathBuf,
-    /// The authority.
+    /// The CA.
     pub authority: Authority,
     hosts: Vec<String>,
     lifetime: Duration,
@@ -96,7 +96,7 @@ impl Pki {
         self.write_leaf(&format!("peer-{ordinal}"), &wanted);
     }
 
-    /// Issues a server certificate and puts it in place; its fingerprint.
+    /// Issues and installs a server certificate. Returns its fingerprint.
     pub fn issue_server(&self) -> String {
         let wanted = LeafRequest::server("fleet", self.hosts.clone(), self.lifetime);
         self.write_leaf("tls", &wanted).facts.fingerprint
@@ -107,7 +107,7 @@ impl Pki {
         self.dir.join(name)
     }
 
-    /// Replaces a file in one step.
+    /// Replaces a file atomically.
     pub fn write(&self, name: &str, content: &[u8]) {
         let new = self.path(&format!("{name}.new"));
         std::fs::write(&new, content).expect("a writable folder");
@@ -147,24 +147,24 @@ impl Pki {
         self.authority.root_pem()
     }
 
-    /// Trusts the root, as devices do, and shows no certificate.
+    /// A TLS client that trusts the root and presents no certificate.
     pub fn device(&self) -> Arc<ClientConfig> {
         tls_client(self.root_pem().as_bytes(), None).expect("a root")
     }
 
-    /// Trusts the root, and shows this chain. Chain and key are PEM.
+    /// A TLS client that trusts the root and presents this PEM chain and key.
     pub fn showing(&self, chain: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Arc<ClientConfig> {
         let shows = Some((chain.as_ref(), key.as_ref()));
         tls_client(self.root_pem().as_bytes(), shows).expect("a chain and its key")
     }
 
-    /// A device with a certificate in this name.
+    /// A TLS client with a device certificate for `username`.
     pub fn device_named(&self, username: &str) -> Arc<ClientConfig> {
         let pair = self.issue(&LeafRequest::client(username, self.lifetime)).pair;
         self.showing(&pair.certificate, pair.key.as_bytes())
     }
 
-    /// The operator.
+    /// A TLS client with the operator's certificate.
     pub fn administrator(&self) -> Arc<ClientConfig> {
         let pair = self.issue(&LeafRequest::admin("operator", self.lifetime)).pair;
         self.showing(&pair.certificate, pair.key.as_bytes())

@@ -58,22 +58,22 @@ impl Proxy {
         self.address.to_string()
     }
 
-    /// Closes every connection, and each new one. Bytes that were held back are lost.
+    /// Closes all current and new connections. Stalled data is lost.
     pub fn cut(&self) {
         self.link.set(Mode::Cut);
     }
 
-    /// Holds all bytes back, and leaves the connections open.
+    /// Stalls all traffic, but keeps the connections open.
     pub fn stall(&self) {
         self.link.set(Mode::Stalled);
     }
 
-    /// Forwards what clients send, and holds the target's answers back.
+    /// Forwards requests, but stalls responses.
     pub fn stall_answers(&self) {
         self.link.set(Mode::OneWay);
     }
 
-    /// Forwards again.
+    /// Resumes forwarding.
     pub fn heal(&self) {
         self.link.set(Mode::Open);
     }

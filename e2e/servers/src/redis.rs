@@ -43,13 +43,13 @@ impl Redis {
         })
     }
 
-    /// Runs one command a line, and returns the replies.
+    /// Runs one command per line, and returns the replies.
     pub fn commands(&self, lines: &str) -> String {
         let arguments = format!("-h 127.0.0.1 -p {} -a {}", self.server.port(), self.password);
         run(&mut self.server.site.command("redis-cli", &arguments), lines)
     }
 
-    /// Repeats commands until their replies hold `expected`.
+    /// Repeats commands until their replies contain `expected`.
     fn until(&self, lines: &str, expected: &str) {
         let holds = || {
             let replies = self.commands(lines);
@@ -65,7 +65,7 @@ impl Redis {
         self.until("INFO replication", "master_link_status:up");
     }
 
-    /// A source that asks this server over TLS.
+    /// An identity provider that queries this server over TLS.
     pub fn source(&self) -> RedisSource {
         RedisSource {
             address: format!("127.0.0.1:{}", self.server.site.tls_port),
@@ -76,7 +76,7 @@ impl Redis {
     }
 }
 
-/// A source without TLS. Nothing listens at its first address.
+/// An identity provider without TLS, whose first address is unreachable.
 fn source_at(address: &str) -> RedisSource {
     RedisSource {
         address: format!("127.0.0.1:{}, {address}", free_port()),
@@ -114,7 +114,7 @@ impl RedisSentinels {
         Some(Self { primary, replica, sentinel: Redis { server, password: SENTINEL_PASSWORD } })
     }
 
-    /// A source that asks the Sentinel.
+    /// An identity provider that uses the Sentinel.
     pub fn source(&self) -> RedisSource {
         let (primary, password) = ("main".into(), Some(SENTINEL_PASSWORD.into()));
         let sentinel = Some(RedisSentinel { primary, username: None, password });
@@ -161,12 +161,13 @@ impl RedisCluster {
         Some(Self { nodes })
     }
 
-    /// A source that is told of the second node.
+    /// An identity provider with the second node as its seed.
     pub fn source(&self) -> RedisSource {
         RedisSource { cluster: true, ..source_at(&self.nodes[1].server.address()) }
     }
 
-    /// Moves a key from the first node to the second. Its slot stays on its way until [`Self::finish_move`].
+    /// Moves a key from the first node to the second. Its slot stays migrating until
+    /// [`Self::finish_move`].
     pub fn begin_move(&self, key: &str) {
         let [from, to, _] = &self.nodes;
         let slot = from.commands(&format!("CLUSTER KEYSLOT {key}"));

@@ -57,7 +57,7 @@ impl Slapd {
         )
     }
 
-    /// A source that asks this server over TLS.
+    /// An identity provider that queries this server over TLS.
     pub fn source(&self) -> LdapSource {
         LdapSource {
             url: format!("ldaps://127.0.0.1:{}", self.server.site.tls_port),

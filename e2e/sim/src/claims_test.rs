@@ -16,12 +16,12 @@ use crate::node::start;
 use crate::random::Random;
 use crate::{liveness, membership, policy};
 
-/// From CONNECT to the cut, in milliseconds: before the claim is asked for, until the old session is
-/// gone.
+/// Milliseconds from CONNECT to the partition. The range starts before the claim request and ends
+/// after the old session's removal.
 const CUTS: std::ops::Range<u64> = 2..40;
 
-/// From the cut to the new session, and from there to the end of the cut: what was proposed before it
-/// is not given up yet.
+/// The delay from the partition to the new session, and from then until it heals. Short enough that
+/// earlier proposals don't time out.
 const PART: Duration = Duration::from_millis(1500);
 
 #[test]

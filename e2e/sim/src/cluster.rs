@@ -13,41 +13,41 @@ use crate::network::Network;
 use crate::node::{Host, Node};
 use crate::random::Random;
 
-/// Voters of a cluster that has as many brokers.
+/// The number of voters, if the cluster has enough brokers.
 pub(crate) const VOTERS: usize = 3;
 
-/// Difference of clocks that is counted.
+/// The smallest clock skew that is counted.
 const APART: Duration = Duration::from_secs(1);
 
-/// Which places are to have which part.
+/// The desired Raft role of each broker slot.
 #[derive(Debug, Default)]
 struct Placement {
     voters: BTreeSet<usize>,
-    /// Brokers that are to be no members.
+    /// Brokers to exclude from the membership.
     out: BTreeSet<usize>,
 }
 
-/// A cluster. A clone is the same one.
+/// A shared handle to a simulated cluster.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) history: History,
     places: Arc<Mutex<Vec<Host>>>,
     placement: Arc<Mutex<Placement>>,
-    /// Whether sessions live in the workers' memory alone.
+    /// Whether sessions are in-memory instead of durable.
     pub(crate) is_in_memory: bool,
-    /// The most sessions that one step of the state serves.
+    /// The maximum number of sessions that the state machine processes per batch.
     pub(crate) sessions_at_once: u64,
     /// Held while records are edited.
     pub(crate) editing: Arc<tokio::sync::Mutex<()>>,
-    /// Publishers send nothing new.
+    /// Set when publishers must stop sending new messages.
     is_ending: Arc<AtomicBool>,
-    /// Publishers with messages that are not acknowledged yet, or that go on.
+    /// Publishers that are still sending or awaiting acknowledgements.
     publishers: Arc<AtomicUsize>,
 }
 
 impl Cluster {
-    /// Places for so many brokers; none runs yet.
+    /// Creates the broker slots without starting the brokers.
     pub(crate) fn new(
         network: Network,
         history: History,
@@ -80,7 +80,7 @@ impl Cluster {
         act(&mut self.places.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// How much the clocks of the brokers differ.
+    /// The clock skew between the brokers.
     pub(crate) fn clocks_apart(&self) -> Duration {
         self.with(|places| {
             let clocks = places.iter().map(|place| place.clock.ahead);
@@ -89,22 +89,22 @@ impl Cluster {
         })
     }
 
-    /// How many brokers there are to be.
+    /// The desired number of brokers.
     pub(crate) fn size(&self) -> usize {
         self.with(|places| places.len())
     }
 
-    /// The processes that run, by their places.
+    /// The running nodes, in slot order.
     pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
         self.with(|places| places.iter().filter_map(|place| place.node.clone()).collect())
     }
 
-    /// The process in a place.
+    /// The running node in a slot.
     pub(crate) fn node(&self, place: usize) -> Option<Arc<Node>> {
         self.with(|places| places.get(place)?.node.clone())
     }
 
-    /// Changes a place.
+    /// Modifies the host in a slot.
     pub(crate) fn place<T>(&self, place: usize, change: impl FnOnce(&mut Host) -> T) -> T {
         self.with(|places| change(&mut places[place]))
     }
@@ -113,7 +113,7 @@ impl Cluster {
         act(&mut self.placement.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The node ids that the cluster is to have, and whether each is to vote.
+    /// The desired members, and whether each should be a voter.
     pub(crate) fn wanted(&self) -> Vec<(NodeId, bool)> {
         let ids: Vec<NodeId> = self.with(|places| places.iter().map(|place| place.id).collect());
         self.with_placement(|placement| {
@@ -123,12 +123,12 @@ impl Cluster {
         })
     }
 
-    /// Whether the broker in a place is to vote.
+    /// Whether the broker in a slot should be a voter.
     pub(crate) fn is_to_vote(&self, place: usize) -> bool {
         self.with_placement(|placement| placement.voters.contains(&place))
     }
 
-    /// Moves a vote from one place to another, which has none and is not out; false if it is not so.
+    /// Moves the voter role. Returns false unless `from` is a voter and `to` a learner.
     pub(crate) fn move_vote(&self, from: usize, to: usize) -> bool {
         self.with_placement(|placement| {
             let may = placement.voters.contains(&from)
@@ -142,19 +142,19 @@ impl Cluster {
         })
     }
 
-    /// Takes a broker that is to have no vote out of the cluster; false for one that is to have one.
+    /// Removes a learner from the desired membership. Returns false for a voter.
     pub(crate) fn take_out(&self, place: usize) -> bool {
         self.with_placement(|placement| {
             !placement.voters.contains(&place) && placement.out.insert(place)
         })
     }
 
-    /// Has all brokers be members again.
+    /// Restores all brokers to the desired membership.
     pub(crate) fn take_all_in(&self) {
         self.with_placement(|placement| placement.out.clear());
     }
 
-    /// Ends the publishers' work.
+    /// Signals the publishers to stop.
     pub(crate) fn end(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
     }
@@ -163,12 +163,12 @@ impl Cluster {
         self.is_ending.load(Ordering::Relaxed)
     }
 
-    /// A publisher begins its work.
+    /// Registers an active publisher.
     pub(crate) fn publisher_begins(&self) {
         self.publishers.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// All that a publisher has sent is acknowledged, and it sends nothing more.
+    /// Unregisters a publisher whose messages are all acknowledged.
     pub(crate) fn publisher_ends(&self) {
         self.publishers.fetch_sub(1, Ordering::Relaxed);
     }

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Something that is counted: a kind of harm, what follows from harm, what an invariant looks at.
-/// One that stays at nought over many seeds tests nothing.
+/// A coverage counter for a fault, its effects, or a case that an invariant checks. A counter that
+/// stays at zero over many seeds indicates a gap in the tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Count {
@@ -58,7 +58,7 @@ pub enum Count {
 }
 
 impl Count {
-    /// All, in the order in which they are printed.
+    /// All counters, in output order.
     pub const ALL: [Self; 48] = [
         Self::Killed,
         Self::AllKilled,
@@ -110,7 +110,7 @@ impl Count {
         Self::ReadersOvertaken,
     ];
 
-    /// In words.
+    /// The display name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -166,7 +166,7 @@ impl Count {
     }
 }
 
-/// How often each has happened.
+/// The values of all counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counts([u64; Count::ALL.len()]);
 
@@ -177,13 +177,13 @@ impl Default for Counts {
 }
 
 impl Counts {
-    /// How often this has happened.
+    /// The value of a counter.
     #[must_use]
     pub const fn get(&self, count: Count) -> u64 {
         self.0[count as usize]
     }
 
-    /// Adds what another simulation has seen.
+    /// Adds another simulation's counts.
     pub fn add(&mut self, other: &Self) {
         for (own, other) in self.0.iter_mut().zip(other.0) {
             *own += other;
@@ -191,12 +191,12 @@ impl Counts {
     }
 }
 
-/// The counts of one simulation. A clone has the same ones.
+/// A shared handle to one simulation's counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tally(Arc<Mutex<Counts>>);
 
 impl Tally {
-    /// It has happened once more.
+    /// Increments a counter.
     pub(crate) fn count(&self, count: Count) {
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         counts.0[count as usize] += 1;

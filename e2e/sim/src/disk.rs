@@ -18,34 +18,34 @@ use crate::environment::{sleep, spawn};
 use crate::random::Random;
 use crate::segments::{self, Files};
 
-/// Time of an fsync in milliseconds, from and below.
+/// The half-open range of fsync latency, in milliseconds.
 const SYNC: (u64, u64) = (1, 6);
 
-/// The same on a disk that is slow.
+/// The fsync latency range of a slow disk.
 const SLOW_SYNC: (u64, u64) = (50, 900);
 
-/// Bytes of log entries that a node keeps in memory: few, so that it reads others from the disk.
+/// The Raft log cache size, kept small to force disk reads.
 const LOG_CACHED_BYTES_MAX: usize = 4 << 10;
 
-/// A disk. A clone is the same one; it outlives the processes that use it.
+/// A shared handle to a simulated disk, which survives process restarts.
 #[derive(Debug, Clone)]
 pub(crate) struct Disk(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
     random: Random,
-    /// What is safe.
+    /// Synced records.
     records: Vec<LogRecord>,
-    /// What is being synced: a crash leaves some of it.
+    /// Records being synced. Only some survive a crash.
     in_flight: Vec<LogRecord>,
     snapshot: Option<SnapshotFile>,
     files: Files,
     /// Changes of snapshots and segments that succeed before the disk is full.
     writes_left: u64,
-    /// Number of the process that may use it; processes before it have ended.
+    /// The generation of the process that may use the disk. Earlier ones have exited.
     start: u64,
     is_slow: bool,
-    /// No sync ends.
+    /// Syncs never complete.
     is_hung: bool,
     /// The next sync fails.
     is_failing: bool,
@@ -71,8 +71,8 @@ impl Disk {
         act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Opens the disk for a new process: the log's writer, what the log holds, the snapshots, and
-    /// the number of the process.
+    /// Opens the disk for a new process. Returns the log writer, the recovered log, the snapshots
+    /// and the process generation.
     pub(crate) fn open(&self) -> (SimLog, RecoveredGroup, SimSnapshots, u64) {
         let access = self.access();
         let (start, recovered) = self.with(|state| {
@@ -113,8 +113,7 @@ impl Disk {
         self.with(|state| state.writes_left = writes);
     }
 
-    /// The process that uses the disk ends: what was not synced is lost, but for some of what was
-    /// just being written.
+    /// Simulates a crash: unsynced data is lost, except for part of the write in progress.
     pub(crate) fn crash(&self) {
         self.with(|state| {
             state.start += 1;
@@ -133,13 +132,13 @@ impl Disk {
         self.with(|state| state.is_slow = is_slow);
     }
 
-    /// Has no sync end before the process does.
+    /// Blocks all syncs until the process exits.
     #[cfg(test)]
     pub(crate) fn hang(&self) {
         self.with(|state| state.is_hung = true);
     }
 
-    /// Has the next sync fail.
+    /// Makes the next sync fail.
     pub(crate) fn fail(&self) {
         self.with(|state| state.is_failing = true);
     }
@@ -154,7 +153,7 @@ struct Queue {
     failure: Option<String>,
 }
 
-/// The log's writer of one process. A clone is the same one.
+/// A shared handle to one process's log writer.
 #[derive(Clone)]
 pub(crate) struct SimLog {
     disk: Disk,
@@ -181,7 +180,7 @@ impl SimLog {
                     break;
                 }
                 records.extend(self.with(|queue| queue.note.take()));
-                // Behind what could not be written nothing is.
+                // After a failed write, all later writes fail.
                 let synced = match self.with(|queue| queue.failure.clone()) {
                     Some(failure) => Err(failure),
                     None => self.sync(records).await,
@@ -287,7 +286,7 @@ impl GroupLog for SimLog {
     }
 }
 
-/// The snapshots and segments of one process. A clone is the same.
+/// A shared handle to one process's snapshots and segments.
 #[derive(Debug, Clone)]
 pub(crate) struct SimSnapshots {
     pub(crate) disk: Disk,
@@ -345,7 +344,7 @@ impl NewSnapshot for SimSnapshot {
     }
 }
 
-/// Puts a snapshot in the place of the one before.
+/// Replaces the previous snapshot.
 #[derive(Debug)]
 struct SimReplace {
     snapshots: SimSnapshots,

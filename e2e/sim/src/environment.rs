@@ -15,10 +15,9 @@ use crate::random::Random;
 /// Unix milliseconds at which every simulation begins.
 const EPOCH_MILLIS: u64 = 1_800_000_000_000;
 
-/// How long work apart from the tasks takes: a snapshot that is encoded, written or read.
+/// The duration of blocking work, such as encoding, writing or reading a snapshot.
 const WORK: Duration = Duration::from_millis(7);
 
-/// The simulated environment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Simulated;
 
@@ -30,7 +29,7 @@ impl Environment for Simulated {
     type Messages = crate::segments::SimMessages;
     type Clock = SimClock;
 
-    /// Virtual time is as good as any: nobody here tries to foresee it, and a seed is to repeat it.
+    /// Derives the bytes from virtual time: they must be reproducible, not unpredictable.
     fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
         let mut random = Random::new(elapsed().as_nanos() as u64, "environment");
         bytes.fill_with(|| random.number() as u8);
@@ -45,10 +44,10 @@ impl Environment for Simulated {
     }
 }
 
-/// A node's clock: off by as much as it was when the node was made.
+/// A node's clock, with a fixed offset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimClock {
-    /// Milliseconds that it is ahead of the slowest clock there may be.
+    /// Milliseconds ahead of the slowest possible clock.
     pub(crate) ahead: u64,
 }
 
@@ -71,7 +70,7 @@ pub(crate) async fn sleep(duration: Duration) {
     SimRuntime::sleep(duration).await;
 }
 
-/// Runs a task for itself.
+/// Spawns a detached task.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     drop(SimRuntime::spawn(task));
 }

@@ -9,62 +9,61 @@ use test_kit::stream_checker::StreamPosition;
 
 use crate::counters::Count;
 
-/// An Application Message: its topic, and its place among the messages of that topic. A topic has
-/// one publisher.
+/// Identifies a message by topic and sequence number. Each topic has one publisher.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MessageId {
     pub(crate) topic: Arc<str>,
-    /// 1, 2, 3 and so on.
+    /// The sequence number, starting at 1.
     pub(crate) seq: u64,
 }
 
 /// A client, by its Client Identifier.
 pub(crate) type Client = Arc<str>;
 
-/// What must have become of the session of a client that was away.
+/// The expected session state after an offline period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExpectedSession {
-    /// Its time can't be over.
+    /// The session cannot have expired.
     Kept,
-    /// Its time must be over.
+    /// The session must have expired.
     Over,
-    /// Neither is sure.
+    /// Both outcomes are valid.
     Either,
 }
 
-/// Something that happened.
+/// An event in the simulation history.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
-    /// A node's process starts; `start` counts those of one disk.
+    /// A node started. `start` counts the starts with this disk.
     Started { node: NodeId, start: u64 },
-    /// A node's process ends, for this reason.
+    /// A node's process exited.
     Ended { node: NodeId, why: &'static str },
-    /// Something is done to the cluster: which kind of harm, and in words.
+    /// A fault was injected.
     Fault { kind: Count, what: String },
     /// All faults are over.
     Healed,
-    /// A step of the membership was taken, in words.
+    /// A membership change, with its description.
     Membership(String),
     /// A node becomes a member of the cluster.
     Joins { node: NodeId },
-    /// A node is no member any more: what its state says stays as it is.
+    /// A node left the cluster, and its state is no longer updated.
     Leaves { node: NodeId },
-    /// A node is the leader of the meta group.
+    /// A node became the Raft leader.
     Leads { node: NodeId, term: u64 },
-    /// A worker has a session or a connection of the client.
+    /// A worker owns the client's session or connection.
     Holds { node: NodeId, worker: u8, client: Client, claim: Claim },
-    /// It has it no more.
+    /// A worker released the client.
     LetGo { node: NodeId, worker: u8, client: Client },
-    /// A client has its CONNACK.
+    /// A client received CONNACK.
     Connected { client: Client, node: NodeId, session_present: bool },
-    /// Its connection is gone.
+    /// A client lost its connection.
     Lost { client: Client },
-    /// A client that had a durable session has found none.
+    /// A client's durable session was missing on reconnect.
     SessionLost { client: Client },
-    /// A client whose session expires is back; unless it must have been kept, that session's
-    /// Subscriptions count no more.
+    /// A client with an expiring session reconnected. Its subscriptions are no longer checked,
+    /// unless the session cannot have expired.
     Returned { client: Client, away: Duration, due: ExpectedSession, session_present: bool },
-    /// SUBACK: the client has the Subscription `prefix` + `#`.
+    /// A client received SUBACK for `prefix` + `#`.
     Subscribed { client: Client, prefix: &'static str },
     /// SUBACK to a client without a durable session, for `prefix` + `#`.
     Listens { client: Client, node: NodeId, prefix: &'static str },
@@ -74,37 +73,37 @@ pub(crate) enum Event {
     Sent { client: Client, message: MessageId, qos: QoS },
     /// A message that was not acknowledged is sent again, on a new connection.
     SentAgain { client: Client, message: MessageId },
-    /// PUBACK or PUBREC says that the cluster has it.
+    /// A PUBACK or PUBREC accepted the message.
     Acknowledged { client: Client, message: MessageId },
-    /// PUBACK or PUBREC says that it has not.
+    /// A PUBACK or PUBREC rejected the message.
     Refused { client: Client, message: MessageId, reason: u8 },
-    /// A client has a message; a repetition that it knows by its Packet Identifier is none.
+    /// A client received a message. Excludes duplicates detected by Packet Identifier.
     Received { client: Client, message: MessageId, qos: QoS, is_retained: bool },
-    /// Every serving node holds its clients to the policy that denies messages.
+    /// Every serving node enforces the policy that denies messages.
     Revoked,
-    /// That policy is about to end.
+    /// The denial is about to be lifted.
     Granting,
-    /// Every serving node has taken the sleeper's right to subscribe, for good.
+    /// Every serving node has permanently revoked the sleeper's subscribe permission.
     RightRemoved,
-    /// The sleeper has a message.
+    /// The sleeper received a message.
     SleeperReceived { message: MessageId },
-    /// The changing schema is about to come, change or go.
+    /// The changing schema is about to be created, updated or deleted.
     SchemaChanging,
     /// Every serving node refuses the multiples of this number, or has no such schema.
     SchemaEnforced { divisor: Option<u64> },
-    /// A message for the topic of a schema is about to take this entry.
+    /// A message for a schema's topic is about to be published through this entry point.
     Offered { entry: &'static str, message: MessageId },
-    /// The subscriber of those topics has a message.
+    /// The subscriber to the schemas' topics received a message.
     Arrived { message: MessageId },
-    /// A device that never comes back was let in with this will.
+    /// A device connected with a will, and will never reconnect.
     WillOwed { message: MessageId },
-    /// A subscriber has a device's announcement or will.
+    /// A subscriber received a device's announcement or will.
     Presence { client: Client, is_durable: bool, message: MessageId },
-    /// A reader of a stream begins. Its name tells its role.
+    /// A stream reader started. Its name encodes its role.
     Reads { reader: Client },
-    /// It has a message.
+    /// A stream reader received a message.
     Read { reader: Client, place: StreamPosition, message: MessageId },
-    /// What a new Subscription finds on a node, when all is over.
+    /// The retained messages that a new subscription receives from a node at the end of the run.
     Retained { node: NodeId, found: Vec<MessageId> },
 }
 

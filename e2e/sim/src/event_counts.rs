@@ -7,10 +7,10 @@ use crate::event::{Event, ExpectedSession};
 use crate::oracle::Oracle;
 use crate::scenario::{RETAINED_PREFIX, is_late};
 
-/// PUBACK or PUBREC: the publisher has not the right.
+/// The PUBACK or PUBREC code for an unauthorised publish.
 const NOT_AUTHORIZED: u8 = 0x87;
 
-/// PUBACK: the message may be kept or not.
+/// The PUBACK code for an unknown commit outcome.
 const IMPLEMENTATION_SPECIFIC: u8 = 0x83;
 
 /// Counts an event that the oracle has seen.

@@ -15,7 +15,7 @@ use crate::random::Random;
 /// Injects faults until `until`, then repairs those that remain.
 pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration) {
     if cluster.is_in_memory {
-        // What is in memory is lost with it. Clients that come and go are harm enough.
+        // Faults would lose in-memory sessions, so these runs rely on client churn.
         return sleep(until.saturating_sub(elapsed())).await;
     }
     while elapsed() < until {
@@ -61,8 +61,8 @@ fn kill_all(cluster: &Cluster, random: &mut Random) {
     }
 }
 
-/// Takes a disk away where that can lose nothing: all brokers run and are what they are to be, so
-/// of what was committed there is another copy.
+/// Wipes a disk, but only if all brokers run with their desired roles, so that committed data has
+/// another replica.
 fn lose_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     let are_all_up = cluster.nodes().len() == cluster.size();
     if !are_all_up || !membership::is_settled(cluster) {
@@ -83,7 +83,7 @@ fn repair_later(cluster: &Cluster, pause: Duration, directions: Vec<(NodeId, Nod
     });
 }
 
-/// Cuts a broker off: wholly, or in one direction.
+/// Partitions a broker from its peers, in one or both directions.
 fn isolate(cluster: &Cluster, random: &mut Random, place: usize) {
     let Some(node) = cluster.node(place) else { return };
     let (hears, speaks) = match random.below(4) {
@@ -110,7 +110,7 @@ fn isolate(cluster: &Cluster, random: &mut Random, place: usize) {
     block(cluster, pause, directions);
 }
 
-/// Cuts the way between two brokers, or one direction of it.
+/// Partitions two brokers from each other, in one or both directions.
 fn split_pair(cluster: &Cluster, random: &mut Random, place: usize) {
     let other = (place + 1) % cluster.size();
     let (Some(one), Some(other)) = (cluster.node(place), cluster.node(other)) else { return };
@@ -174,12 +174,12 @@ fn transfer(cluster: &Cluster) {
     }
 }
 
-/// The places of brokers that are to vote, and those of the others.
+/// The slots of the desired voters, and those of the other brokers.
 fn by_vote(cluster: &Cluster) -> (Vec<usize>, Vec<usize>) {
     (0..cluster.size()).partition(|place| cluster.is_to_vote(*place))
 }
 
-/// Has another broker vote in the place of one that does.
+/// Replaces a voter with another broker.
 fn move_vote(cluster: &Cluster, random: &mut Random) {
     let (voting, others) = by_vote(cluster);
     if others.is_empty() {
@@ -191,7 +191,7 @@ fn move_vote(cluster: &Cluster, random: &mut Random) {
     }
 }
 
-/// Takes a broker without a vote out of the cluster; it comes back.
+/// Temporarily removes a learner from the cluster.
 fn take_out(cluster: &Cluster, random: &mut Random) {
     let (_, others) = by_vote(cluster);
     let Some(place) = others.get(random.place(others.len())).copied() else { return };

@@ -18,10 +18,10 @@ use crate::node::Node;
 
 const ORDERED: &str = "feed-ordered";
 
-/// The feed whose members work side by side.
+/// The feed whose members consume concurrently.
 pub(crate) const UNORDERED: &str = "feed-unordered";
 
-/// Sessions want the first from the start, and the second only later.
+/// Sessions subscribe to the first prefix from the start, and to the second only later.
 const PREFIXES: [&str; 2] = ["t/", "late/"];
 
 /// How long a target takes for a batch, and the wait before another attempt.
@@ -54,7 +54,7 @@ pub(crate) async fn start(cluster: &Cluster) -> Option<String> {
     missing
 }
 
-/// Gives each new process its members.
+/// Starts the feed members on each new process.
 async fn follow_processes(cluster: Cluster) {
     let mut known: Vec<Option<Arc<Node>>> = vec![None; cluster.size()];
     let seen = Arc::<Mutex<Seen>>::default();
@@ -110,7 +110,7 @@ async fn serve(feeds: Feeds<Simulated>, name: &str, history: History, seen: Arc<
 }
 
 impl Seen {
-    /// An identifier names one message, and a message of QoS 2 has one identifier.
+    /// Checks that each ID identifies one message, and that a QoS 2 message has only one ID.
     fn check(&mut self, queued: &Queued) -> Result<MessageId, String> {
         let (id, publish) = (queued.stamp.id, queued.message.publish().ok_or("no PUBLISH")?);
         let seq = String::from_utf8_lossy(publish.payload).parse().map_err(|_| "no number")?;

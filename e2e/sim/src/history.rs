@@ -11,7 +11,7 @@ use crate::event_counts;
 use crate::invariant::Invariant;
 use crate::oracle::Oracle;
 
-/// The history of one simulation. A clone is the same one.
+/// A shared handle to one simulation's history.
 #[derive(Clone)]
 pub(crate) struct History(Arc<Mutex<State>>);
 
@@ -39,7 +39,7 @@ impl History {
         act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Something has happened.
+    /// Records an event.
     pub(crate) fn note(&self, event: Event) {
         self.with(|state| {
             let at = elapsed();
@@ -56,24 +56,24 @@ impl History {
         });
     }
 
-    /// Something has happened that no event says.
+    /// Counts an occurrence that has no event.
     pub(crate) fn count(&self, count: Count) {
         self.with(|state| state.tally.count(count));
     }
 
-    /// Something is wrong that no invariant of its own looks after.
+    /// Records a violation that no invariant covers.
     pub(crate) fn violate(&self, what: String) {
         self.with(|state| {
             state.violation.get_or_insert(what);
         });
     }
 
-    /// What an invariant still waits for.
+    /// The condition that an invariant is still waiting for.
     pub(crate) fn awaited(&self) -> Option<String> {
         self.with(|state| state.invariants.iter().find_map(|invariant| invariant.awaited()))
     }
 
-    /// Nothing more happens: looks at the whole.
+    /// Runs the final invariant checks.
     pub(crate) fn end(&self) {
         self.with(|state| {
             for invariant in &mut state.invariants {
@@ -86,22 +86,22 @@ impl History {
         });
     }
 
-    /// What was found wrong first.
+    /// The first violation.
     pub(crate) fn violation(&self) -> Option<String> {
         self.with(|state| state.violation.clone())
     }
 
-    /// Looks at what the clients know.
+    /// Calls `look` with the oracle.
     pub(crate) fn oracle<T>(&self, look: impl FnOnce(&Oracle) -> T) -> T {
         self.with(|state| look(&state.oracle))
     }
 
-    /// The events, one a line.
+    /// Renders one event per line.
     pub(crate) fn render(&self) -> String {
         self.with(|state| {
             let mut text = String::new();
             for (at, event) in &state.events {
-                // Writing into a text can't fail.
+                // Writing to a `String` can't fail.
                 let _ = writeln!(text, "{:>12.6} {event}", at.as_secs_f64());
             }
             text

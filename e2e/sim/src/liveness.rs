@@ -15,19 +15,19 @@ use crate::event::MessageId;
 use crate::membership;
 use crate::random::Random;
 
-/// From the last fault to rest.
+/// The time limit from the last fault to quiescence.
 const REST: Duration = Duration::from_secs(60);
 
-/// How long a message may take, from a broker that has acknowledged it at rest.
+/// The delivery deadline for an acknowledged message in a quiescent cluster.
 const ARRIVAL: Duration = Duration::from_secs(5);
 
-/// Who must get it, among others.
+/// One of the clients that must receive the probe.
 const RECEIVER: &str = "some";
 
-/// Between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Waits until `is_met` says nothing more is missing; what is missing when the time is up.
+/// Polls until no condition is unmet. On timeout, returns the unmet condition.
 pub(crate) async fn within(
     time: Duration,
     mut missing: impl FnMut() -> Option<String>,
@@ -42,12 +42,12 @@ pub(crate) async fn within(
     }
 }
 
-/// Waits until every broker serves; what is missing when the time is up.
+/// Waits until every broker serves. On timeout, returns the unmet condition.
 pub(crate) async fn serving(cluster: &Cluster) -> Option<String> {
     within(REST, || not_serving(cluster)).await
 }
 
-/// Waits until the cluster is at rest; what is missing when the time is up.
+/// Waits until the cluster is quiescent. On timeout, returns the unmet condition.
 pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
     within(REST, || {
         not_serving(cluster).or_else(|| unanswered(cluster)).or_else(|| not_arrived(cluster))
@@ -55,7 +55,7 @@ pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
     .await
 }
 
-/// Publishes at each broker of a cluster that is at rest; what is missing.
+/// Publishes a probe to each broker of a quiescent cluster, and reports any failure.
 pub(crate) async fn working(
     cluster: &Cluster,
     random: &mut Random,

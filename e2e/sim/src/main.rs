@@ -13,7 +13,7 @@ use clap::Parser;
 /// Events before a violation that are shown without `--trace`.
 const TAIL: usize = 60;
 
-/// Seeds in which all that is counted happens.
+/// With this many seeds, every counter must be non-zero.
 const SEEDS_FOR_ALL: u64 = 100;
 
 #[derive(Debug, Parser)]
@@ -39,7 +39,7 @@ struct Args {
     log: Option<String>,
 }
 
-/// What has come of the seeds so far.
+/// The accumulated results of the seeds.
 #[derive(Default)]
 struct Outcome {
     counts: Counts,
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs one seed after the other until there are no more, or one has failed.
+/// Runs seeds until none remain or one fails.
 fn work(args: &Args, next: &AtomicU64, outcome: &Mutex<Outcome>) {
     let end = args.seed.saturating_add(args.seeds);
     loop {
@@ -111,14 +111,13 @@ fn work(args: &Args, next: &AtomicU64, outcome: &Mutex<Outcome>) {
     }
 }
 
-/// What has not happened once in so many seeds that it should have.
+/// Returns a counter that is still zero although enough seeds have run.
 fn never(outcome: &Outcome) -> Option<Count> {
     let is_missing = |count: &Count| outcome.counts.get(*count) == 0;
     (outcome.run >= SEEDS_FOR_ALL).then(|| Count::ALL.into_iter().find(is_missing)).flatten()
 }
 
-/// What happened how often: a fault that never does, or an invariant with nothing to look at, is
-/// seen here.
+/// Prints the counters, which reveal faults and invariants that were never exercised.
 fn print_counts(counts: &Counts) {
     for count in Count::ALL {
         println!("{:>10} {}", counts.get(count), count.name());

@@ -12,10 +12,10 @@ use crate::environment::sleep;
 use crate::event::Event;
 use crate::node::Node;
 
-/// Between two steps.
+/// The interval between membership changes.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// Brings the membership to what it is to be, for as long as it is polled.
+/// Reconciles the Raft membership until cancelled.
 pub(crate) async fn keep(cluster: Cluster) {
     found(&cluster).await;
     loop {
@@ -26,7 +26,7 @@ pub(crate) async fn keep(cluster: Cluster) {
     }
 }
 
-/// The broker that leads, with what it reports.
+/// The leader and its status.
 pub(crate) fn leader(cluster: &Cluster) -> Option<(Arc<Node>, GroupStatus)> {
     let nodes = cluster.nodes().into_iter().map(|node| {
         let status = node.meta.status();
@@ -36,7 +36,7 @@ pub(crate) fn leader(cluster: &Cluster) -> Option<(Arc<Node>, GroupStatus)> {
     nodes.filter(leads).max_by_key(|(_, status)| status.term)
 }
 
-/// Whether the members are those that are to be, each with a vote or without as it is to be.
+/// Whether the voters and learners match the desired membership.
 pub(crate) fn is_settled(cluster: &Cluster) -> bool {
     leader(cluster).is_some_and(|(_, status)| {
         let wanted = cluster.wanted();
@@ -65,7 +65,7 @@ enum Step {
     Promote(NodeId),
     Demote(NodeId),
     Remove(NodeId),
-    /// The leader is to go or to follow: another one is to lead first.
+    /// Transfers leadership before the leader is removed or demoted.
     HandOver(NodeId),
 }
 
@@ -97,8 +97,7 @@ async fn step(cluster: &Cluster, leader: &Node, status: &GroupStatus) {
     }
 }
 
-/// First those who are gone for good: they count among the voters. A vote is given before another
-/// one is taken.
+/// Removes lost nodes first, since they count as voters. Promotes before it demotes.
 fn next_step(cluster: &Cluster, leader: &Node, status: &GroupStatus) -> Option<Step> {
     if !status.is_membership_settled {
         return None;
@@ -122,7 +121,7 @@ fn next_step(cluster: &Cluster, leader: &Node, status: &GroupStatus) -> Option<S
     }
     let nodes = cluster.nodes();
     let is_new = |node: &&Arc<Node>| is_wanted(node.id) && status.member(node.id).is_none();
-    // One that is to vote is waited for before another one loses its vote.
+    // Wait for a new voter before demoting another.
     if let Some(new) = nodes.iter().find(is_new) {
         return Some(Step::Add(new.id, new.name.clone()));
     }

@@ -25,20 +25,19 @@ use crate::schemas::entry_of;
 use crate::segments::SimMessages;
 use crate::worker::{self, FromClient, WorkerParts};
 
-/// Workers of a broker.
 pub(crate) const WORKERS: u8 = 2;
 
-/// Bytes of clients, in pieces, that wait for a worker.
+/// The capacity of a worker's client input queue, in chunks.
 const CLIENT_QUEUE_MAX: usize = 4096;
 
-/// How often a node's own state is looked at.
+/// The interval for polling a node's state.
 const LOOK: Duration = Duration::from_millis(25);
 
-/// What the hub reads of it.
+/// The minimal configuration that the hub needs.
 const CONFIGURATION: &str = "data_dir = '/simulated'\n[policy]\n[[listeners]]\nname = 'a'\n\
      protocol = 'mqtt'\nport = 1\nacknowledge_plaintext = true\n";
 
-/// A broker's place in the cluster: what stays when its process ends.
+/// A broker slot, with the state that survives process restarts.
 #[derive(Debug)]
 pub(crate) struct Host {
     pub(crate) name: String,
@@ -47,7 +46,7 @@ pub(crate) struct Host {
     pub(crate) clock: SimClock,
     pub(crate) random: Random,
     pub(crate) node: Option<Arc<Node>>,
-    /// When the next process starts, where none runs.
+    /// The restart time, if no process is running.
     pub(crate) starts_at: Duration,
     /// Whether its first disk was lost.
     pub(crate) is_replaced: bool,
@@ -62,7 +61,7 @@ pub(crate) struct Node {
     pub(crate) meta: RaftGroup<Simulated>,
     pub(crate) hub: Hub<Simulated>,
     pub(crate) gate: Gate,
-    /// Where clients' bytes go, by worker.
+    /// Each worker's client input queue.
     pub(crate) workers: Vec<mpsc::Sender<FromClient>>,
 }
 
@@ -73,7 +72,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Host {
-    /// An empty disk, a new node id, a clock that is off by up to five seconds.
+    /// An empty disk, a new node ID, a clock that is off by up to five seconds.
     pub(crate) fn new(number: usize, mut random: Random) -> Self {
         Self {
             name: format!("sim-{number}"),
@@ -87,7 +86,7 @@ impl Host {
         }
     }
 
-    /// The disk is lost: the next process begins with an empty one, as another node.
+    /// Wipes the disk. The next process starts with a new node ID.
     pub(crate) fn lose_disk(&mut self) {
         self.disk = Disk::new(Random::new(self.random.number(), "disk"));
         self.id = NodeId(self.random.number());
@@ -95,7 +94,7 @@ impl Host {
     }
 }
 
-/// Starts the broker of a place.
+/// Starts the broker in a slot.
 pub(crate) async fn start(cluster: &Cluster, place: usize) {
     let life = ProcessState::default();
     let (name, id, disk, clock, mut random) = cluster.place(place, |place| {
@@ -163,7 +162,7 @@ struct Process<'a> {
     clock: SimClock,
 }
 
-/// The workers of a process, and where the bytes of their clients go.
+/// Starts a process's workers, and returns their client input queues.
 fn start_workers(
     cluster: &Cluster,
     process: Process<'_>,
@@ -200,7 +199,7 @@ fn start_workers(
 
 fn meta_config(random: &mut Random, sessions_at_once: u64) -> RaftConfig {
     let timing = RaftTiming {
-        // Few, so that nodes that were away need a snapshot.
+        // Small, so that nodes that were offline need a snapshot.
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
         sessions_at_once,
@@ -218,8 +217,7 @@ fn meta_config(random: &mut Random, sessions_at_once: u64) -> RaftConfig {
     }
 }
 
-/// Ends the process in a place without a word: what it had not synced is lost.
-/// It starts again after `pause`.
+/// Kills the process in a slot, losing unsynced data. It restarts after `pause`.
 pub(crate) fn crash(
     cluster: &Cluster,
     place: usize,
@@ -236,11 +234,11 @@ pub(crate) fn crash(
     node.disk.crash();
     cluster.network.leave(node.id, are_peers_told);
     cluster.history.note(Event::Ended { node: node.id, why });
-    // What is left of it winds down; nothing of that gets out.
+    // The remaining tasks shut down without visible effects.
     spawn(async move { node.meta.abandon().await });
 }
 
-/// Notes when the node leads, and ends it when its consensus has stopped.
+/// Records leadership, and stops the node if Raft has stopped.
 async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     let mut last_term = 0;
     while !node.life.is_over() {
@@ -250,7 +248,7 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
             cluster.history.note(Event::Leads { node: node.id, term: status.term });
         }
         if status.failure.is_some() {
-            // By then its disk has been seen to.
+            // The disk is repaired before the restart.
             cluster.history.count(Count::ConsensusStopped);
             crash(&cluster, place, true, "its consensus has stopped", Duration::from_secs(1));
             return;
@@ -259,7 +257,7 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     }
 }
 
-/// Starts what has ended, as a service manager does.
+/// Restarts exited brokers, like a service manager.
 pub(crate) async fn keep_running(cluster: Cluster) {
     loop {
         for place in 0..cluster.size() {

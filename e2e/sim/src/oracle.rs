@@ -7,24 +7,24 @@ use broker_core::types::QoS;
 
 use crate::event::{Client, Event, ExpectedSession, MessageId};
 
-/// What became of one message, as its publisher sees it.
+/// A message's outcome, as seen by its publisher.
 #[derive(Debug, Clone)]
 pub(crate) struct PublishOutcome {
     pub(crate) qos: QoS,
-    /// Number of the event that it was first sent at.
+    /// The event number of the first transmission.
     pub(crate) sent: u64,
     pub(crate) is_acknowledged: bool,
 }
 
-/// The clients' knowledge.
+/// The clients' combined view of publishes, subscriptions and deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     events: u64,
     messages: BTreeMap<MessageId, PublishOutcome>,
-    /// By client and prefix: number of the event that the Subscription was confirmed at.
+    /// The event number of each SUBACK, by client and prefix.
     subscriptions: BTreeMap<(Client, &'static str), u64>,
     received: BTreeSet<(Client, MessageId)>,
-    /// What a node has retained at the end.
+    /// Each node's retained messages at the end of the run.
     pub(crate) retained: Vec<(broker_core::types::NodeId, Vec<MessageId>)>,
 }
 
@@ -56,7 +56,7 @@ impl Oracle {
         }
     }
 
-    /// Whether a client has had a message, as one that came for its Subscription.
+    /// Whether a client received the message through its subscription.
     pub(crate) fn has_received(&self, client: &str, message: &MessageId) -> bool {
         self.received.contains(&(Arc::from(client), message.clone()))
     }
@@ -66,14 +66,13 @@ impl Oracle {
         self.messages.get(message).map(|fate| fate.qos)
     }
 
-    /// Messages with what became of them.
+    /// All messages and their outcomes.
     pub(crate) fn messages(&self) -> impl Iterator<Item = (&MessageId, &PublishOutcome)> {
         self.messages.iter()
     }
 
-    /// Messages of this QoS that were acknowledged and have not come to a durable session whose
-    /// Subscription was confirmed before they were sent. `is_meant` leaves out who may not have
-    /// them.
+    /// Acknowledged messages of this QoS that did not reach a durable session subscribed before
+    /// they were sent. Excludes clients that may not receive them.
     pub(crate) fn missing(&self, qos: QoS) -> Vec<(Client, MessageId)> {
         let mut missing = Vec::new();
         for (message, fate) in &self.messages {

@@ -28,25 +28,25 @@ pub(crate) const INTRUDER: &str = "intruder";
 /// The client that may publish to [`REVOKED_PREFIX`] from time to time.
 pub(crate) const REVOKED: &str = "revoked";
 
-/// The client that may not have [`PRIVATE_TOPIC`].
+/// The client that may not receive [`PRIVATE_TOPIC`].
 pub(crate) const LIMITED: &str = "limited";
 
-/// A topic that [`LIMITED`] may not have, although it subscribes to it.
+/// A topic that [`LIMITED`] subscribes to but may not receive.
 pub(crate) const PRIVATE_TOPIC: &str = "t/0/1";
 
-/// The client that loses its right to subscribe to [`SLEEPER_PREFIX`].
+/// The client that loses permission to subscribe to [`SLEEPER_PREFIX`].
 pub(crate) const SLEEPER: &str = "sleeper";
 
-/// What [`SLEEPER`] subscribes to.
+/// The prefix that [`SLEEPER`] subscribes to.
 pub(crate) const SLEEPER_PREFIX: &str = "t/1/";
 
-/// How often is looked whether a change has come through.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(50);
 
-/// How long a node that lets nobody in has for the clients that it had.
+/// The time for a node that has stopped serving to disconnect its clients.
 const CLOSED: Duration = Duration::from_secs(1);
 
-/// Whether the policy lets a client have messages of this topic.
+/// Whether the policy allows a client to receive this topic.
 pub(crate) fn may_receive(client: &str, topic: &str) -> bool {
     !(client == LIMITED && topic == PRIVATE_TOPIC)
 }
@@ -71,7 +71,7 @@ fn subscribing(is_allowed: bool) -> Record {
     role(SLEEPER, AclType::SubscribePattern, &format!("{SLEEPER_PREFIX}#"), is_allowed)
 }
 
-/// Everybody may do everything, but for what this module's constants say.
+/// A policy that allows everything, with the exceptions in this module's constants.
 fn records() -> Vec<Record> {
     let default_access = DefaultAccess {
         publish_client_send: true,
@@ -94,7 +94,7 @@ fn records() -> Vec<Record> {
     ]
 }
 
-/// Commits records as the operator does, by whatever node and at any feature level.
+/// Commits records as the operator does, through any node and at any feature level.
 async fn sync(cluster: &Cluster, upserts: &[Record]) -> Revision {
     loop {
         for node in cluster.nodes() {
@@ -114,9 +114,9 @@ async fn change(cluster: &Cluster, record: Record) {
     commit(cluster, &Edit::new(Owner::Operator).put(record)).await;
 }
 
-/// Commits an edit, and believes the members that confirm it. The invariants check their word.
+/// Commits an edit and trusts the members' confirmations, which the invariants verify.
 pub(crate) async fn commit(cluster: &Cluster, edit: &Edit) {
-    // Otherwise a node could go past the revision that is waited for.
+    // Otherwise a node could skip the awaited revision.
     let _turn = cluster.editing.lock().await;
     loop {
         for node in cluster.nodes() {
@@ -137,7 +137,7 @@ pub(crate) async fn commit(cluster: &Cluster, edit: &Edit) {
     }
 }
 
-/// Waits until every node that serves clients holds them to the revision.
+/// Waits until every serving node enforces the revision.
 async fn enforced(cluster: &Cluster, revision: Revision, confirmed: &[NodeId]) {
     let mut since = std::collections::BTreeMap::new();
     loop {
@@ -163,7 +163,7 @@ pub(crate) async fn establish(cluster: &Cluster) {
     enforced(cluster, revision, &[]).await;
 }
 
-/// Lets everybody read the past of streams.
+/// Allows all clients to replay streams.
 pub(crate) async fn allow_replay(cluster: &Cluster) {
     let roles = vec![RoleAssignment::new("replay")];
     let group = Record::Group(Group { name: "everybody".to_owned(), roles, ..Group::default() });
@@ -171,7 +171,7 @@ pub(crate) async fn allow_replay(cluster: &Cluster) {
     enforced(cluster, revision, &[]).await;
 }
 
-/// Removes one right for good. Then it revokes and grants another, again and again.
+/// Removes one permission permanently, then repeatedly revokes and grants another.
 pub(crate) async fn keep_changing(cluster: Cluster, mut random: Random) {
     sleep(random.millis(1500, 5000)).await;
     change(&cluster, subscribing(false)).await;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-/// One process of a node: it ends once, and nothing that is left of it reaches anybody after that.
+/// The lifetime of a node's process. After it exits, its remaining tasks have no visible effects.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ProcessState(Arc<Inner>);
 
@@ -28,14 +28,14 @@ impl ProcessState {
     /// Waits until the process ends. Cancel-safe.
     pub(crate) async fn ended(&self) {
         let mut ended = std::pin::pin!(self.0.ended.notified());
-        // Registered before the look, so that no end is missed.
+        // Register before checking, so that the notification is not missed.
         ended.as_mut().enable();
         if !self.is_over() {
             ended.await;
         }
     }
 
-    /// Does the work until the process ends.
+    /// Runs `work` until the process exits.
     pub(crate) async fn during(&self, work: impl Future<Output = ()>) {
         tokio::select! {
             biased;

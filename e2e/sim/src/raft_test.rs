@@ -123,7 +123,7 @@ fn a_leader_that_starts_again_at_once_leads_in_a_later_term() {
     });
 }
 
-/// Three voters, each with a copy of the state that counts.
+/// Starts three voters, each with confirmed state.
 async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
     let (cluster, nodes) = brokers(3).await;
     found(&nodes[0]).await;
@@ -139,7 +139,7 @@ fn counts(cluster: &Cluster, place: usize) -> bool {
     cluster.node(place).is_some_and(|node| node.meta.state().is_confirmed_at(now))
 }
 
-/// How long a committed entry is waited for at the first broker.
+/// Measures how long the first broker waits for a committed entry to be applied everywhere.
 async fn applied_everywhere(cluster: &Cluster, nodes: &[Arc<Node>]) -> Duration {
     let now = cluster.place(0, |place| place.clock).now();
     let proposed = nodes[0].meta.propose_sessions(now, Bytes::new()).await.unwrap();
@@ -204,7 +204,7 @@ fn a_broker_has_a_snapshot_when_what_it_covers_is_on_its_disk() {
         assert_eq!(leader.meta.status().role, RaftRole::Leader);
         sleep(Duration::from_secs(1)).await;
         let last = slow.meta.status().last_log_index;
-        // It still takes entries, and applies what the others have committed.
+        // It still receives entries, and applies those that the others have committed.
         slow.disk.hang();
         for _ in 0..400 {
             assert!(leader.meta.propose(&command()).await.is_ok());
@@ -247,8 +247,8 @@ fn a_broker_whose_leader_is_cut_off_with_it_serves_no_longer() {
     });
 }
 
-/// Longest that a leader's next entry waits from the beginning of the one before, and the longest
-/// fsync of a disk here.
+/// The leader's longest batching delay from the start of the previous entry, and the longest
+/// simulated fsync.
 const TICK: Duration = Duration::from_millis(5);
 
 #[test]
@@ -261,7 +261,7 @@ fn a_busy_leader_puts_what_comes_within_its_tick_into_one_entry() {
         for _ in 0..20 {
             sleep(Duration::from_secs(1)).await;
             let since = elapsed();
-            // Queued at once, all of them.
+            // All proposals are queued at once.
             let burst: Vec<_> = (0..20).map(|_| meta.propose(&command())).collect();
             for proposed in burst {
                 proposed.await.unwrap();
@@ -290,7 +290,7 @@ fn what_nobody_waits_for_shares_the_log_entry_of_what_comes_next() {
         sleep(Duration::from_millis(3)).await;
         let next = meta.propose(&command()).await.unwrap();
         assert_eq!(later.await.unwrap().log_index, next.log_index);
-        // Where nothing comes, it goes alone.
+        // Without other proposals, it is committed on its own.
         assert!(meta.propose_operations(now, Bytes::new(), CommitLevel::Later).await.is_ok());
     });
 }

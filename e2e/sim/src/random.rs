@@ -7,13 +7,13 @@ use std::time::Duration;
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// A sequence of its own for each seed and purpose.
+    /// Creates an independent sequence for each seed and purpose.
     pub(crate) fn new(seed: u64, purpose: &str) -> Self {
         let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         Self(purpose.bytes().fold(0xcbf2_9ce4_8422_2325 ^ seed, fold))
     }
 
-    /// Any number.
+    /// The next random number.
     pub(crate) fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -27,17 +27,17 @@ impl Random {
         self.number() % end.max(1)
     }
 
-    /// A place in a list of this length.
+    /// A random index below `length`.
     pub(crate) fn place(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
 
-    /// Whether something of this probability happens, in percent.
+    /// Returns true with this probability in percent.
     pub(crate) fn percent(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// Milliseconds from `least` to below `most`, in steps of a microsecond.
+    /// A duration in `least..most` milliseconds, with microsecond resolution.
     pub(crate) fn millis(&mut self, least: u64, most: u64) -> Duration {
         Duration::from_micros(least * 1000 + self.below((most - least) * 1000))
     }

@@ -17,35 +17,32 @@ use crate::random::Random;
 /// Topics of retained messages.
 pub(crate) const RETAINED_PREFIX: &str = "retained/";
 
-/// The identifier that two clients fight for.
+/// The client ID that two clients compete for.
 const WANDERER: &str = "wanderer";
 
-/// Publishers of ordinary messages.
 const PUBLISHERS: usize = 2;
 
 /// The client whose session expires.
 const BRIEF: &str = "brief";
 
-/// Its Session Expiry Interval: more than clocks differ.
+/// Its Session Expiry Interval, which exceeds the clock skew.
 const BRIEF_SECONDS: u32 = 15;
 
-/// Clients that come while harm is done begin with this.
+/// The client ID prefix of clients that first connect during faults.
 const LATE: &str = "late-";
 
-/// What they subscribe to, each.
+/// Each late client's subscriptions.
 const LATE_PREFIXES: [&[&str]; 5] =
     [&["late/0/"], &["late/1/"], &["late/2/"], &["late/3/"], &["late/4/"]];
 
-/// Clients that subscribe, listen for a while and leave, without a durable session, begin with this.
+/// The client ID prefix of short-lived subscribers without durable sessions.
 const LIVE: &str = "live-";
 
-/// How many of them there are.
 const LIVE_CLIENTS: usize = 2;
 
-/// Clients that subscribe to retained topics again and again begin with this.
+/// The client ID prefix of clients that repeatedly subscribe to retained topics.
 const WATCHER: &str = "watcher-";
 
-/// How many of them there are.
 const WATCHERS: usize = 3;
 
 /// Whether a client's session outlives its connections.
@@ -54,13 +51,12 @@ pub(crate) fn is_durable(client: &str) -> bool {
         && !["reader-", LIVE, WATCHER].iter().any(|prefix| client.starts_with(prefix))
 }
 
-/// Whether a client has come while harm was done.
+/// Whether a client first connected during faults.
 pub(crate) fn is_late(client: &str) -> bool {
     client.starts_with(LATE)
 }
 
-/// Starts the clients with durable sessions that subscribe: to everything, to some of it, and as one
-/// that may not have all of that.
+/// Starts the durable subscribers: one to all topics, one to some, and one restricted by an ACL.
 pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     let most: &[&str] = &["t/", RETAINED_PREFIX, DENIED_PREFIX, REVOKED_PREFIX];
     let plans: [(&str, &'static [&'static str], QoS, u32); 4] = [
@@ -77,8 +73,8 @@ pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers:
     spawn(oversleep(cluster.clone(), Random::new(random.number(), "sleeper"), numbers.clone()));
 }
 
-/// Starts clients that come while harm is done: new durable sessions, each with a Subscription to
-/// what nobody else has subscribed to, and sessions without durability.
+/// Starts the clients that connect during faults: clean sessions, and new durable sessions with
+/// filters that no other client uses.
 fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     for (number, prefixes) in LATE_PREFIXES.iter().enumerate() {
         let client: Client = format!("{LATE}{number}").into();
@@ -99,7 +95,7 @@ fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     }
 }
 
-/// Starts all others.
+/// Starts the publishers and the remaining clients.
 pub(crate) fn start_publishers(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     let topic = |name: String, qos, is_retained| Topic { name: name.into(), qos, is_retained };
     let mut plans: Vec<PublisherPlan> = (0..PUBLISHERS)
@@ -126,7 +122,7 @@ pub(crate) fn start_publishers(cluster: &Cluster, random: &mut Random, numbers: 
         topics: (0..3)
             .map(|number| topic(format!("{RETAINED_PREFIX}{number}"), QoS::AtLeastOnce, true))
             .collect(),
-        // The next value is sent when the one before is known to be there, or known to be lost.
+        // Each value is sent only once the previous one's outcome is known.
         window: 1,
         pause: 400,
         leaves_percent: 0,

@@ -11,14 +11,14 @@ use broker_core::router::Message;
 use crate::disk::SimSnapshots;
 use crate::random::Random;
 
-/// Few bytes, so that every run has many segments and compacts some.
+/// Small, so that every run has many segments and compacts some.
 const SEGMENT_BYTES: u64 = 1_500;
 const CACHED_BYTES_MAX: u64 = 2_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct File {
     pub(crate) bytes: Vec<u8>,
-    /// So many of them are safe.
+    /// The length of the synced prefix.
     synced: usize,
 }
 
@@ -74,7 +74,7 @@ impl SegmentFiles for SimSnapshots {
     }
 }
 
-/// The product's store, without its thread.
+/// The real message store, without its thread.
 #[derive(Debug, Clone)]
 pub(crate) struct SimMessages {
     access: SimSnapshots,

@@ -90,7 +90,7 @@ impl Node {
         self.state.apply(self.applied, &entry(self.applied)).unwrap();
     }
 
-    /// Entries go on while the snapshot is made.
+    /// Takes a snapshot while further entries are applied.
     fn snapshot(&mut self) -> io::Result<SnapshotContent> {
         let (copy, moment) = (self.state.snapshot(), self.segments.moment());
         let file = self.access.begin(GroupId::META, &[self.applied as u8]).unwrap();
@@ -114,7 +114,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes the last snapshot of a peer, and counts the bytes of segments that came.
+    /// Installs a peer's last snapshot, and counts the transferred segment bytes.
     fn join(&mut self, peer: &SnapshotContent, came: &mut u64) -> io::Result<()> {
         for listed in peer.segments.iter() {
             let mut offset = self.segments.receive(listed.id, 0, &[])?;
@@ -166,7 +166,7 @@ fn finished(disk: &Disk) -> Node {
     node
 }
 
-/// Ends `work` at its first write, then at its second, and so on. Gives the number of writes.
+/// Crashes `work` at each of its writes in turn. Returns the number of writes.
 fn crash_at_every_write(work: impl Fn(&Disk) -> io::Result<()>) -> u64 {
     let is_undisturbed = |writes: &u64| {
         let disk = disk(*writes);
@@ -235,7 +235,7 @@ fn a_full_disk_at_any_write_loses_nothing_and_only_a_failed_sync_is_final() {
     assert!((1..25).contains(&finals), "{finals}");
 }
 
-/// How often the segments have this text.
+/// Counts the occurrences of `text` in the segments.
 fn copies(disk: &Disk, text: &str) -> usize {
     let count = |bytes: &[u8]| String::from_utf8_lossy(bytes).matches(text).count();
     disk.files(|files| files.values().map(|file| count(&file.bytes)).sum())

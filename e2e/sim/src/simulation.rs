@@ -18,53 +18,52 @@ use crate::node::keep_running;
 use crate::random::Random;
 use crate::{faults, feeds, invariant, liveness, membership, policy, scenario, schemas, streams};
 
-/// How many brokers a cluster has, by its seed: more than three are three voters, and others.
+/// Cluster sizes, chosen by seed. Brokers beyond the three voters are learners.
 const BROKERS: [usize; 6] = [3, 3, 3, 4, 4, 5];
 
-/// How long harm is done.
+/// The duration of fault injection.
 const HARM: Duration = Duration::from_secs(25);
 
-/// How long publishers go on when it is over.
+/// How long publishers continue after the faults.
 const AFTER: Duration = Duration::from_secs(2);
 
-/// In so many of a hundred simulations sessions are in memory.
+/// The percentage of simulations with in-memory sessions.
 const IN_MEMORY_PERCENT: u64 = 25;
 
-/// In so many of a hundred simulations a session's end is waited for: that takes its time.
+/// The percentage of simulations that wait for a session to expire, which is slow.
 const LEAVES_PERCENT: u64 = 25;
 
-/// One of so many seeds has feeds, unless its sessions are in memory.
+/// One in this many seeds has feeds, unless its sessions are in memory.
 const FEEDS_EVERY: u64 = 4;
 
 /// Of every sixteen seeds, these have streams, unless their sessions are in memory. They take about
 /// twice as long.
 const STREAMS_AT: [u64; 2] = [2, 3];
 
-/// One of so many seeds has devices whose wills are checked.
+/// One in this many seeds checks wills.
 const PRESENCE_EVERY: u64 = 3;
 
-/// One of so many seeds has steps so short that its few sessions need slices, as a fleet does.
+/// One in this many seeds uses tiny batches, so that a few sessions exercise batching.
 const SLICED_EVERY: u64 = 5;
 
 /// Of every eight seeds, these have schemas.
 const SCHEMAS_AT: [u64; 3] = [5, 6, 7];
 
-/// What came of a simulation.
+/// The result of a simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// What was found wrong first, with the invariant's name; `None` when all is well.
+    /// The first violation, with the invariant's name.
     pub violation: Option<String>,
-    /// What happened, one event a line, with its virtual time in seconds.
+    /// One event per line, with its virtual time in seconds.
     pub trace: String,
-    /// A hash over the trace and over all that has come through the network. Two runs of a seed
-    /// that differ in anything differ in it.
+    /// A hash of the trace and all network traffic, which detects any non-determinism.
     pub hash: u64,
-    /// What it has seen, and how often.
+    /// The coverage counters.
     pub counts: Counts,
 }
 
 thread_local! {
-    /// What panicked in a task of this thread: the runtime catches it.
+    /// The message of a task panic on this thread, which the runtime would otherwise swallow.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 

@@ -12,7 +12,7 @@ use crate::environment::{sleep, spawn};
 use crate::liveness::within;
 use crate::policy;
 
-/// What the streams keep. Sessions want the first from the start, and the second only later.
+/// The streams' topic prefixes. Sessions subscribe to the first from the start, the second later.
 pub(crate) const PREFIXES: [&str; 2] = ["t/", "late/0/"];
 
 /// A few seconds of messages.
@@ -37,7 +37,7 @@ pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Op
     missing
 }
 
-/// Reads each broker's copy from the first message, and waits for all readers; what is wrong then.
+/// Replays each broker's replica from the start, waits for all readers, and returns any violation.
 pub(crate) async fn rest(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
     for place in 0..cluster.size() {
         let reader = Replayer::new(cluster, Role::Resuming, Role::CAST.len() + place, seed);

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use broker_sim::{Count, Counts, Report, run};
 
-/// The first seeds together switch on every feature.
+/// Together, these first seeds enable every feature.
 const SEEDS: u64 = 8;
 const FURTHER_SEEDS: u64 = 2;
 
@@ -14,7 +14,7 @@ fn run_once(seed: u64) -> &'static Report {
     REPORTS[seed as usize].get_or_init(|| run(seed))
 }
 
-/// Runs seeds; gives what they have seen.
+/// Runs the seeds, and returns their counters.
 fn nothing_is_wrong(seeds: std::ops::Range<u64>) -> Counts {
     let mut counts = Counts::default();
     for seed in seeds {
@@ -73,9 +73,9 @@ fn nothing_is_wrong_under_further_seeds() {
     nothing_is_wrong(1 + SEEDS..1 + SEEDS + FURTHER_SEEDS);
 }
 
-/// Each of these showed a bug once: proposals out of order (2, 5), a change of voters left half done
-/// (17, 25), a leader that came back in its term without what it had sent (81, 114), a message
-/// acknowledged where a new Subscription was not known yet (20, 28).
+/// Regression seeds: reordered proposals (2, 5), an incomplete membership change (17, 25), a leader
+/// that restarted in its term without the entries it had sent (81, 114), and a message acknowledged
+/// before a new subscription had propagated (20, 28).
 #[test]
 fn nothing_is_wrong_under_seeds_that_have_shown_bugs() {
     for seed in [25, 28, 81, 114] {

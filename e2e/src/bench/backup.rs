@@ -90,7 +90,7 @@ where
     all.join_all().await.into_iter().collect()
 }
 
-/// Tries again, because the client gives a busy broker only five seconds.
+/// Retries, because the client's connect timeout is only five seconds.
 async fn connect(port: u16, client_id: &str, session_expiry_seconds: u32) -> Result<Device> {
     let who = Identity { client_id, login: None, session_expiry_seconds };
     let started = Instant::now();

@@ -14,7 +14,7 @@ use crate::tunnel::{Credentials, Tunnel};
 
 const TELEMETRY: &str = "fleet/pump-17/telemetry/pressure";
 
-/// Starts the quickstart, edits its rule again and again, and prints the times.
+/// Starts the quickstart, edits its ACL repeatedly, and prints the latencies.
 pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &BenchArgs) -> Result<()> {
     for n in 0..args.edits {
         let denied = n % 2 == 0;
         let now = if denied { text.replace("telemetry", "elsewhere") } else { text.clone() };
-        // As editors do: a new file in place of the old one.
+        // Replace the file by renaming, as editors do.
         std::fs::write(file.with_extension("tmp"), now)?;
         let edited = Instant::now();
         std::fs::rename(file.with_extension("tmp"), &file)?;

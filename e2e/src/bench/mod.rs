@@ -39,7 +39,7 @@ impl BenchArgs {
     }
 }
 
-/// Runs the parts that were asked for.
+/// Runs the selected parts.
 ///
 /// # Errors
 /// A broker or operator could not be started or did not become ready.
@@ -61,7 +61,7 @@ pub async fn run(args: BenchArgs) -> Result<bool> {
     Ok(true)
 }
 
-/// The value below which a share `q` (0..=1) of `sorted` lies; `sorted` is not empty.
+/// The quantile `q` (0..=1) of `sorted`, which must not be empty.
 fn quantile(sorted: &[f64], q: f64) -> f64 {
     sorted[((sorted.len() - 1) as f64 * q).round() as usize]
 }

@@ -41,7 +41,7 @@ impl Edit {
         (0..rounds).map(move |round| format!("device-{}-{round}", self as u8))
     }
 
-    /// Makes the edit, and says when.
+    /// Applies the edit, and returns its time.
     fn apply(self, up: &LocalUp, name: &str) -> Result<Instant> {
         match self {
             Self::Delete => {
@@ -123,10 +123,10 @@ fn user(name: &str, suspended: bool) -> Value {
         "spec": {"clusterRef": {"name": "fleet"}, "authentication": {"x509": {}}, "suspended": suspended}})
 }
 
-/// Puts a new file in place of the object's old one, as editors do, and says when.
+/// Replaces the object's file by renaming, as editors do, and returns the time.
 fn save(manifests: &Path, object: &Value) -> Result<Instant> {
     let file = manifests.join(object["metadata"]["name"].as_str().context("no name")?);
-    // Without the line end, the operator takes the file for half written and waits.
+    // Without a final newline, the operator treats the file as incomplete and waits.
     std::fs::write(file.with_extension("tmp"), format!("{object}\n"))?;
     let edited = Instant::now();
     std::fs::rename(file.with_extension("tmp"), file.with_extension("yaml"))?;

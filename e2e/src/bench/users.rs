@@ -13,14 +13,14 @@ use super::BenchArgs;
 use super::edits::copy;
 use crate::local::LocalUp;
 
-/// Without a write for so long, none is coming any more: the operator looks at everything again within this time.
+/// The operator reconciles everything within this time, so a longer silence means it has settled.
 const QUIET: Duration = Duration::from_secs(3);
-/// How often it is looked.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long the writes after a restart are waited for.
+/// The timeout for writes to stop after a restart.
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
-/// Starts with `count` users more than the quickstart has, restarts, and prints what it took.
+/// Adds `count` users to the quickstart, starts and restarts it, and prints the cost.
 pub(super) async fn run(args: &BenchArgs, count: usize) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (dir.path().join("manifests"), dir.path().join("state"));
@@ -65,7 +65,7 @@ fn many(count: usize) -> Result<String> {
     Ok(text)
 }
 
-/// The stamps once nothing was written for [`QUIET`], or when [`SETTLES_WITHIN`] is over.
+/// The modification times after [`QUIET`] without writes, or after [`SETTLES_WITHIN`].
 async fn settled(state: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let deadline = Instant::now() + SETTLES_WITHIN;
     let (mut found, mut since) = (stamps(state), Instant::now());
@@ -79,7 +79,7 @@ async fn settled(state: &Path) -> BTreeMap<PathBuf, SystemTime> {
     found
 }
 
-/// When each object's and each secret's file was written last.
+/// The modification time of each object and Secret file.
 fn stamps(state: &Path) -> BTreeMap<PathBuf, SystemTime> {
     let mut found = BTreeMap::new();
     let mut dirs = vec![state.join("objects"), state.join("secrets")];

@@ -10,7 +10,7 @@ use super::history::Event;
 use super::ownership::Ownership;
 use super::wills::Wills;
 
-/// What a publisher knows of a message.
+/// A message's outcome, as seen by its publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PublishOutcome {
     Open,
@@ -22,28 +22,29 @@ enum PublishOutcome {
 #[derive(Debug, Default)]
 struct Flow {
     qos: u8,
-    /// Whether the streams keep it.
+    /// Whether the streams store this flow.
     is_kept: bool,
     fates: Vec<PublishOutcome>,
-    /// The first message that was sent when all faults were over, once they are.
+    /// The first message sent after the last fault ended.
     ready_from: Option<usize>,
 }
 
 impl Flow {
-    /// Whether it has been served since all faults are over: an answer alone may be a refusal.
+    /// Whether a message was accepted, not merely answered, after the last fault.
     fn is_served(&self) -> bool {
         self.ready_from
             .is_none_or(|from| self.fates[from..].contains(&PublishOutcome::Acknowledged))
     }
 }
 
-/// A durable session, a rule, a bridge, or the members of a shared subscription together: what is acknowledged must reach it.
+/// A durable session, rule, bridge or shared subscription that must receive every acknowledged
+/// message.
 #[derive(Debug, Default)]
 struct Receiver {
     is_ordered: bool,
-    /// How often each message has come, by flow.
+    /// Delivery counts per message, by flow.
     received: BTreeMap<u32, Vec<u8>>,
-    /// The first message that it is owed, by flow.
+    /// The first message that it must receive, by flow.
     owed_from: BTreeMap<u32, u64>,
 }
 
@@ -61,28 +62,28 @@ pub(super) struct Counts {
     pub(super) acknowledged: u64,
     pub(super) refused: u64,
     pub(super) received: u64,
-    /// QoS 1 messages that came again, as they may.
+    /// QoS 1 duplicates, which are allowed.
     pub(super) repeated: u64,
     /// Messages at the targets of rules and bridges.
     pub(super) arrived: u64,
     pub(super) arrived_again: u64,
     pub(super) connections: u64,
-    /// Brokers that were alone for so long that they had to send their clients away.
+    /// Brokers that were isolated long enough to require fencing.
     pub(super) fenced: u64,
     /// Longest time between two acknowledgements, in microseconds.
     pub(super) longest_silence: u64,
 }
 
-/// Looks at one event after the other.
+/// Checks a history event by event.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     flows: BTreeMap<u32, Flow>,
     receivers: BTreeMap<String, Receiver>,
-    /// The receiver that a client stands for.
+    /// The receiver that each client belongs to.
     receiver_of: BTreeMap<String, String>,
-    /// The last message that came for the first time, by client and flow.
+    /// The last non-duplicate message, by client and flow.
     last: BTreeMap<(String, u32), u64>,
-    /// Clients that were let in before, so have a session.
+    /// Clients that have connected before, and so have a session.
     known: BTreeSet<String>,
     /// The flow and number of the message that each `${id}` stands for.
     message_of: BTreeMap<u64, (u32, u64)>,
@@ -99,10 +100,10 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    /// Takes what happened `at` so many microseconds.
+    /// Checks an event that occurred at `at` microseconds.
     ///
     /// # Errors
-    /// It may not happen: the rule and why.
+    /// The violated rule and the reason.
     pub(super) fn observe(&mut self, at: u64, event: &Event) -> Result<(), String> {
         self.ownership.observe(at, event)?;
         self.fencing.observe(at, event)?;
@@ -117,7 +118,7 @@ impl Checker {
                 }
             }
             Event::Subscribed { client, group } => {
-                // A member may be given what another one left, behind what it has got itself.
+                // A group member may receive another member's redelivered messages out of order.
                 self.subscribe(client, group.as_ref().unwrap_or(client), group.is_none());
             }
             Event::Integrated { route, is_ordered } => self.subscribe(route, route, *is_ordered),
@@ -130,7 +131,7 @@ impl Checker {
             Event::Sent { flow, number, qos, .. } => self.send(*flow, *number, *qos),
             Event::Acknowledged { flow, number, .. } => {
                 let silence = at - self.acknowledged_at.replace(at).unwrap_or(at);
-                // How long it takes when all is over is the checker's bound, not a silence.
+                // The final drain has its own deadline, and does not count as silence.
                 if !self.is_healed {
                     self.counts.longest_silence = self.counts.longest_silence.max(silence);
                 }
@@ -219,7 +220,7 @@ impl Checker {
         self.flows.get(&flow).is_some_and(|flow| flow.qos == 2)
     }
 
-    /// A unique key on `${id}` must drop the repetitions of a rule, and nothing else.
+    /// Checks that a unique key on `${id}` would drop exactly a rule's duplicates.
     fn identify(&mut self, id: u64, flow: u32, number: u64) -> Result<(), String> {
         let (key, message) = ((flow, number), name(flow, number));
         if let Some(other) = self.message_of.insert(id, key).filter(|other| *other != key) {
@@ -228,7 +229,7 @@ impl Checker {
                 name(other.0, other.1)
             ));
         }
-        // A publisher that repeats QoS 1 makes a new message.
+        // A QoS 1 retransmission is a new message.
         if self.is_qos2(flow)
             && let Some(other) = self.id_of.insert(key, id).filter(|other| *other != id)
         {
@@ -237,7 +238,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Notes a message at its receiver, and tells whether it came before.
+    /// Records a delivery, and returns whether it is a duplicate.
     fn count(&mut self, client: &str, flow: u32, number: u64) -> Result<bool, String> {
         let message = name(flow, number);
         if self.flows.get(&flow).is_none_or(|of| number >= of.fates.len() as u64) {
@@ -264,13 +265,13 @@ impl Checker {
         }
     }
 
-    /// Messages whose answer or arrival is still due. All that the streams owe counts as one.
+    /// Outstanding acknowledgements and deliveries. Those of all streams count as one.
     pub(super) fn due(&self) -> usize {
         let unread = usize::from(self.replays.verdict().is_err());
         self.unanswered().count() + self.undelivered().count() + self.wills.due().count() + unread
     }
 
-    /// Flows of which nothing was acknowledged that was sent when all faults were over.
+    /// Flows with no acknowledged message sent after the last fault.
     pub(super) fn unserved(&self) -> impl Iterator<Item = u32> {
         self.flows.iter().filter(|(_, flow)| !flow.is_served()).map(|(id, _)| *id)
     }
@@ -286,7 +287,7 @@ impl Checker {
         })
     }
 
-    /// What is acknowledged and has not come, with its QoS.
+    /// Acknowledged but undelivered messages, with their QoS.
     fn undelivered(&self) -> impl Iterator<Item = (&str, u32, u64, u8)> {
         self.receivers.iter().flat_map(move |(name, receiver)| {
             let acknowledged = self.of_fate(PublishOutcome::Acknowledged);

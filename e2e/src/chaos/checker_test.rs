@@ -29,13 +29,13 @@ fn alive(client: &str, connection: u64, seconds: u64) -> Event {
     Event::Alive { client: client.into(), connection, pinged_at: seconds * 1_000_000 }
 }
 
-/// The first thing that is wrong, where an event happens each second.
+/// The first violation, with the events one second apart.
 fn check(events: &[Event]) -> Option<String> {
     let mut checker = Checker::default();
     (0..).zip(events).find_map(|(second, event)| checker.observe(second * 1_000_000, event).err())
 }
 
-/// The rule that is broken.
+/// The violated rule.
 fn rule(events: &[Event]) -> String {
     let violation = check(events).unwrap_or_default();
     violation.split(':').next().unwrap_or_default().to_owned()
@@ -59,14 +59,14 @@ fn sound() -> Vec<Event> {
         received("s", 0, 1),
         received("s", 1, 0),
         received("m1", 1, 0),
-        // As QoS 1 may.
+        // QoS 1 allows duplicates.
         received("s", 0, 0),
         Event::Healed,
         Event::Ended,
     ]
 }
 
-/// A sound history without the events that are like one of `taken`.
+/// A valid history without the events in `taken`.
 fn sound_without(taken: &[Event]) -> Vec<Event> {
     sound().into_iter().filter(|event| !taken.contains(event)).collect()
 }
@@ -125,7 +125,7 @@ fn a_message_that_comes_first_after_a_later_one_is_found_and_a_repetition_is_non
     let early = [subscribed("s", None), sent(0, 0, 1), sent(0, 1, 1), received("s", 0, 1)];
     assert_eq!(rule(&[&early[..], &[received("s", 0, 0)]].concat()), "order");
     assert_eq!(check(&[&early[..], &[received("s", 0, 1)]].concat()), None);
-    // A member of a group may be given what another one has left.
+    // A group member may receive another member's redelivered messages out of order.
     let member = [subscribed("m", Some("g")), sent(0, 0, 1), sent(0, 1, 1), received("m", 0, 1)];
     assert_eq!(check(&[&member[..], &[received("m", 0, 0)]].concat()), None);
 }
@@ -148,7 +148,7 @@ fn a_flow_of_which_nothing_is_acknowledged_when_all_faults_are_over_is_found() {
     assert_eq!(after(&[sent(0, 1, 1), refused(0, 1)]), "liveness", "a refusal is no service");
     let served = [sent(0, 1, 1), refused(0, 1), sent(0, 2, 1), acknowledged(0, 2)];
     assert_eq!(after(&[&served[..], &[received("s", 0, 2)]].concat()), "");
-    // An answer to what was sent before tells nothing of what is sent now.
+    // Acknowledging an earlier message does not show that new ones are accepted.
     let mut late = before.to_vec();
     late[2] = Event::Ready;
     late.extend([acknowledged(0, 0), Event::Healed, Event::Ended]);

@@ -10,9 +10,9 @@ use super::fault::BROKERS;
 use super::network::is_left_over;
 use crate::subprocess::run;
 
-/// Room for logs, snapshots, and several times what the run keeps.
+/// Enough for logs, snapshots and several times the run's stored data.
 const DISK_MEBIBYTES: u32 = 512;
-/// What fills a disk.
+/// The name of the file that fills a disk.
 const FILLER: &str = "filler";
 
 /// The mounted disks; unmounted when dropped.
@@ -33,7 +33,7 @@ impl Disks {
     /// Mounts a disk for each broker below `dir`.
     ///
     /// # Errors
-    /// This user may not.
+    /// The user lacks permission to mount.
     pub(super) fn mount(dir: &Path) -> Result<Self> {
         let mut disks = Self(Vec::new());
         for node in 0..BROKERS {
@@ -52,14 +52,14 @@ impl Disks {
         self.0[node].join("data")
     }
 
-    /// Leaves no room on the disk of a broker.
+    /// Fills a broker's disk.
     ///
     /// # Errors
-    /// The file that fills it can't be written, for another reason than that.
+    /// A write fails for a reason other than a full disk.
     pub(super) fn fill(&self, node: usize) -> Result<()> {
         let path = self.0[node].join(FILLER);
         let mut file = File::create(&path).with_context(|| format!("{}", path.display()))?;
-        // The last bytes too.
+        // Smaller writes use up the last bytes.
         for chunk in [1 << 20, 4096, 1] {
             let zeros = vec![0; chunk];
             loop {
@@ -73,7 +73,7 @@ impl Disks {
         Ok(())
     }
 
-    /// There is room again.
+    /// Removes the filler file.
     ///
     /// # Errors
     /// The file can't be removed.
@@ -82,7 +82,7 @@ impl Disks {
     }
 }
 
-/// Unmounts and removes what a run left that was killed itself.
+/// Unmounts and removes the disks of killed runs.
 ///
 /// # Errors
 /// It can't be unmounted or removed.

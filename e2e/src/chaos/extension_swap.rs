@@ -19,7 +19,7 @@ use super::history::Event;
 
 /// Between two swaps, and between two attempts at one.
 const PACE: Duration = Duration::from_millis(700);
-/// How long a broker may take to answer, before the next one is asked.
+/// The request timeout before trying the next broker.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Every fourth call takes 120,000 fuel. So it leaves the worker, and quick calls must wait behind it.
@@ -48,7 +48,7 @@ pub(super) fn records(version: u64) -> Result<Vec<Record>> {
     Ok(records)
 }
 
-/// The thread that swaps. It ends when nothing new is published, or when this is dropped.
+/// The thread that swaps extension versions. It stops with the publishers, or when dropped.
 pub(super) struct Swapper {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,

@@ -16,10 +16,10 @@ pub(super) struct Versions {
 }
 
 impl Versions {
-    /// Takes the next event.
+    /// Checks the next event.
     ///
     /// # Errors
-    /// It may not happen: the rule and why.
+    /// The violated rule and the reason.
     pub(super) fn observe(&mut self, event: &Event) -> Result<(), String> {
         match (event, self.newest) {
             (Event::Swapping { version }, _) => self.newest = Some(*version),

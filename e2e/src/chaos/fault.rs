@@ -7,7 +7,6 @@ use clap::ValueEnum;
 
 use super::random::Random;
 
-/// Brokers of the cluster.
 pub(super) const BROKERS: usize = 3;
 
 /// A kind of fault.
@@ -34,40 +33,40 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether it needs a network of its own.
+    /// Whether the fault needs network namespaces.
     pub(super) const fn needs_network(self) -> bool {
         matches!(self, Self::Isolate | Self::CutOff | Self::Sever | Self::OneWay)
     }
 
-    /// Whether the broker that it hits reaches none of the others.
+    /// Whether the fault isolates its broker from all peers.
     pub(super) const fn parts(self) -> bool {
         matches!(self, Self::Isolate | Self::CutOff)
     }
 
-    /// Whether the leader may be chosen for it, whichever broker that is.
+    /// Whether the fault may target the current leader.
     const fn may_choose_leader(self) -> bool {
         !matches!(self, Self::KillAll | Self::DiskFull)
     }
 }
 
-/// One fault, before it is known which broker leads.
+/// A planned fault, before the leader is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) kind: Kind,
-    /// The broker that it hits, unless `hits_leader` and one leads.
+    /// The target broker, unless `hits_leader` is set and there is a leader.
     pub(super) node: usize,
     pub(super) hits_leader: bool,
-    /// How far the other broker of a pair is from the first: 1 or 2.
+    /// The ordinal offset of a pair's second broker: 1 or 2.
     pub(super) other: usize,
 }
 
-/// Faults that are there at the same time.
+/// Concurrent faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Round {
     pub(super) faults: Vec<Fault>,
     /// How long they last.
     pub(super) hold: Duration,
-    /// Whether the brokers are given the time to be ready again before the next round.
+    /// Whether to wait for the brokers to become ready before the next round.
     pub(super) settles: bool,
     /// Time without a fault after that.
     pub(super) pause: Duration,
@@ -96,7 +95,7 @@ impl Fault {
         (self.node + self.other) % BROKERS
     }
 
-    /// The brokers that are not well under it.
+    /// The affected brokers.
     pub(super) fn nodes(&self) -> Vec<usize> {
         match self.kind {
             Kind::KillAll => (0..BROKERS).collect(),
@@ -106,14 +105,14 @@ impl Fault {
     }
 }
 
-/// The rounds of a seed, with `count` faults in all, of the kinds that are allowed.
+/// Plans a seed's rounds, with a total of `count` faults of the allowed kinds.
 pub(super) fn plan(seed: u64, count: usize, kinds: &[Kind]) -> Vec<Round> {
     let mut random = Random::new(seed, 1);
     let (mut rounds, mut planned) = (Vec::new(), 0);
     while planned < count && !kinds.is_empty() {
         let first = draw(&mut random, kinds);
         let mut faults = vec![first];
-        // Where all brokers are dead nothing else can go wrong.
+        // A second fault has no effect when all brokers are killed.
         if planned + 1 < count && random.once_in(4) && first.kind != Kind::KillAll {
             let second = second(&mut random, kinds, first);
             faults.extend(Some(second).filter(|second| second.kind != Kind::KillAll));
@@ -129,7 +128,8 @@ pub(super) fn plan(seed: u64, count: usize, kinds: &[Kind]) -> Vec<Round> {
     rounds
 }
 
-/// From shorter than an election to much longer; for a minority also for longer than it may serve clients.
+/// A duration from below to far above an election. For a minority, it may also exceed the fencing
+/// timeout.
 fn hold(random: &mut Random, faults: &[Fault]) -> Duration {
     if faults.iter().any(|fault| fault.kind.parts()) && random.once_in(2) {
         return random.millis(12_000..14_000);
@@ -142,7 +142,7 @@ fn hold(random: &mut Random, faults: &[Fault]) -> Duration {
 }
 
 fn draw(random: &mut Random, kinds: &[Kind]) -> Fault {
-    // All at once is rarer: it leaves nothing to fail over to.
+    // Killing all brokers is less likely, because it does not exercise failover.
     let mut kind = kinds[random.below(kinds.len())];
     if kind == Kind::KillAll && !random.once_in(2) {
         kind = kinds[random.below(kinds.len())];
@@ -151,7 +151,7 @@ fn draw(random: &mut Random, kinds: &[Kind]) -> Fault {
     Fault { kind, node: random.below(BROKERS), hits_leader, other: 1 + random.below(BROKERS - 1) }
 }
 
-/// Another fault beside the first, on another broker.
+/// A concurrent fault on another broker.
 fn second(random: &mut Random, kinds: &[Kind], first: Fault) -> Fault {
     let mut fault = draw(random, kinds);
     fault.node = (first.node + 1 + random.below(BROKERS - 1)) % BROKERS;

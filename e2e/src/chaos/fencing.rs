@@ -5,24 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::history::Event;
 
-/// How long a broker may go on alone, in microseconds: it waits for five seconds for another leader, then sends all clients away.
+/// How long an isolated broker may serve, in microseconds. It waits five seconds for a leader, then
+/// disconnects all clients.
 const FENCED_WITHIN: u64 = 10_000_000;
 
-/// Who is alone, and what was sent to it too late.
+/// Tracks isolated brokers, and the messages sent to them after the fencing deadline.
 #[derive(Debug, Default)]
 pub(super) struct Fencing {
-    /// Since when, by broker.
+    /// When each broker became isolated.
     alone: BTreeMap<usize, u64>,
-    /// Where a client's connection leads.
+    /// The broker of each client connection.
     nodes: BTreeMap<(String, u64), usize>,
     /// Flow, number and broker of messages that were first sent to one that must be fenced.
     late: BTreeSet<(u32, u64, usize)>,
-    /// How often a broker was alone for so long that it had to be fenced.
+    /// The number of isolations long enough to require fencing.
     pub(super) fenced: u64,
 }
 
 impl Fencing {
-    /// Looks at an event.
+    /// Checks an event.
     ///
     /// # Errors
     /// A broker that must be fenced serves a client.
@@ -60,7 +61,7 @@ impl Fencing {
         Ok(())
     }
 
-    /// How long a broker has been alone at a time, where that is long enough.
+    /// How long a broker has been isolated at `at`, if that exceeds the fencing deadline.
     fn alone_for(&self, node: usize, at: u64) -> Option<u64> {
         let time = at.saturating_sub(*self.alone.get(&node)?);
         (time > FENCED_WITHIN).then_some(time)

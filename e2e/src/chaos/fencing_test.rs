@@ -1,7 +1,7 @@
 use super::checker::Checker;
 use super::history::Event;
 
-/// The broker that is alone, from second 10 on.
+/// The broker that is isolated from second 10.
 const ALONE: usize = 1;
 
 const fn parted() -> Event {
@@ -29,7 +29,7 @@ const fn acknowledged(number: u64, node: usize) -> Event {
     Event::Acknowledged { flow: 0, number, node }
 }
 
-/// Whether this rule is broken first, by events at their seconds.
+/// Whether fencing is the first rule violated. Event times are in seconds.
 fn is_broken(events: &[(u64, Event)]) -> bool {
     let mut checker = Checker::default();
     let mut observe =

@@ -11,20 +11,20 @@ use serde::{Deserialize, Serialize};
 
 use super::checker::Checker;
 
-/// Something that a client or the one who makes faults has seen or done.
+/// An event recorded by a client or the fault injector.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(super) enum Event {
-    /// A client was let in.
+    /// A client connected.
     Connected {
         client: String,
-        /// Number of the connection among those of the client.
+        /// The client's connection number.
         connection: u64,
         node: usize,
-        /// Whether the broker knew the session, which never expires here.
+        /// CONNACK's Session Present flag. Sessions never expire in this test.
         is_session_present: bool,
     },
-    /// SUBACK: a durable session gets all that is sent from now on, alone or as a member of a group.
+    /// SUBACK: the durable session, or its group, must receive all messages sent from now on.
     Subscribed { client: String, group: Option<String> },
     /// A PUBLISH is about to be written for the first time, to this broker. A flow is one publisher's messages of one topic and QoS.
     Sent {
@@ -34,21 +34,21 @@ pub(super) enum Event {
         qos: u8,
         node: usize,
     },
-    /// PUBACK or PUBREC of this broker that says yes.
+    /// This broker accepted the message with PUBACK or PUBREC.
     Acknowledged {
         #[serde(alias = "stream")]
         flow: u32,
         number: u64,
         node: usize,
     },
-    /// PUBACK or PUBREC that says no; the message may arrive or not.
+    /// A PUBACK or PUBREC with an error. The message may still be delivered.
     Refused {
         #[serde(alias = "stream")]
         flow: u32,
         number: u64,
         code: u8,
     },
-    /// A PUBLISH has come, which is no repetition that the client's session knows of.
+    /// A PUBLISH arrived, and the client's session did not detect it as a duplicate.
     Received {
         client: String,
         #[serde(alias = "stream")]
@@ -70,33 +70,33 @@ pub(super) enum Event {
         number: u64,
         id: Option<u64>,
     },
-    /// The streams keep this flow, from its first message on.
+    /// The streams store this flow from its first message.
     Kept { flow: u32 },
-    /// A reader of a stream begins. Its name tells its role.
+    /// A stream reader started. Its name encodes its role.
     Reads { reader: String },
-    /// It has a message, and was told that it has missed so many before it.
+    /// A stream reader received a message, with a reported gap of `missed` messages before it.
     Read { reader: String, id: u64, missed: u64, flow: u32, number: u64 },
-    /// A device that never comes back was let in with a will.
+    /// A device connected with a will, and will never reconnect.
     WillOwed { device: u64 },
     /// That will has reached a durable session.
     WillArrived { device: u64 },
-    /// PINGRESP has come to a PINGREQ that was written at `pinged_at`, in microseconds from the start.
+    /// PINGRESP arrived for a PINGREQ sent at `pinged_at` microseconds since the start.
     Alive { client: String, connection: u64, pinged_at: u64 },
-    /// A fault is about to begin that these brokers suffer from.
+    /// A fault is about to affect these brokers.
     FaultBegan { fault: usize, nodes: Vec<usize>, what: String },
     /// That fault is about to fill a disk.
     DiskFills { fault: usize },
     /// A fault is over.
     FaultEnded { fault: usize },
-    /// A broker reaches none of the others any more.
+    /// A broker is isolated from all peers.
     Parted { node: usize },
-    /// It is about to reach them again.
+    /// A broker's isolation is about to end.
     Rejoining { node: usize },
     /// There are no more faults and all brokers are ready; publishers go on for a while.
     Ready,
-    /// Nothing new is sent.
+    /// Publishers stop sending new messages.
     Healed,
-    /// Everything was answered and has arrived, or the time for that is over.
+    /// All responses and deliveries have arrived, or the wait timed out.
     Ended,
 }
 
@@ -109,7 +109,7 @@ struct Line {
     event: Event,
 }
 
-/// Where everybody writes to.
+/// The event log shared by all threads.
 #[derive(Debug)]
 pub(super) struct History {
     started: Instant,
@@ -124,10 +124,10 @@ struct Inner {
 }
 
 impl History {
-    /// A new file.
+    /// Creates the history file.
     ///
     /// # Errors
-    /// It can't be made.
+    /// The file can't be created.
     pub(super) fn create(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("create {}", path.display()))?;
         let file = BufWriter::new(file);
@@ -140,7 +140,7 @@ impl History {
         at.saturating_duration_since(self.started).as_micros() as u64
     }
 
-    /// Writes down what happens now.
+    /// Records an event.
     pub(super) fn record(&self, event: Event) {
         let mut inner = self.lock();
         let at = self.micros(Instant::now());
@@ -155,31 +155,31 @@ impl History {
         }
     }
 
-    /// Notes what is wrong that the checker does not see.
+    /// Records a violation that the checker does not cover.
     pub(super) fn violate(&self, what: String) {
         self.lock().violate(what);
     }
 
-    /// The first thing that was wrong.
+    /// The first violation.
     pub(super) fn violation(&self) -> Option<String> {
         self.lock().violation.clone()
     }
 
-    /// What the checker says, for as long as `look` takes.
+    /// Calls `look` with the locked checker.
     pub(super) fn look<T>(&self, look: impl FnOnce(&Checker) -> T) -> T {
         look(&self.lock().checker)
     }
 
-    /// Writes out what is still in memory.
+    /// Flushes buffered events.
     ///
     /// # Errors
-    /// The disk does not take it.
+    /// The write fails.
     pub(super) fn flush(&self) -> Result<()> {
         self.lock().file.flush().context("write the history")
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Who panicked says so itself; what is written so far counts.
+        // The panicking thread reports itself, and the events so far remain valid.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -190,7 +190,7 @@ impl Inner {
     }
 }
 
-/// Reads a file again; the checker that has seen it, and the first thing that was wrong.
+/// Replays a history file. Returns the checker and the first violation.
 ///
 /// # Errors
 /// It can't be read, or is not a history.

@@ -14,25 +14,24 @@ use super::network::Network;
 
 /// How long a broker may take to end after SIGTERM.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-/// The signal's number.
 const SIGTERM: i32 = 15;
-/// How long a broker is asked whether it leads: one that is stopped does not answer.
+/// The timeout of a leader query, which a stopped broker never answers.
 const LEADS_WITHIN: Duration = Duration::from_millis(300);
 
-/// The cluster and what lies below it. The order is that in which they are taken down.
+/// The cluster and its infrastructure. The fields are in drop order.
 pub(super) struct Injector {
     pub(super) brokers: Brokers,
     disks: Option<Disks>,
     network: Option<Network>,
 }
 
-/// What this machine can't do, so is left out, in words.
+/// Descriptions of the faults that are skipped because the host does not support them.
 pub(super) type LeftOut = Vec<String>;
 
-/// Says what is left out.
+/// Reports the skipped faults.
 ///
 /// # Errors
-/// Nothing may be: `is_all_required`.
+/// A fault is skipped although `is_all_required` is set.
 pub(super) fn accept(left_out: &[String], is_all_required: bool) -> Result<()> {
     ensure!(
         left_out.is_empty() || !is_all_required,
@@ -45,7 +44,7 @@ pub(super) fn accept(left_out: &[String], is_all_required: bool) -> Result<()> {
     Ok(())
 }
 
-/// What the cluster stands on.
+/// The cluster's network namespaces and disks.
 pub(super) struct Infrastructure {
     network: Option<Network>,
     disks: Option<Disks>,
@@ -53,7 +52,7 @@ pub(super) struct Infrastructure {
 }
 
 impl Infrastructure {
-    /// Makes namespaces, unless `is_loopback`, and disks where they are `wanted`.
+    /// Creates namespaces unless `is_loopback`, and disks if `wants_disks`.
     pub(super) fn prepare(dir: &Path, is_loopback: bool, wants_disks: bool) -> Self {
         let mut left_out = LeftOut::new();
         let made = || super::network::remove_leftovers().and_then(|()| Network::create());
@@ -73,7 +72,7 @@ impl Infrastructure {
         Self { network, disks, left_out }
     }
 
-    /// Whether a fault can be made here.
+    /// Whether this kind of fault can be injected.
     pub(super) const fn allows(&self, kind: Kind) -> bool {
         match kind {
             Kind::DiskFull => self.disks.is_some(),
@@ -113,7 +112,8 @@ impl Injector {
         self.network.as_ref().map_or(Ipv4Addr::LOCALHOST, Network::host)
     }
 
-    /// The fault with the broker that it hits: the one that leads, where that is wanted and one does. Not one that `taken` names.
+    /// Resolves the fault's target: the leader if requested and available, but no broker in
+    /// `taken`.
     pub(super) fn aim(&self, mut fault: Fault, taken: &[usize]) -> Fault {
         if fault.hits_leader
             && let Some(leader) = self.brokers.leader(LEADS_WITHIN)
@@ -126,10 +126,10 @@ impl Injector {
         fault
     }
 
-    /// Makes a fault.
+    /// Injects a fault.
     ///
     /// # Errors
-    /// It can't be made; or a broker does not end as it should.
+    /// Injection fails, or a broker does not exit as expected.
     pub(super) fn begin(&mut self, fault: &Fault) -> Result<()> {
         let node = &mut self.brokers.nodes[fault.node];
         match fault.kind {
@@ -141,13 +141,13 @@ impl Injector {
                 self.brokers.nodes.iter_mut().for_each(|node| node.kill());
                 Ok(())
             }
-            // Another fault of this time may have killed it.
+            // A concurrent fault may have killed it.
             Kind::Stop if node.pid().is_none() => Ok(()),
             Kind::Stop => node.try_signal("STOP"),
             Kind::Terminate if node.pid().is_none() => Ok(()),
             Kind::Terminate => {
                 let status = node.terminate(ENDS_WITHIN)?;
-                // One that has just begun to start does not yet know what to do first.
+                // A broker that has just started has no signal handler yet.
                 let is_early = status.signal() == Some(SIGTERM);
                 ensure!(
                     status.success() || is_early,
@@ -178,7 +178,7 @@ impl Injector {
         Ok(())
     }
 
-    /// Ends a fault. Those of the network end together.
+    /// Ends a fault. All network faults end together.
     ///
     /// # Errors
     /// It can't be ended.
@@ -199,10 +199,10 @@ impl Injector {
         }
     }
 
-    /// The first broker that has ended though nobody ended it.
+    /// The first broker that exited unexpectedly.
     ///
     /// # Errors
-    /// The system does not say how a process has ended.
+    /// An exit status can't be read.
     pub(super) fn fallen(&mut self) -> Result<Option<String>> {
         for node in &mut self.brokers.nodes {
             if let Some(status) = node.exited() {

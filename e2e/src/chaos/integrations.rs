@@ -26,7 +26,7 @@ use super::history::{Event, History};
 /// Each rule's name, and whether it is ordered.
 const RULES: [(&str, bool); 2] = [("spread-rule", false), ("ordered-rule", true)];
 const BRIDGE: &str = "bridge";
-/// The flows that the streams keep: one of each QoS, of two publishers.
+/// The flows that the streams store: one per QoS, from two publishers.
 const KEPT: [u32; 2] = [0, 3];
 
 /// The targets. They stop when this is dropped.
@@ -36,7 +36,7 @@ pub(super) struct Targets {
     _web: Web,
 }
 
-/// What a rule selects.
+/// A rule's output row.
 #[derive(Deserialize)]
 struct Row {
     route: String,
@@ -45,10 +45,11 @@ struct Row {
 }
 
 impl Targets {
-    /// Starts the targets on `host`, and gives `cluster` its rules, its bridge, its streams and its extension.
+    /// Starts the targets on `host`, and adds the rules, bridge, streams and extension to
+    /// `cluster`.
     ///
     /// # Errors
-    /// The far broker or an integration does not start.
+    /// The remote broker or an integration does not start.
     pub(super) fn start(
         cluster: &Brokers,
         shared: &Arc<Shared>,
@@ -85,13 +86,13 @@ impl Targets {
 }
 
 fn note(request: &Request, history: &History) -> Result<()> {
-    // A broker that is killed leaves half a request.
+    // A killed broker may leave a truncated request.
     if request.headers.get("content-length") != Some(&request.body.len().to_string()) {
         return Ok(());
     }
     for Row { route, id, data } in serde_json::from_str::<Vec<Row>>(&request.body)? {
         let stamp = Stamp::read(&BASE64_STANDARD.decode(data)?).context("a short payload")?;
-        // The far broker gives each copy an id of its own.
+        // The remote broker assigns a new ID to each copy.
         let id = (route != BRIDGE).then_some(id);
         history.record(Event::Arrived { route, flow: stamp.publisher, number: stamp.sequence, id });
     }

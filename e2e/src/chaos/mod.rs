@@ -74,10 +74,10 @@ impl ChaosArgs {
     }
 }
 
-/// Runs it to its end, or until Ctrl-C or SIGTERM; whether nothing was wrong.
+/// Runs the test until it finishes, or until Ctrl-C or SIGTERM. Returns whether it passed.
 ///
 /// # Errors
-/// The cluster did not start, or a fault could not be made.
+/// The cluster did not start, or a fault could not be injected.
 pub async fn run(args: ChaosArgs) -> Result<bool> {
     let interrupted = Arc::<AtomicBool>::default();
     let noted = Arc::clone(&interrupted);

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, bail};
 use super::fault::BROKERS;
 use crate::subprocess::run;
 
-/// How the namespaces of all runs begin; then the process id follows.
+/// The prefix of namespace names, followed by the process ID.
 pub(super) const PREFIX: &str = "dunlin-chaos-";
-/// The test's own address ends so.
+/// The last octet of the test process's address.
 const HOST: u8 = 254;
 
 /// The namespaces; removed when dropped.
@@ -25,17 +25,17 @@ pub(super) struct Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for name in self.names() {
-            // With a namespace go its ends of the pairs, and so the other ends.
+            // Deleting a namespace also deletes both ends of its veth pairs.
             let _ = run("ip", &["netns", "del", &name]);
         }
     }
 }
 
 impl Network {
-    /// Makes the namespaces.
+    /// Creates the namespaces.
     ///
     /// # Errors
-    /// This user or this machine can't: why.
+    /// The user lacks permission, or the host lacks support.
     pub(super) fn create() -> Result<Self> {
         let id = std::process::id();
         let network = Self { run: format!("{PREFIX}{id}"), subnet: free_subnet(id)? };
@@ -49,7 +49,7 @@ impl Network {
         run("ip", &["netns", "add", bridge])?;
         run("ip", &["-n", bridge, "link", "add", "bridge", "type", "bridge"])?;
         run("ip", &["-n", bridge, "link", "set", "bridge", "up"])?;
-        // The name in this namespace is short: the system takes 15 bytes.
+        // Interface names are limited to 15 bytes.
         run(
             "ip",
             &["link", "add", outer, "type", "veth", "peer", "name", "host", "netns", bridge],
@@ -96,7 +96,7 @@ impl Network {
         format!("{}-{node}", self.run)
     }
 
-    /// Nothing of broker `from` reaches broker `to` any more.
+    /// Drops all traffic from broker `from` to broker `to`.
     ///
     /// # Errors
     /// nftables refuses it.
@@ -104,7 +104,7 @@ impl Network {
         self.nft(to, &format!("add element inet chaos unheard {{ {} }}", self.broker(from)))
     }
 
-    /// Nothing goes between this process and a broker any more.
+    /// Drops all traffic between this process and a broker.
     ///
     /// # Errors
     /// nftables refuses it.
@@ -119,7 +119,7 @@ impl Network {
         )
     }
 
-    /// Everything is heard again.
+    /// Removes all partitions.
     ///
     /// # Errors
     /// nftables refuses it.
@@ -148,7 +148,7 @@ impl Network {
     }
 }
 
-/// Addresses that nobody else uses here, of those that are set aside for measurements (RFC 2544).
+/// Finds an unused subnet in the benchmarking range (RFC 2544).
 fn free_subnet(id: u32) -> Result<[u8; 3]> {
     let first = (id % 250) as u8;
     for third in (first..250).chain(0..first) {
@@ -160,10 +160,10 @@ fn free_subnet(id: u32) -> Result<[u8; 3]> {
     bail!("all of 198.18.0.0/16 is in use on this machine")
 }
 
-/// Removes what a run left that was killed itself: it had no time to.
+/// Removes the namespaces of killed runs.
 ///
 /// # Errors
-/// There is no `ip` on this machine.
+/// `ip` is not installed.
 pub(super) fn remove_leftovers() -> Result<()> {
     let listed = run("ip", &["netns", "list"])?;
     let names = listed.lines().filter_map(|line| line.split_whitespace().next());

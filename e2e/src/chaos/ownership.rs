@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use super::history::Event;
 
-/// How long brokers must have been well for two live connections to be a fault, in microseconds: longer than a new arbiter takes to
-/// hear of all connections, and to have older ones closed.
+/// How long brokers must have been healthy for two live connections to be a violation, in
+/// microseconds: longer than a new arbiter needs to collect all claims and close older connections.
 const WELL: u64 = 5_000_000;
 
-/// A connection that was let in.
+/// An established connection.
 #[derive(Clone, Copy, Debug)]
 struct Connection {
     number: u64,
@@ -17,16 +17,16 @@ struct Connection {
     since: u64,
 }
 
-/// A fault, from when to when.
+/// A fault's time span.
 #[derive(Clone, Debug)]
 struct Span {
     nodes: Vec<usize>,
     began: u64,
-    /// While it lasts: `None`.
+    /// `None` while the fault is active.
     ended: Option<u64>,
 }
 
-/// Who was let in, and which brokers were well when.
+/// Tracks accepted connections and fault periods.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     connections: BTreeMap<String, Vec<Connection>>,
@@ -34,10 +34,10 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    /// Looks at an event.
+    /// Checks an event.
     ///
     /// # Errors
-    /// An older connection lives on.
+    /// An older connection survived a takeover.
     pub(super) fn observe(&mut self, at: u64, event: &Event) -> Result<(), String> {
         match event {
             Event::Connected { client, connection, node, .. } => {
@@ -85,7 +85,8 @@ impl Ownership {
         }
     }
 
-    /// Whether none of `nodes` had a fault in the time before `at`, and none began on any other, which may have led.
+    /// Whether `nodes` were fault-free shortly before `at`, and no fault began on another broker,
+    /// which may have been the leader.
     fn is_well(&self, nodes: &[usize], at: u64) -> bool {
         let since = at.saturating_sub(WELL);
         !self.faults.values().any(|fault| {

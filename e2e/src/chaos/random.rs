@@ -8,7 +8,7 @@ use std::time::Duration;
 pub(super) struct Random(u64);
 
 impl Random {
-    /// The draws of `seed`; those of another `purpose` have nothing to do with them.
+    /// Creates an independent sequence for each seed and purpose.
     pub(super) fn new(seed: u64, purpose: u64) -> Self {
         let mut random = Self(seed ^ purpose.wrapping_mul(0xA076_1D64_78BD_642F));
         random.next();
@@ -28,12 +28,12 @@ impl Random {
         (self.next() % bound.max(1) as u64) as usize
     }
 
-    /// Whether what happens once in `times` happens.
+    /// Returns true with a probability of one in `times`.
     pub(super) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
 
-    /// A time in the range, by milliseconds.
+    /// A random duration in this range of milliseconds.
     pub(super) fn millis(&mut self, range: Range<u64>) -> Duration {
         let length = range.end.saturating_sub(range.start).max(1);
         Duration::from_millis(range.start + self.next() % length)

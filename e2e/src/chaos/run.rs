@@ -15,32 +15,29 @@ use super::injector::{Infrastructure, Injector, accept};
 use super::integrations::Targets;
 use super::network::PREFIX;
 
-/// How long brokers may take to be ready when no fault is there.
+/// The readiness timeout when no fault is active.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Time without a fault at the start.
 const CALM: Duration = Duration::from_secs(1);
-/// How long it may take, after the last fault, until all is answered and has arrived.
+/// The deadline for all responses and deliveries after the last fault.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
-/// How long publishers go on after the last fault, at least.
+/// The minimum publishing time after the last fault.
 const SERVES_FOR: Duration = Duration::from_secs(2);
-/// Time after the last fault in which clients with several connections are still looked at.
+/// How long session takeovers are still checked after the last fault.
 const LOOK_FOR: Duration = Duration::from_secs(8);
-/// Between two looks at everything.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(50);
-/// Name of the history in the run's directory.
 const HISTORY: &str = "history.jsonl";
 
-/// A run under way.
 struct Run<'a> {
     injector: Injector,
     shared: Arc<Shared>,
     interrupted: &'a AtomicBool,
     started: Instant,
-    /// Number of the next fault.
     fault: usize,
 }
 
-/// Runs, or checks what has run; whether nothing was wrong.
+/// Runs the test, or checks a saved history. Returns whether it passed.
 pub(super) fn run(args: &ChaosArgs, interrupted: &AtomicBool) -> Result<bool> {
     if let Some(path) = &args.check {
         let (checker, violation) = read(path)?;
@@ -66,7 +63,7 @@ pub(super) fn run(args: &ChaosArgs, interrupted: &AtomicBool) -> Result<bool> {
     Ok(outcome?.unwrap_or(false))
 }
 
-/// The command that does the same.
+/// The command that reproduces this run.
 fn command(args: &ChaosArgs, seed: u64) -> String {
     let kinds = args.only.iter().filter_map(clap::ValueEnum::to_possible_value);
     let kinds: Vec<String> = kinds.map(|kind| kind.get_name().to_owned()).collect();
@@ -80,7 +77,7 @@ fn command(args: &ChaosArgs, seed: u64) -> String {
     )
 }
 
-/// Whether nothing was wrong; `None` when it was interrupted before it was over.
+/// Returns whether the run passed; `None` if it was interrupted.
 fn in_dir(
     args: &ChaosArgs,
     seed: u64,
@@ -146,7 +143,7 @@ impl Run<'_> {
         self.started.elapsed().as_secs_f64()
     }
 
-    /// Whether something ends the run before its time.
+    /// Whether the run must stop early.
     fn is_over(&self) -> bool {
         self.interrupted.load(Ordering::Relaxed) || self.shared.history.violation().is_some()
     }
@@ -169,7 +166,7 @@ impl Run<'_> {
             faults.push((self.begin(&fault, round.hold)?, fault));
         }
         self.wait(round.hold)?;
-        // Those of the network end together.
+        // All network faults end together.
         for (_, fault) in faults.iter().filter(|(_, fault)| fault.kind.parts()) {
             self.shared.history.record(Event::Rejoining { node: fault.node });
         }
@@ -217,7 +214,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits, and looks whether a broker ends by itself.
+    /// Waits, and checks for unexpected broker exits.
     fn wait(&mut self, time: Duration) -> Result<()> {
         let until = Instant::now() + time;
         while !self.is_over() {
@@ -239,7 +236,7 @@ impl Run<'_> {
         }
     }
 
-    /// When all faults are over, every publisher is served again: a refusal is an answer, and no service.
+    /// Checks that every publisher has a message accepted after the last fault.
     fn serve(&mut self) -> Result<()> {
         self.shared.history.record(Event::Ready);
         println!("{:7.1} s  all faults are over", self.seconds());
@@ -255,7 +252,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Then everything is answered and arrives.
+    /// Waits for all outstanding responses and deliveries.
     fn heal(&mut self) -> Result<()> {
         if self.is_over() {
             return Ok(());
@@ -285,7 +282,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A broker that panicked in a thread of its own says so in its log only.
+    /// Searches the logs for panics, since a panic in a background thread appears only there.
     fn panics(&self) {
         for node in &self.injector.brokers.nodes {
             let log = std::fs::read_to_string(&node.log).unwrap_or_default();

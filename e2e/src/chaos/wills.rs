@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::history::Event;
 
-/// How long a broker may take to see that its disk has room again, in microseconds.
+/// How long a broker may take to notice free disk space, in microseconds.
 const NOTICES_WITHIN: u64 = 5_000_000;
 
 /// The wills, by the numbers of their devices.

@@ -16,7 +16,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 const USER: i64 = 1_000_680_000;
 const TOPIC: &str = "kept/for/later";
 
-/// The broker reads its Secrets and writes its volume: a message for an absent session outlives the pod.
+/// Checks Secret and volume access: a message for an offline session survives a pod restart.
 pub(super) async fn keeps_a_message(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
     let outcome = check(&cluster, version).await.inspect_err(|_| diagnostics::print(&cluster));
@@ -49,7 +49,7 @@ async fn check(cluster: &Cluster, version: &str) -> Result<()> {
     Ok(())
 }
 
-/// kind assigns no user, so the pod template says what OpenShift would.
+/// kind assigns no UID, so the pod template sets one as OpenShift would.
 fn manifests(version: &str) -> Value {
     let object = |kind: &str, name: &str, spec: Value| json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": spec});
     let context = json!({"runAsUser": USER, "runAsGroup": 0, "fsGroup": USER});

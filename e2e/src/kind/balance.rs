@@ -23,7 +23,7 @@ pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<Idle
     Ok(crowd)
 }
 
-/// Waits until the operator has evened the clients out, and lets them go.
+/// Waits until the operator has rebalanced the clients, and disconnects them.
 pub(super) async fn evens_out(cluster: &Cluster, crowd: IdleClients, after: &str) -> Result<()> {
     let started = Instant::now();
     let is_even = async || crowd.spread(&rebalance(cluster, &["--dry-run"])?);

@@ -16,7 +16,7 @@ const NAMESPACE: &str = "pki";
 const BROKER: &str = "fleet-0";
 /// The name that the ACME server checks: that of a Service in front of cert-manager's solver.
 const PUBLIC_NAME: &str = "public.pki.svc.cluster.local";
-/// Where step-ca answers, unless `E2E_ACME_DIRECTORY` names another server.
+/// The step-ca URL, unless `E2E_ACME_DIRECTORY` overrides it.
 const ACME_DIRECTORY: &str = "https://step-ca.step-ca.svc/acme/acme/directory";
 const WITHIN: Duration = Duration::from_secs(240);
 
@@ -109,14 +109,14 @@ async fn create_cluster(cluster: &Cluster, version: &str) -> Result<()> {
     cluster.wait("mqttcluster", NAME, "Ready", WITHIN).await
 }
 
-/// The way to the only broker.
+/// Access to the only broker.
 struct Broker<'a> {
     cluster: &'a Cluster,
     /// The company's root.
     root: Vec<u8>,
 }
 
-/// A device with its way to the broker. A connection that is reset ends its forwarding, so each has its own.
+/// A device with its own tunnel and port-forward, since a connection reset ends a port-forward.
 type Connected = (Device, Tunnel, Forward);
 
 impl Broker<'_> {
@@ -174,7 +174,7 @@ async fn publish(device: &mut Device) -> Result<()> {
     Ok(())
 }
 
-/// Users of the cluster's CA and of the issuer connect. Nobody else with a certificate of that issuer does.
+/// Users of the cluster CA and of the issuer connect. The issuer's other certificates are rejected.
 async fn users(broker: &Broker<'_>) -> Result<()> {
     let (cluster, company) = (broker.cluster, json!({"name": "company"}));
     let arguments = "req -new -nodes -newkey rsa:2048 -subj /CN=gate -keyout /dev/stdout";
@@ -213,14 +213,14 @@ async fn users(broker: &Broker<'_>) -> Result<()> {
     Ok(())
 }
 
-/// cert-manager issues the ACME chain and the CA anew, while a device stays connected.
+/// cert-manager renews the ACME chain and the CA while a device stays connected.
 async fn renewals(broker: &Broker<'_>) -> Result<()> {
     let cluster = broker.cluster;
     let ordered =
         cluster.kubectl(&["get", "certificates", "-o", "jsonpath={.items[*].metadata.name}"])?;
     let acme =
         ordered.split(' ').find(|name| name.starts_with("fleet-server-")).context("no order")?;
-    // ACME tells no root, so this device trusts the intermediate.
+    // ACME provides no root, so this device trusts the intermediate.
     let trusted = cluster.secret(acme, "tls.crt")?;
     let (mut device, _tunnel, _forward) =
         broker.connect_by(PUBLIC_NAME, trusted, broker.pair("valve-mqtt")?).await?;

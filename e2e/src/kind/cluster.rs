@@ -35,7 +35,7 @@ pub struct Forward {
     _stdout: BufReader<ChildStdout>,
 }
 
-/// A device together with the tunnel and the forwarding it goes through.
+/// A device with its tunnel and port-forward.
 pub struct Connected {
     /// The client.
     pub device: Device,
@@ -44,7 +44,7 @@ pub struct Connected {
 }
 
 impl Forward {
-    /// Where the forwarding listens.
+    /// The local address of the port-forward.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -58,44 +58,44 @@ impl Cluster {
         Self { namespace: namespace.to_owned() }
     }
 
-    /// kubectl in the cluster's namespace.
+    /// Runs kubectl in the cluster's namespace.
     ///
     /// # Errors
-    /// What kubectl said.
+    /// kubectl fails.
     pub fn kubectl(&self, arguments: &[&str]) -> Result<String> {
         let mut all = vec!["--namespace", &self.namespace];
         all.extend(arguments);
         run("kubectl", &all)
     }
 
-    /// `kubectl apply -f -` with a manifest.
+    /// Runs `kubectl apply -f -` with a manifest.
     ///
     /// # Errors
-    /// What the API server said.
+    /// The API server rejects it.
     pub fn apply(&self, manifest: &str) -> Result<String> {
         run_with_input("kubectl", &["--namespace", &self.namespace, "apply", "-f", "-"], manifest)
     }
 
-    /// An object as JSON.
+    /// Fetches an object as JSON.
     ///
     /// # Errors
-    /// It isn't there.
+    /// The object does not exist.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.kubectl(&["get", kind, name, "-o", "json"])?)?)
     }
 
-    /// A merge patch of an object.
+    /// Applies a merge patch to an object.
     ///
     /// # Errors
-    /// What the API server said.
+    /// The API server rejects it.
     pub fn patch(&self, kind: &str, name: &str, patch: &Value) -> Result<()> {
         self.kubectl(&["patch", kind, name, "--type=merge", "-p", &patch.to_string()]).map(drop)
     }
 
-    /// Waits until a condition is `True` for the object's newest generation.
+    /// Waits until a condition is `True` for the object's latest generation.
     ///
     /// # Errors
-    /// It did not become true in time; the text holds the conditions seen last.
+    /// The wait times out. The error includes the last conditions.
     pub async fn wait(
         &self,
         kind: &str,
@@ -168,22 +168,22 @@ impl Cluster {
         [0, 1, 2].map(|ordinal| format!("{NAME}-{ordinal}"))
     }
 
-    /// Deletes the MqttCluster, and then the namespace. The operator takes its own away first: in a
-    /// namespace that goes it could not write any more.
+    /// Deletes the MqttCluster before the namespace, because the operator cannot write to a
+    /// terminating namespace during its cleanup.
     pub(super) fn remove(&self, name: &str) -> Result<()> {
         self.kubectl(&["delete", "mqttcluster", name, "--ignore-not-found", "--timeout=60s"])?;
         run("kubectl", &["delete", "namespace", &self.namespace, "--timeout=120s"]).map(drop)
     }
 
-    /// Forwards a port of loopback to a broker's pod.
+    /// Forwards a loopback port to a broker's pod.
     ///
     /// # Errors
-    /// kubectl could not.
+    /// kubectl fails.
     pub fn forward(&self, pod: &str) -> Result<Forward> {
         self.forward_to(&format!("pod/{pod}"), 8883)
     }
 
-    /// The same to any port of a pod or a Service, which is named as `service/NAME`.
+    /// Forwards to any port of a pod, or of a Service given as `service/NAME`.
     pub(super) fn forward_to(&self, target: &str, port: u16) -> Result<Forward> {
         let mut command = Command::new("kubectl");
         command.args(["--namespace", &self.namespace, "port-forward", target, &format!(":{port}")]);
@@ -199,7 +199,7 @@ impl Cluster {
         Ok(Forward { _process: child, address, _stdout: stdout })
     }
 
-    /// What `user`'s Secret gives a device: what to trust, and how to log in.
+    /// Reads the CA and the credentials from `user`'s Secret.
     ///
     /// # Errors
     /// The Secret is missing or incomplete.
@@ -217,12 +217,12 @@ impl Cluster {
     /// Connects as `user` to one broker's pod.
     ///
     /// # Errors
-    /// The broker refused, or the way to it is not there.
+    /// The broker is unreachable or rejects the connection.
     pub async fn device(&self, user: &str, client_id: &str, broker: &str) -> Result<Connected> {
         self.device_for(user, client_id, broker, 0).await
     }
 
-    /// The same; the session outlives the connection for so many seconds.
+    /// As [`Cluster::device`], with a session expiry in seconds.
     ///
     /// # Errors
     /// As [`Cluster::device`].
@@ -239,7 +239,7 @@ impl Cluster {
         Ok(Connected { _forward: Some(forward), ..connected })
     }
 
-    /// Connects as `user` to an address that leads to the cluster; the session outlives the connection for so many seconds.
+    /// Connects as `user` to a cluster address, with a session expiry in seconds.
     ///
     /// # Errors
     /// As [`Cluster::device`].

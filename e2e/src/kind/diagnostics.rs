@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::cluster::{Cluster, OPERATOR_NAMESPACE};
 use crate::subprocess::run;
 
-/// Prints them; a part that can't be had is named and left out.
+/// Prints diagnostics. Unavailable parts are reported and skipped.
 pub(super) fn print(cluster: &Cluster) {
     let iot = cluster.namespace.as_str();
     let all =
@@ -33,7 +33,7 @@ fn conditions(namespace: &str, kinds: &str) -> Result<String> {
     Ok(test_servers::summary(&serde_json::from_str(&run("kubectl", &arguments)?)?))
 }
 
-/// The last lines of every container, and of the one before it where it was started again.
+/// Prints the log tail of every container, and of its previous instance after a restart.
 fn logs(namespace: &str) {
     let pods = match pods(namespace) {
         Ok(pods) => pods,
@@ -59,7 +59,7 @@ fn has_restarted(pod: &Value) -> bool {
     containers.into_iter().flatten().any(|one| one["restartCount"].as_u64().is_some_and(|n| n > 0))
 }
 
-/// One call of kubectl; a node that is down may not hold up the rest.
+/// Runs kubectl once, without letting an unavailable node block the remaining sections.
 fn section(arguments: &[&str]) {
     println!("---- kubectl {}", arguments.join(" "));
     match run("kubectl", &[arguments, &["--request-timeout=20s"]].concat()) {

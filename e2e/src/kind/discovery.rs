@@ -10,13 +10,13 @@ use super::{diagnostics, streams};
 use crate::subprocess::{eventually, run};
 
 const NAMESPACE: &str = "peers";
-/// Another name than the quickstart's: nothing of one may be taken for the other's.
+/// Differs from the quickstart's name, so that the two clusters can't be confused.
 const NAME: &str = "shoal";
-/// What a broker says once the API server has answered.
+/// The log message after the first API server response.
 const SOURCE: &str = "discovered brokers through the Kubernetes API server";
 
-/// Three brokers become ready by EndpointSlices alone, and find one again that has a new address.
-/// A stream outlives that broker's death.
+/// Three brokers become ready using only EndpointSlices, and rediscover a broker whose address
+/// changes. A stream survives that broker's failure.
 pub(super) async fn by_endpoint_slices(version: &str) -> Result<()> {
     let cluster = Cluster::new(NAMESPACE);
     let outcome = found_and_found_again(&cluster, version)
@@ -77,11 +77,11 @@ fn manifests(version: &str) -> Value {
     ]})
 }
 
-/// The brokers' account may read EndpointSlices of its namespace, and neither anything else nor elsewhere.
+/// Checks that the brokers' ServiceAccount can read only its namespace's EndpointSlices.
 fn has_that_right_only(cluster: &Cluster) -> Result<()> {
     let account = format!("--as=system:serviceaccount:{NAMESPACE}:{NAME}");
     let may = |verb: &str, what: &str, namespace: &str| -> bool {
-        // It ends with an error where the answer is no.
+        // kubectl exits with an error if the answer is no.
         let question = ["auth", "can-i", verb, what, &account, "--namespace", namespace];
         run("kubectl", &question).is_ok_and(|answer| answer.trim() == "yes")
     };

@@ -12,10 +12,10 @@ use super::traffic::Traffic;
 use super::upgrade::listener;
 use crate::subprocess::{eventually, run};
 
-/// How long a client may be away.
+/// The Session Expiry Interval.
 const SESSION_SECONDS: u32 = 600;
 
-/// Publishing a rule change while a broker is away, and finding it enforced there when it is back.
+/// Adds an ACL while a broker is down.
 async fn edit_while_away(cluster: &Cluster, marker: &str) -> Result<()> {
     let extra = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttAcl",
         "metadata": {"name": "while-away"},
@@ -40,7 +40,7 @@ async fn may_publish(cluster: &Cluster, broker: &str, marker: &str) -> Result<()
     Ok(())
 }
 
-/// The broker that leads, according to the status.
+/// The leader, according to the status.
 pub(super) fn leader(cluster: &Cluster) -> Result<String> {
     let object = cluster.get("mqttcluster", NAME)?;
     let brokers = object["status"]["brokers"].as_array().cloned().unwrap_or_default();
@@ -48,7 +48,7 @@ pub(super) fn leader(cluster: &Cluster) -> Result<String> {
     Ok(leader["name"].as_str().unwrap_or_default().to_owned())
 }
 
-/// Does something to the cluster while messages go to and fro; all that was acknowledged arrives, and what is of QoS 2 once.
+/// Runs an operation under traffic. All acknowledged messages must arrive, QoS 2 exactly once.
 pub(super) async fn under_traffic(
     cluster: &Cluster,
     fault: impl Future<Output = Result<()>>,
@@ -64,12 +64,13 @@ pub(super) async fn under_traffic(
     traffic.stop().await
 }
 
-/// Kills the leader's pod and keeps it away; the others serve and enforce new rules meanwhile; it comes back and knows them.
+/// Kills the leader's pod and keeps it down. The others keep serving and enforce new ACLs, which
+/// the pod also enforces once it returns.
 pub(super) async fn kill_pod(cluster: &Cluster) -> Result<()> {
     let victim = leader(cluster)?;
     let pod = cluster.get("pod", &victim)?;
     let node = pod["spec"]["nodeName"].as_str().context("nodeName")?;
-    // Its volume is on this node: a new pod has to wait until the node takes pods again.
+    // The volume is on this node, so the new pod stays pending until the node is uncordoned.
     run("kubectl", &["cordon", node])?;
     leave_session(cluster, &victim, "killed").await?;
     let outcome = async {
@@ -88,7 +89,8 @@ pub(super) async fn kill_pod(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Deletes a follower's volume together with its pod: it comes back with an empty disk and joins under a new node id.
+/// Deletes a follower's volume together with its pod: it comes back with an empty disk and joins
+/// under a new node ID.
 pub(super) async fn lose_disk(cluster: &Cluster) -> Result<()> {
     let leads = leader(cluster)?;
     let victim = cluster.brokers().into_iter().find(|b| *b != leads).context("a follower")?;
@@ -117,13 +119,14 @@ pub(super) async fn lose_disk(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Has all pods of the operator replaced.
+/// Deletes all operator pods.
 pub(super) fn delete_operator() -> Result<()> {
     let pods = ["delete", "pod", "-l", "app.kubernetes.io/name=mqtt-operator", "--wait=true"];
     run("kubectl", &[&["--namespace", OPERATOR_NAMESPACE], &pods[..]].concat()).map(drop)
 }
 
-/// Restarts the operator; brokers and their clients do not notice, and a rule that is made meanwhile is enforced.
+/// Restarts the operator. Brokers and clients are unaffected, and a concurrent ACL edit is
+/// enforced.
 pub(super) async fn restart_operator(cluster: &Cluster) -> Result<()> {
     let before = cluster.get("mqttcluster", NAME)?["status"]["brokers"].clone();
     delete_operator()?;
@@ -155,7 +158,7 @@ pub(super) async fn stop_node(cluster: &Cluster) -> Result<()> {
     enforced_everywhere(cluster, "node").await
 }
 
-/// A client of the broker that goes away, whose session outlives its connection.
+/// Creates a persistent session on the broker that is about to fail.
 async fn leave_session(cluster: &Cluster, broker: &str, marker: &str) -> Result<()> {
     let id = format!("left-at-{marker}");
     let mut client = cluster.device_for("control-room", &id, broker, SESSION_SECONDS).await?;
@@ -163,7 +166,7 @@ async fn leave_session(cluster: &Cluster, broker: &str, marker: &str) -> Result<
     Ok(())
 }
 
-/// Its session is at another broker, with what came while it was away.
+/// Resumes the session on another broker, and expects its queued messages.
 async fn go_on_elsewhere(cluster: &Cluster, broker: &str, marker: &str) -> Result<()> {
     let id = format!("left-at-{marker}");
     let mut client = cluster.device_for("control-room", &id, broker, SESSION_SECONDS).await?;
@@ -173,8 +176,8 @@ async fn go_on_elsewhere(cluster: &Cluster, broker: &str, marker: &str) -> Resul
     Ok(())
 }
 
-/// The cluster says that it is not whole, the others serve and go on with the sessions of the one that is away, and a rule that is
-/// made now is enforced by them.
+/// Checks that the cluster reports the outage, and that the other brokers serve, resume the failed
+/// broker's sessions and enforce a new ACL.
 async fn while_away(cluster: &Cluster, away: &str, marker: &str) -> Result<()> {
     cluster.wait_for("mqttcluster", NAME, "Ready", "False", Duration::from_secs(120)).await?;
     edit_while_away(cluster, marker).await?;

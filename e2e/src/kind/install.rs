@@ -26,7 +26,7 @@ pub(super) async fn run(cluster: &Cluster, chart: &str) -> Result<()> {
             "3m",
         ],
     )?;
-    // The namespace demands restricted pods: a broker that asks for more is not admitted.
+    // The namespace enforces the restricted Pod Security Standard.
     let namespace = format!(
         "{{apiVersion: v1, kind: Namespace, metadata: {{name: {}, labels: {{pod-security.kubernetes.io/enforce: restricted}}}}}}",
         cluster.namespace
@@ -60,7 +60,7 @@ async fn first_message(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Looks at what the operator made.
+/// Checks the objects that the operator created.
 pub(super) async fn objects(cluster: &Cluster) -> Result<()> {
     let set = cluster.get("statefulset", NAME)?;
     ensure!(
@@ -110,14 +110,15 @@ pub(super) async fn objects(cluster: &Cluster) -> Result<()> {
     steady(cluster).await
 }
 
-/// The Warning Events about the namespace's MqttClusters, one a line, each with its name.
+/// The Warning Events of the namespace's MqttClusters, one per line with its name.
 pub(super) fn warnings(cluster: &Cluster) -> Result<String> {
     let selector = "--field-selector=type=Warning,involvedObject.kind=MqttCluster";
     let lines = "-o=jsonpath={range .items[*]}{.metadata.name} {.reason}: {.message}{\"\\n\"}{end}";
     Ok(cluster.kubectl(&["get", "events", selector, lines])?.trim().to_owned())
 }
 
-/// The text of a generated password is in its Secret and nowhere else that people read: no other object, no Event, no log.
+/// Checks that a generated password appears only in its Secret, not in other objects, Events or
+/// logs.
 pub(super) async fn secrets(cluster: &Cluster) -> Result<()> {
     let password = String::from_utf8(cluster.secret("pump-17-mqtt", "password")?)?;
     ensure!(password.len() > 16, "a generated password is long");
@@ -134,14 +135,14 @@ pub(super) async fn secrets(cluster: &Cluster) -> Result<()> {
     for place in places {
         let text = subprocess::run("kubectl", &place)?;
         ensure!(!text.trim().is_empty(), "kubectl {} prints nothing", place.join(" "));
-        // The text itself stays out of the report.
+        // Keep the password out of the report.
         let found = text.contains(&password) || text.contains(&encoded);
         ensure!(!found, "pump-17's password is in: kubectl {}", place.join(" "));
     }
     Ok(())
 }
 
-/// At rest the operator writes nothing: the objects keep their resourceVersion.
+/// In a steady state the operator writes nothing, so no resourceVersion changes.
 async fn steady(cluster: &Cluster) -> Result<()> {
     let versions = || -> Result<String> {
         cluster.kubectl(&[

@@ -62,7 +62,7 @@ pub struct KindArgs {
     pub edits: usize,
 }
 
-/// Runs the scenarios, up to the first that fails; whether all passed.
+/// Runs the scenarios until one fails. Returns whether all passed.
 pub fn run(runtime: &Runtime, args: &KindArgs) -> bool {
     let cluster = Cluster::new("iot");
     let diagnosed = cluster.clone();
@@ -83,7 +83,7 @@ const fn minutes(count: u64) -> Duration {
     Duration::from_secs(60 * count)
 }
 
-/// The installation, and what looks at all namespaces or is timed.
+/// The installation, and the scenarios that are timed or inspect all namespaces.
 async fn first(r: &Report, c: &Cluster, args: &KindArgs) {
     let edits_take = Duration::from_secs(120 + 5 * args.edits as u64);
     let name = "chart and manifests give a ready cluster";
@@ -100,7 +100,7 @@ async fn first(r: &Report, c: &Cluster, args: &KindArgs) {
     r.scenario("monitoring installs itself", minutes(5), monitoring::run(c)).await;
 }
 
-/// What disturbs the quickstart's cluster, or restarts the operator.
+/// Scenarios that disrupt the quickstart's cluster or restart the operator.
 async fn under_faults(r: &Report, c: &Cluster) {
     r.smoke("a deleted user is refused", minutes(3), policy::deleted_user(c)).await;
     r.scenario("the plugin revokes a certificate", minutes(4), plugin::revoke(c)).await;
@@ -119,7 +119,7 @@ async fn under_faults(r: &Report, c: &Cluster) {
     r.scenario(name, minutes(15), scale::up_and_down(c)).await;
 }
 
-/// What has a cluster of its own, and runs beside [`under_faults`].
+/// Scenarios with their own clusters, which run concurrently with [`under_faults`].
 async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     let version = args.version.as_str();
     // First, since its restore waits for the operator only briefly.

@@ -56,7 +56,7 @@ async fn until_there_are(cluster: &Cluster, count: usize) -> Result<()> {
     .await
 }
 
-/// Asks Prometheus' API through the API server.
+/// Queries Prometheus through the API server.
 fn ask(cluster: &Cluster, path: &str) -> Result<Value> {
     let proxy = "/api/v1/namespaces/monitoring/services/prometheus-operated:9090/proxy";
     let answer = cluster.kubectl(&["get", "--raw", &format!("{proxy}/api/v1/{path}")])?;

@@ -64,7 +64,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     eventually("a healthy cluster again", Duration::from_secs(60), is_healthy).await
 }
 
-/// A user goes with its object, its Secret, its message and its name.
+/// Erases a user's object, Secret, message and name.
 fn forget(cluster: &Cluster) -> Result<()> {
     let says = |line: &str, parts: &[&str]| says(cluster, &format!("-c fleet {line}"), parts);
     let user = serde_json::json!({
@@ -82,7 +82,7 @@ fn forget(cluster: &Cluster) -> Result<()> {
     says("forget leaver -t fleet/leaver/# --dry-run", &["no data for"])
 }
 
-/// `revoke` closes a user's connection and shuts its certificate out. Its next certificate gets in.
+/// `revoke` closes a user's connection and blocks its certificate. The replacement is accepted.
 pub(super) async fn revoke(cluster: &Cluster) -> Result<()> {
     let address = listener(cluster).await?;
     let user = serde_json::json!({
@@ -97,7 +97,7 @@ pub(super) async fn revoke(cluster: &Cluster) -> Result<()> {
     let tunnel = Tunnel::open(address, &server_name, &stolen).await?;
     let who = Identity { client_id: "thief", login: None, session_expiry_seconds: 0 };
     let mut thief = Device::connect(tunnel.port, who.clone()).await?;
-    // The device must be reading when the broker says why it ends.
+    // The device must be reading when the broker sends DISCONNECT.
     let closed = tokio::spawn(async move { thief.until_closed(Duration::from_secs(60)).await });
 
     let done = ["revoked certificate", "Every broker enforces", "robbed-mqtt"];

@@ -16,7 +16,7 @@ use crate::tunnel::Tunnel;
 /// A topic that pump-17 may publish to and the control room may read.
 pub(super) const TELEMETRY: &str = "fleet/pump-17/telemetry/pressure";
 
-/// A message published at one broker reaches a subscriber at another, in both directions; what no rule allows is refused.
+/// Messages cross brokers in both directions, and actions that no ACL allows are denied.
 pub(super) async fn traffic(cluster: &Cluster) -> Result<()> {
     let [first, second, third] = cluster.brokers();
     let mut control = cluster.device("control-room", "control-room-1", &first).await?;
@@ -25,7 +25,7 @@ pub(super) async fn traffic(cluster: &Cluster) -> Result<()> {
     for broker in [&second, &third] {
         let mut pump = cluster.device("pump-17", "pump-17", broker).await?;
         pump.device.publish(TELEMETRY, broker.as_bytes(), false).await?;
-        // The control room hears its own commands too.
+        // The control room also receives its own commands.
         let message = loop {
             let message = control.device.receive(Duration::from_secs(10)).await?;
             if message.topic == TELEMETRY {
@@ -44,7 +44,7 @@ pub(super) async fn traffic(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The API server refuses each of these with a sentence that names what to change.
+/// The API server rejects each invalid object with an actionable message.
 pub(super) async fn refused(cluster: &Cluster) -> Result<()> {
     let base = |kind: &str, spec: serde_json::Value| json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": kind, "metadata": {"name": "bad"}, "spec": spec});
     let reference = json!({"name": NAME});
@@ -96,7 +96,7 @@ pub(super) async fn refused(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Edits a rule back and forth; times from the edit until every broker has changed its answer.
+/// Toggles an ACL rule, and measures the time until every broker enforces it.
 pub(super) async fn edits(cluster: &Cluster, count: usize) -> Result<()> {
     let acl = cluster.get("mqttacl", "pumps")?;
     let mut devices = Vec::new();
@@ -137,13 +137,13 @@ pub(super) async fn edits(cluster: &Cluster, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// A deleted user's live connection is closed and a new one refused; applied again it works again.
+/// A deleted user is disconnected and cannot reconnect until it is recreated.
 pub(super) async fn deleted_user(cluster: &Cluster) -> Result<()> {
     let [_, second, _] = cluster.brokers();
     let old = cluster.credentials("pump-17")?;
     let login = old.1.clone().context("pump-17 has a password")?;
     let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
-    // By way of a node, as devices come in.
+    // Connect through a NodePort, as devices do.
     let address = super::upgrade::listener(cluster).await?;
     let tunnel = Tunnel::open(address, &server_name, &old.0).await?;
     let identity = Identity {
@@ -152,7 +152,7 @@ pub(super) async fn deleted_user(cluster: &Cluster) -> Result<()> {
         session_expiry_seconds: 0,
     };
     let mut pump = Device::connect(tunnel.port, identity.clone()).await?;
-    // Not waited for here: the device must be reading when the broker says why it ends.
+    // Don't wait: the device must be reading when the broker sends DISCONNECT.
     cluster.kubectl(&["delete", "mqttuser", "pump-17", "--wait=false"])?;
     let reason = pump.until_closed(Duration::from_secs(30)).await?;
     ensure!(

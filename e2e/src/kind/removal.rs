@@ -10,12 +10,12 @@ use super::cluster::{Cluster, NAME};
 use crate::subprocess::eventually;
 
 const MANIFESTS: &str = "examples/quickstart/";
-/// The Secret that stays with the volumes.
+/// The CA Secret, which is retained with the volumes.
 const AUTHORITY: &str = "secret/fleet-ca";
-/// The copy of the revocations. It stays until a person deletes it.
+/// The copy of the revocations, which is retained until deleted manually.
 const REVOCATIONS: &str = "secret/fleet.revoked-0";
 
-/// Deletes everything and applies it again: devices go on with the `ca.crt` they have.
+/// Deletes and reapplies everything. The devices' existing `ca.crt` stays valid.
 pub(super) async fn again(cluster: &Cluster) -> Result<()> {
     let identity = || -> Result<(Value, Value)> {
         let bundle = cluster.get("secret", "fleet-ca-bundle")?;
@@ -49,7 +49,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     })
     .await?;
     let volumes = cluster.kubectl(&["get", "pvc", "-o", "name"])?;
-    // Brokers that were there for a while have left theirs: whenScaled is Retain too.
+    // Scaled-down brokers have left their PVCs, because whenScaled is also Retain.
     let is_kept =
         |n: usize| volumes.lines().any(|line| line.ends_with(&format!("/data-{NAME}-{n}")));
     ensure!((0..3).all(is_kept), "whenDeleted: Retain keeps the three volumes: {volumes}");

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, NAME};
 use super::faults::leader;
 use crate::subprocess::eventually;
 
-/// The brokers before a roll.
+/// The brokers before a rolling update.
 pub(super) struct Before {
     leader: String,
     /// The uid of each broker's pod.
@@ -26,7 +26,7 @@ struct Replaced {
 }
 
 impl Before {
-    /// Remembers the pods and who leads.
+    /// Records the pods and the leader.
     pub(super) fn the_roll(cluster: &Cluster) -> Result<Self> {
         let mut pods = BTreeMap::new();
         for broker in cluster.brokers() {
@@ -36,8 +36,8 @@ impl Before {
         Ok(Self { leader: leader(cluster)?, pods })
     }
 
-    /// Waits for `status.plan`: it names brokers whose pods are still the old ones, with a reason each, the leader last and after
-    /// it has handed over. Returns the brokers in the order of the plan.
+    /// Waits for `status.plan`, which must list the outdated brokers with reasons, and the leader
+    /// last, after a leadership transfer. Returns the brokers in plan order.
     pub(super) async fn is_planned(&self, cluster: &Cluster) -> Result<Vec<String>> {
         let plan = eventually("a plan in status", Duration::from_secs(30), async || {
             let object = cluster.get("mqttcluster", NAME)?;
@@ -65,7 +65,7 @@ impl Before {
             }
         }
         ensure!(order.last() == Some(&self.leader), "{} leads and goes last", self.leader);
-        // The first may be under way by now, the others are told before it happens.
+        // The first restart may have begun, but the others must be announced in advance.
         ensure!(order.len() > 1, "the plan came when most of it had been done");
         for broker in &order[1..] {
             let now = text(&cluster.get("pod", broker)?["metadata"]["uid"])?;
@@ -74,8 +74,8 @@ impl Before {
         Ok(order)
     }
 
-    /// After the roll: each pod is another, the order was that of the plan and the leader's turn came last, and each was ready
-    /// again before the next one was told to end.
+    /// Checks that all pods were replaced in plan order, the leader last, and that each was ready
+    /// before the next was terminated.
     pub(super) fn were_replaced_one_at_a_time(
         &self,
         cluster: &Cluster,
@@ -114,7 +114,7 @@ impl Before {
     }
 }
 
-/// When the kubelet ended the pod's container for the last time.
+/// When the kubelet last killed the pod's container.
 fn killed_at(events: &Value, pod: &str) -> Result<String> {
     let events = events["items"].as_array().context("no items")?;
     let of_pod = events.iter().filter(|event| event["involvedObject"]["uid"] == pod);

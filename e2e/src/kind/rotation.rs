@@ -34,7 +34,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     }
     let (reconnects, pods) = (traffic.reconnects(), pods_and_restarts(cluster)?);
     let object = cluster.get("mqttcluster", NAME)?;
-    // A kept cluster has been rotated before.
+    // A reused cluster may have been rotated before.
     let reached = find(&object["status"]["authority"], "Current").map(|root| &root["rotation"]);
     let counter = reached.and_then(Value::as_i64).unwrap_or(0) + 1;
 

@@ -122,7 +122,7 @@ fn processes(cluster: &Cluster) -> Result<String> {
     cluster.kubectl(&["get", "pods", "-l", "app.kubernetes.io/name=mqtt-broker", "-o", containers])
 }
 
-/// Lets pods reach a server on loopback, through this machine's address in kind's network.
+/// Lets pods reach a loopback server through the host's address in kind's network.
 async fn relay(server: String) -> Result<(SocketAddr, JoinSet<()>)> {
     let format = "{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}";
     let gateway = run("docker", &["inspect", "-f", format, "dunlin-control-plane"])?;

@@ -13,8 +13,8 @@ use super::traffic::Traffic;
 use super::upgrade::listener;
 use crate::subprocess::eventually;
 
-/// From three brokers to five and back: two more follow, three vote all the time, nobody is restarted, and nothing that was
-/// acknowledged is lost.
+/// Scales from three brokers to five and back. The new brokers are learners, no broker restarts,
+/// and no acknowledged message is lost.
 pub(super) async fn up_and_down(cluster: &Cluster) -> Result<()> {
     let address = listener(cluster).await?;
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await?;
@@ -41,7 +41,8 @@ pub(super) async fn up_and_down(cluster: &Cluster) -> Result<()> {
     cluster.wait_all_ready(Duration::from_secs(60)).await
 }
 
-/// Scales as a person does; the operator is replaced when the first step is done, and finds out from the brokers what is left.
+/// Scales the cluster, and restarts the operator after the first step. The operator must derive the
+/// remaining steps from the brokers.
 async fn to(cluster: &Cluster, replicas: usize) -> Result<()> {
     let before = memberships(cluster)?.len();
     cluster.kubectl(&["scale", "mqttcluster", NAME, &format!("--replicas={replicas}")])?;
@@ -54,7 +55,7 @@ async fn to(cluster: &Cluster, replicas: usize) -> Result<()> {
     serves(cluster, replicas).await
 }
 
-/// Waits until so many brokers serve and no others are there.
+/// Waits until exactly `replicas` brokers exist and serve.
 async fn serves(cluster: &Cluster, replicas: usize) -> Result<()> {
     let within = Duration::from_secs(240);
     eventually(&format!("{replicas} brokers"), within, async || {
@@ -92,7 +93,7 @@ fn roles(cluster: &Cluster) -> Result<Vec<String>> {
     Ok(brokers.iter().map(|b| b["role"].as_str().unwrap_or("?").to_owned()).collect())
 }
 
-/// Each of the two was added and removed by a step of its own, which an Event tells of.
+/// Checks that each addition and removal was a separate step with an Event.
 fn steps_are_told(cluster: &Cluster) -> Result<()> {
     let events = cluster.kubectl(&["get", "events", "-o", "json"])?;
     let events: Value = serde_json::from_str(&events)?;
@@ -112,10 +113,10 @@ fn steps_are_told(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Who votes, and who follows.
+/// The voters and the learners.
 type Membership = (BTreeSet<String>, BTreeSet<String>);
 
-/// Each membership that a broker's log tells of, from its start on.
+/// All memberships that a broker has logged since it started.
 fn memberships(cluster: &Cluster) -> Result<Vec<Membership>> {
     let log = cluster.kubectl(&["logs", &cluster.brokers()[0]])?;
     let told = log.lines().filter(|line| line.contains("membership applied"));
@@ -130,7 +131,7 @@ fn memberships(cluster: &Cluster) -> Result<Vec<Membership>> {
     .collect()
 }
 
-/// It changed by one broker at a time, up to five and down to three, and the same three voted.
+/// Checks that the membership grew to five and shrank to three one by one, with the same voters.
 fn is_one_step_at_a_time(steps: &[Membership]) -> Result<()> {
     let sizes = steps.iter().map(|(voters, learners)| voters.len() + learners.len());
     ensure!(sizes.collect::<Vec<_>>() == [4, 5, 4, 3], "one broker at a time, not {steps:?}");

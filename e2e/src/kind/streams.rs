@@ -24,7 +24,7 @@ const REPLAY: &str = "$stream/plant/@first/line/#";
 const GROUP: &str = "$share/billing/$stream/plant/line/#";
 const MESSAGES: &str = "line/1 one\nline/1 two\nline/1 three";
 
-/// Messages come by HTTPS to the cluster `name`, and its group takes them.
+/// Publishes over HTTPS to the cluster `name`, and consumes the messages with its group.
 pub(super) async fn fill(cluster: &Cluster, name: &str) -> Result<()> {
     cluster.apply(&MANIFESTS.join("---\n").replace("name: fleet", &format!("name: {name}")))?;
     for user in ["gateway", "backend"] {
@@ -56,13 +56,13 @@ pub(super) async fn read_again(cluster: &Cluster, broker: &str) -> Result<()> {
     receives(cluster, "backend", GROUP)
 }
 
-/// Their keys make a repetition harmless.
+/// Idempotency keys make retries safe.
 fn post(cluster: &Cluster, name: &str) -> Result<()> {
     let tls = tls_client(&cluster.secret("gateway-mqtt", "ca.crt")?, None)?;
     let login = [b"gateway:".to_vec(), cluster.secret("gateway-mqtt", "password")?].concat();
     let host = format!("{name}-web.{}.svc", cluster.namespace);
     for payload in ["one", "two", "two", "three"] {
-        // kubectl ends a forwarding when one of its connections is reset.
+        // kubectl ends a port-forward when one of its connections is reset.
         let forward = cluster.forward_to(&format!("service/{name}-web"), WEB_PORT)?;
         let answer = Http::secure(connect_tcp(forward.address(), ANSWER_WITHIN)?, &host, &tls)?
             .with_header("authorization", &format!("Basic {}", BASE64_STANDARD.encode(&login)))

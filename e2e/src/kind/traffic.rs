@@ -17,13 +17,13 @@ use crate::device::refusal;
 use crate::qos2_traffic::{Endpoint, Exchange};
 use crate::subprocess::eventually;
 
-/// How long the control room may be away.
+/// The Session Expiry Interval.
 const SESSION_SECONDS: u32 = 600;
 
-/// Violations kept for the report; who has seen so many needs no more.
+/// The maximum number of violations in the report.
 const VIOLATIONS_KEPT: usize = 16;
 
-/// Messages under way.
+/// Background traffic during a scenario.
 pub(super) struct Traffic {
     seen: Arc<Seen>,
     once: Exchange,
@@ -31,7 +31,7 @@ pub(super) struct Traffic {
     tasks: [JoinHandle<()>; 2],
 }
 
-/// What the devices saw.
+/// The devices' observations.
 #[derive(Default)]
 struct Seen {
     acknowledged: AtomicU64,
@@ -99,7 +99,7 @@ impl Traffic {
         self.seen.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// How often a connection of the QoS 1 devices has ended, or failed to begin.
+    /// The number of lost or failed connections of the QoS 1 devices.
     pub(super) fn reconnects(&self) -> u64 {
         self.seen.reconnects.load(Ordering::Relaxed)
     }
@@ -127,7 +127,7 @@ impl Traffic {
         let acknowledged = self.acknowledged();
         eventually("all that was acknowledged arrives", Duration::from_secs(30), async || {
             let received = self.seen.received.lock().expect("lock");
-            // What was published before the first subscription was nobody's.
+            // Messages published before the first subscription had no subscriber.
             let first = received.first().copied().unwrap_or(1);
             let missing: Vec<u64> =
                 (first..=acknowledged).filter(|number| !received.contains(number)).collect();

@@ -12,14 +12,14 @@ use super::rollout_timeline::Before;
 use super::traffic::Traffic;
 use crate::subprocess::{eventually, run};
 
-/// Versions of the broker whose images are loaded.
+/// Broker versions whose images are loaded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Versions<'a> {
-    /// The one that is installed.
+    /// The installed version.
     pub(super) from: &'a str,
-    /// Another that works.
+    /// A working upgrade target.
     pub(super) to: &'a str,
-    /// One whose containers start and end again at once.
+    /// A version whose containers exit immediately.
     pub(super) broken: &'a str,
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn listener(cluster: &Cluster) -> Result<std::net::SocketAddr> 
     .await
 }
 
-/// A whole upgrade under traffic, and back again. The operator is restarted when the first broker has been replaced.
+/// Upgrades and downgrades under traffic. Restarts the operator after the first broker is replaced.
 pub(super) async fn roll(cluster: &Cluster, versions: Versions<'_>) -> Result<()> {
     let address = listener(cluster).await?;
     cluster.wait("mqttcluster", NAME, "Ready", Duration::from_secs(60)).await?;
@@ -82,7 +82,7 @@ pub(super) async fn roll(cluster: &Cluster, versions: Versions<'_>) -> Result<()
     cluster.wait_all_ready(Duration::from_secs(60)).await
 }
 
-/// One roll, and what it must have been like; how many seconds it took.
+/// Runs and verifies one rolling update. Returns its duration in seconds.
 async fn roll_to(cluster: &Cluster, version: &str, restarts_operator: bool) -> Result<f64> {
     let before = Before::the_roll(cluster)?;
     let started = Instant::now();
@@ -105,7 +105,7 @@ async fn roll_to(cluster: &Cluster, version: &str, restarts_operator: bool) -> R
     Ok(seconds)
 }
 
-/// While a roll runs, never more than one broker is away.
+/// Checks that at most one broker is unavailable during a rolling update.
 async fn watch_roll(cluster: &Cluster, to: &str) -> Result<()> {
     let mut fewest = 3;
     let rolled = eventually("the roll", Duration::from_secs(300), async || {
@@ -135,7 +135,7 @@ async fn until_reason(cluster: &Cluster, type_: &str, reason: &str) -> Result<St
     .await
 }
 
-/// A version that crashes goes back by itself under traffic, and the spec stays as it was written.
+/// A crashing version is rolled back automatically under traffic, without changing the spec.
 pub(super) async fn revert(cluster: &Cluster, from: &str, bad: &str) -> Result<()> {
     let traffic = Traffic::start(cluster, listener(cluster).await?).await?;
     let started = Instant::now();
@@ -157,8 +157,8 @@ pub(super) async fn revert(cluster: &Cluster, from: &str, bad: &str) -> Result<(
     cluster.wait_all_ready(Duration::from_secs(60)).await
 }
 
-/// A closed window holds a version back and shows its plan. With `Stop`, the version then stops the
-/// roll at one broker, and the old version set back recovers.
+/// A closed maintenance window defers an upgrade and shows its plan. With `Stop`, the bad version
+/// halts the rollout at one broker, and restoring the old version recovers.
 pub(super) async fn stop(cluster: &Cluster, from: &str, bad: &str) -> Result<()> {
     let edit = |spec| cluster.patch("mqttcluster", NAME, &json!({"spec": spec}));
     let leap_day = json!([{"schedule": "0 0 29 2 *", "duration": "1m"}]);

@@ -11,10 +11,10 @@ use crate::cluster::cluster;
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Client, Version};
 
-/// Far more than an edit takes; a device that is still answered the old way then, will always be.
+/// Far longer than an edit takes to be enforced.
 const ENFORCED_WITHIN: Duration = Duration::from_secs(20);
 
-/// Puts an edited file back, also when the check fails: the tests after it use the same manifests.
+/// Restores an edited file even if the test fails, because later tests share the manifests.
 struct RestoreGuard<'a> {
     path: &'a Path,
     text: String,
@@ -26,7 +26,7 @@ impl Drop for RestoreGuard<'_> {
     }
 }
 
-/// Publishes with each device until all answers are `is_allowed`.
+/// Publishes with each device until all results match `is_allowed`.
 async fn until_answered(devices: &mut [Client], is_allowed: bool) -> Result<()> {
     for (broker, device) in devices.iter_mut().enumerate() {
         eventually("the rule binds the connection", ENFORCED_WITHIN, async || {

@@ -7,11 +7,10 @@ use anyhow::{Context, Result};
 use e2e::local::LocalUp;
 use serde_json::json;
 
-/// One cluster for all tests here, one test at a time: each check speaks as the same two users. The
-/// tests that wait for their turn keep it; the last one takes it down.
+/// The shared cluster. Tests use it one at a time because they share two users. Waiting tests keep
+/// it alive, and the last one stops it.
 static CLUSTER: Mutex<Weak<Mutex<Running>>> = Mutex::new(Weak::new());
 
-/// A running quickstart.
 pub(crate) struct Running {
     pub(crate) up: LocalUp,
     /// For `clients.py`.
@@ -40,8 +39,7 @@ pub(crate) fn cluster() -> Arc<Mutex<Running>> {
     running
 }
 
-/// The turn of a test whose brokers listen at the ports of their manifests. Two clusters that start
-/// at once would choose the same ones.
+/// Serialises tests whose brokers use their manifests' ports, which would otherwise collide.
 pub(crate) fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)

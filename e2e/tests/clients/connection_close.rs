@@ -51,7 +51,7 @@ async fn logged_in(running: &Running, broker: usize) -> Result<TlsStream<TcpStre
     Ok(stream)
 }
 
-/// Reads to the end, and says what came; an end that is not in order (a reset, no close_notify) is an error.
+/// Reads to EOF and returns the data. An unclean close (reset, or no close_notify) is an error.
 async fn to_the_end(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = tokio::time::timeout(ANSWER_WITHIN, stream.read_to_end(&mut bytes));
@@ -84,7 +84,7 @@ async fn made(running: &Running, file: &Path) -> Result<()> {
 
 async fn is_told(running: &Running, file: &Path, publishes: bool) -> Result<()> {
     made(running, file).await?;
-    // All log in first: a task publishes at full speed, and its time runs.
+    // Log all clients in first, since each task publishes at full speed against a deadline.
     let mut streams = Vec::new();
     for broker in 0..3 {
         streams.push(logged_in(running, broker).await?);
@@ -96,7 +96,8 @@ async fn is_told(running: &Running, file: &Path, publishes: bool) -> Result<()> 
             let message = Message::new("fleet/leaver/telemetry/x", b"x", QoS::AtMostOnce);
             let mut one = Vec::new();
             request::publish(V5, PacketId::MIN, message, &mut one)?;
-            // It goes on as fast as it can until it is told: bytes are on their way when the broker closes.
+            // Publish at full speed, so that data is in flight when the broker closes the
+            // connection.
             let talks = async {
                 if publishes {
                     while write.write_all(&one).await.is_ok() && write.flush().await.is_ok() {

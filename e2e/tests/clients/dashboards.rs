@@ -65,7 +65,7 @@ impl Prometheus {
         Ok(Self { _process: Process::spawn(&mut command)?, address })
     }
 
-    /// The samples of a query, without those that are no number.
+    /// The samples of a query, excluding NaN.
     fn samples(&self, query: &str) -> Result<Vec<Value>> {
         let escaped = String::from_iter(query.bytes().map(|byte| format!("%{byte:02X}")));
         let (status, body) = get(self.address, &format!("/api/v1/query?query={escaped}"))?;
@@ -90,7 +90,7 @@ fn factory_ca() -> Value {
         "metadata": {"name": "factory", "labels": {"mqtt.dunlin.io/watch": "true"}}})
 }
 
-/// Queues a message for an absent client and edits a rule, so that no histogram is empty.
+/// Queues a message for an offline client and edits an ACL, so that no histogram is empty.
 async fn use_cluster(up: &LocalUp) -> Result<()> {
     let people = Users::of(up)?;
     let durable = Options { keeps_session: true, ..people.options(Version::V5, "absent") };
@@ -178,7 +178,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     }
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(dir.path())?, dir.path().join("state"));
-    // Only a cluster with a source has the metrics of sources. Nobody asks this one.
+    // Identity provider metrics exist only with a provider. This one is never queried.
     let file = manifests.join("cluster.yaml");
     let staff = json!({"name": "staff", "jwt": {"sharedSecretRef": {"name": "signing"}}});
     // The same holds for revocation checks. No client has a certificate to ask the responder about.

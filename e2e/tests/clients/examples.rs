@@ -115,7 +115,7 @@ fn the_fleet_connects_gives_the_console_something_to_show_and_stops() -> Result<
     command.arg(binaries()).arg(format!("--listener-port-base={}", test_kit::free_ports(8)));
     let mut fleet =
         Process::logged(command.env("TMPDIR", dir.path()), log.path())?.ending_in_order();
-    // The operator first makes the credentials of 264 users, which takes a starved machine a minute.
+    // The operator first generates credentials for 264 users, which can take a minute under load.
     let wait = within(6 * DEADLINE).every(std::time::Duration::from_millis(500));
     let mut browser = fleet.until(wait, "a link", |fleet| Browser::with_link(&fleet.printed()))?;
     browser.log_in()?;

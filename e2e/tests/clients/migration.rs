@@ -152,7 +152,7 @@ fn devices_move_from_mosquitto_into_a_cluster_and_back() -> Result<()> {
     let site = Site { dir: dir.path(), mosquitto, runtime: Runtime::new()? };
     site.run_mosquitto()?;
     site.run_cluster()?;
-    // The backup has the hashes and the authority too.
+    // The backup also contains the hashes and the CA.
     site.shell("rm imported/secrets.yaml")?;
     for (flag, file) in [("", "acl"), ("--dynamic-security", "dynamic-security.json")] {
         site.shell(&format!("rm -rf exported; mqtt-operator export imported --backup fleet.backup {flag}; test -s exported/{file}"))?;

@@ -16,8 +16,8 @@ fn a_request_of_mosquitto_rr_gets_its_response() {
         broker.mqtts,
         broker.file("tls.crt")
     );
-    // %R: the Response Topic, %D: the Correlation Data. The responder has subscribed in a session,
-    // which keeps the request until it is back.
+    // %R is the Response Topic, %D the Correlation Data. The responder's persistent session queues
+    // the request until it reconnects.
     let script = format!(
         "cd {}\n\
          mosquitto_sub {account} -i responder -c -q 1 -t own/request -E\n\

@@ -9,7 +9,7 @@ use crate::cluster::{quickstart, ready_in, wait_until_ready};
 use crate::rumqttc_checks::Users;
 use crate::rumqttc_client::Version;
 
-/// A deletion is believed after a second.
+/// The operator acts on a deletion after one second.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
 
 async fn is_another(up: &LocalUp, users: &std::path::Path) -> Result<()> {

@@ -14,7 +14,7 @@ async fn night_shift(people: &Users) -> Result<Client> {
     people.control_room_with(0, options).await
 }
 
-/// Leaves a retained message, and a session with a message in its queue.
+/// Stores a retained message, and a session with a queued message.
 pub(crate) async fn store(people: &Users) -> Result<()> {
     let mut away = night_shift(people).await?;
     away.subscribe(&telemetry("queued"), 1).await?;
@@ -26,7 +26,7 @@ pub(crate) async fn store(people: &Users) -> Result<()> {
     Ok(())
 }
 
-/// Finds everything that [`store`] left.
+/// Checks that the data from [`store`] is present.
 pub(crate) async fn is_stored(people: &Users) -> Result<()> {
     for broker in 0..3 {
         let mut control = people.control_room(Version::V5, broker).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn is_stored(people: &Users) -> Result<()> {
     Ok(())
 }
 
-/// Stores messages under the operator `earlier`, and finds them under today's.
+/// Stores messages with the operator `earlier`, and reads them with the current one.
 fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (manifests, state) = (quickstart(dir.path())?, dir.path().join("state"));
@@ -56,7 +56,7 @@ fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> 
     wait_until_ready(&up)?;
     let people = Users::of(&up)?;
     runtime.block_on(store(&people))?;
-    // In order: SIGTERM, and the brokers stop.
+    // A graceful shutdown: SIGTERM also stops the brokers.
     drop(up);
     let up = LocalUp::start_with(&binaries().join("mqtt-operator"), &manifests, &state, flags[1])?;
     wait_until_ready(&up)?;

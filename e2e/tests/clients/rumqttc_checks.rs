@@ -99,7 +99,7 @@ fn rumqttc_every_qos_reaches_a_subscriber_on_another_broker_once_and_in_order() 
                 for payload in &sent {
                     ensure!(pump.publish(&telemetry("q"), payload, qos, false).await?);
                 }
-                // What is told twice, or of another QoS, stands in another's place.
+                // A duplicate, or a message of another QoS, would displace an expected one.
                 let got = control.payloads(sent.len()).await?;
                 ensure!(got == sent, "QoS {qos} over broker {broker}: {got:?}");
                 pump.leave().await;

@@ -13,19 +13,19 @@ use rumqttc::v5::mqttbytes::v5 as packets5;
 use rumqttc::{Outgoing, Packet as Packet4};
 use tokio::time::{Instant, timeout_at};
 
-/// The protocol that is spoken.
+/// The MQTT protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
     V5,
     V311,
 }
 
-/// How a client introduces itself.
+/// A client's connection options.
 #[derive(Debug, Clone)]
 pub(crate) struct Options<'a> {
     pub(crate) version: Version,
     pub(crate) client_id: &'a str,
-    /// User Name and Password; without them it shows the tunnel's certificate.
+    /// The username and password. Without them, the tunnel's certificate authenticates the client.
     pub(crate) login: Option<(&'a str, &'a str)>,
     /// Whether the session outlives the connection.
     pub(crate) keeps_session: bool,
@@ -38,7 +38,7 @@ enum Driver {
     V311(rumqttc::AsyncClient, Box<rumqttc::EventLoop>),
 }
 
-/// What happened on the connection.
+/// An event on the connection.
 #[derive(Debug)]
 enum ClientEvent {
     Connected {
@@ -49,7 +49,7 @@ enum ClientEvent {
     },
     /// A publish of QoS 0 was written.
     Written,
-    /// The last acknowledgement of a publish came.
+    /// The final acknowledgement of a publish arrived.
     Acknowledged {
         is_authorized: bool,
     },
@@ -57,7 +57,6 @@ enum ClientEvent {
     Other,
 }
 
-/// A connected client.
 pub(crate) struct Client {
     driver: Driver,
     inbox: VecDeque<Received>,
@@ -224,7 +223,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Waits for SUBACK; whether it grants.
+    /// Subscribes, and returns whether SUBACK granted the subscription.
     pub(crate) async fn subscribe(&mut self, filter: &str, qos: u8) -> Result<bool> {
         self.driver.subscribe(filter, qos)?;
         self.until("SUBACK", |happened| match happened {
@@ -234,7 +233,7 @@ impl Client {
         .await
     }
 
-    /// Waits for the last acknowledgement, or with QoS 0 until it is written; whether it was not refused with 0x87.
+    /// Waits for the final acknowledgement, or for the write at QoS 0. Returns false on 0x87.
     pub(crate) async fn publish(
         &mut self,
         topic: &str,
@@ -269,7 +268,7 @@ impl Client {
         Ok(payloads)
     }
 
-    /// Says DISCONNECT. Dropping a client instead ends its connection without.
+    /// Sends DISCONNECT, which dropping the client does not.
     pub(crate) async fn leave(mut self) {
         let _ = self.driver.disconnect();
         let deadline = Instant::now() + ANSWER_WITHIN;

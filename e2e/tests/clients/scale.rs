@@ -57,7 +57,7 @@ async fn messages_arrive_once(up: &LocalUp) -> Result<()> {
         secret_entry(up, "control-room-mqtt", "tls.key")?,
     ));
     let password = String::from_utf8(secret_entry(up, "pump-17-mqtt", "password")?)?;
-    // The last ones first: they are taken away with their clients.
+    // Prefer the last brokers, so that scaling down disconnects their clients.
     let mut brokers_of_clients = up.endpoints("fleet")?;
     brokers_of_clients.reverse();
     let receiving = in_turn(&brokers_of_clients, Credentials { ca: ca.clone(), certificate }, None);

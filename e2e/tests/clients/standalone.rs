@@ -61,7 +61,7 @@ impl Standalone {
         self.launcher.path(name).to_string_lossy().into_owned()
     }
 
-    /// What scripts are told of it.
+    /// The connection settings for test scripts.
     pub(crate) fn settings(&self) -> serde_json::Value {
         json!({
             "urls": {

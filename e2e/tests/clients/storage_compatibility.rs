@@ -30,7 +30,7 @@ fn start(operator: &Path, dir: &Path, state: &str) -> Result<LocalUp> {
     LocalUp::start(operator, &dir.join("manifests"), &dir.join(state))
 }
 
-/// Founds a cluster from `state.backup`.
+/// Bootstraps a cluster from `state.backup`.
 fn restored(operator: &Path, dir: &Path, state: &str, level: Option<u16>) -> Result<LocalUp> {
     put_cluster(dir, "Backup", level)?;
     let up = start(operator, dir, state)?;
@@ -88,7 +88,7 @@ fn has_everything(up: &LocalUp, [password, ca]: &[Vec<u8>; 2]) -> Result<()> {
     found.with_context(|| format!("local up printed:\n{}", up.printed()))
 }
 
-/// Today's programs open all that [`write`] left, and raise it to today's feature level.
+/// Checks that the current binaries open the output of [`write`] and raise its feature level.
 fn opens(dir: &Path, has_archive: bool) -> Result<()> {
     let operator = binaries().join("mqtt-operator");
     let issued = [fs::read(dir.join("password"))?, fs::read(dir.join("ca.crt"))?];
@@ -122,7 +122,7 @@ fn stored_opens(name: &str, has_archive: bool) -> Result<()> {
     opens(dir.path(), has_archive)
 }
 
-/// The ports that the state remembers may be another test's by now.
+/// Replaces the stored ports, which another test may be using.
 fn give_free_ports(ports: &mut Value) {
     match ports {
         Value::Object(entries) => entries.values_mut().for_each(give_free_ports),

@@ -63,7 +63,7 @@ fn no_field_is_nullable() {
     }
 }
 
-/// The chart allows Kubernetes 1.30, whose compiler refuses a definition with a function that it doesn't know.
+/// The chart supports Kubernetes 1.30, which rejects a CRD that uses an unknown CEL function.
 #[test]
 fn no_rule_has_a_function_that_came_after_kubernetes_1_30() {
     const NEWER: [&str; 11] = [
@@ -96,7 +96,7 @@ fn no_rule_has_a_function_that_came_after_kubernetes_1_30() {
     assert!(all.len() > 50, "{}", all.len());
     for rule in all {
         for name in NEWER {
-            // A longer name that ends so is another function.
+            // A longer name with this suffix is a different function.
             let is_called = rule.match_indices(name).any(|(at, _)| {
                 !rule[..at].ends_with(|before: char| before.is_ascii_alphanumeric())
             });

@@ -53,7 +53,7 @@ impl Device {
         Self::listed(policies, &Value::Null)
     }
 
-    /// With a list of devices, `pump` comes from a source and has no groups.
+    /// With a device list, `pump` is an external user without groups.
     fn listed(policies: &[&[Value]], devices: &Value) -> Self {
         let named = ["one", "two"].into_iter().zip(policies);
         let texts: Vec<_> = named.map(|(name, statements)| (name, document(statements))).collect();

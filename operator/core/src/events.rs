@@ -217,7 +217,7 @@ mod tests {
         let good = Some((false, "Enforced".to_owned()));
         assert_eq!(news(StatusView::default(), (&new).into()), None);
         assert_eq!(reasons(&new, &first), good);
-        // Another record of the same generation is on its way, and through.
+        // Another record of the same generation propagates and is enforced.
         let again = status(1, "Propagating", Some("r1"));
         assert_eq!(reasons(&first, &again), None);
         assert_eq!(reasons(&again, &first), None);

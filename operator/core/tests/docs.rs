@@ -39,7 +39,7 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<(&'a str, &'a str)> {
     page.split(&*fence).skip(1).filter_map(|block| block.split_once("\n```\n")).collect()
 }
 
-/// The manifests of ours in a block.
+/// The Dunlin manifests in a block.
 fn manifests(yaml: &str) -> Vec<Value> {
     let documents = serde_yaml::Deserializer::from_str(yaml);
     let all = documents.map(|document| Value::deserialize(document).unwrap());
@@ -91,7 +91,7 @@ fn every_key_of_broker_toml_in_the_documentation_is_known() {
             let is_right = match Config::parse(&format!("{prefix}{toml}\n")) {
                 Ok(_) => true,
                 Err(ParseError::UnknownKey { .. }) => false,
-                // A part of a file lacks what others have; what it has must be right.
+                // A fragment may omit required keys, but those present must be valid.
                 Err(ParseError::Syntax { message, .. }) => {
                     !is_whole && message.contains("missing field")
                 }

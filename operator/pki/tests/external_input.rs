@@ -57,7 +57,7 @@ fn requests_of_all_usual_keys_and_forms_are_certified() {
     let forms = [
         request("rsa:2048", ""),
         request("ed25519", ""),
-        // The hash of the signature says nothing of the curve.
+        // The signature hash does not determine the curve.
         request("ec -pkeyopt ec_paramgen_curve:P-384", "-sha256"),
         request(P256, "-sha512"),
         request("rsa:2048", "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max"),

@@ -26,7 +26,7 @@ fn ensure(published: &str, authority: &Authority, serials: &[u8], seconds: i64) 
     ensure_crls(published, authority, entries, lifetime, at(seconds)).unwrap()
 }
 
-/// The list's number, and the times of its entries after [`START`].
+/// The CRL number, and the times of its entries after [`START`].
 fn read(crls: &Crls) -> (u64, Vec<i64>) {
     let der = CertificateRevocationListDer::from_pem_slice(crls.pem.as_bytes()).unwrap();
     let (_, list) = x509_parser::parse_x509_crl(&der).unwrap();

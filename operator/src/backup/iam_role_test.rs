@@ -25,9 +25,9 @@ const AGENT_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 
 #[derive(Default)]
 struct Aws {
-    /// The life of new credentials. Without one the token is refused.
+    /// The lifetime of new credentials. If `None`, the token is rejected.
     minutes: Option<i64>,
-    /// The next answers to a token, from the last to the first.
+    /// The next responses to token requests, in reverse order.
     refusals: Vec<(StatusCode, &'static str)>,
     /// The pod's tokens, as they were presented.
     presented: Vec<String>,
@@ -194,7 +194,7 @@ async fn a_job_signs_with_the_role_of_its_pod_and_refuses_an_order_that_it_canno
             "cluster": {"apiVersion": "v1", "kind": "MqttCluster", "name": "fleet", "uid": "1"},
         }},
     });
-    // The stand-in has no archive, so the Job ends after it has asked for the list.
+    // The mock has no archive, so the Job ends after listing the bucket.
     let message = run(&order, &[]).await;
     assert!(run(&order, &["--encrypted"]).await.contains("requires a task with encryption"));
     order["newer"] = json!(true);

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::kubernetes::lease::LEASE_DURATION;
 
-    /// How long a leader goes on without a renewal.
+    /// How long a leader continues without renewing its Lease.
     fn grace() -> Duration {
         LEASE_DURATION * 2 / 3
     }
@@ -99,7 +99,7 @@ mod tests {
         Client::new(service_fn(never), "default")
     }
 
-    /// A client whose answers begin and stop half-way.
+    /// A client whose responses stall partway.
     fn stopping() -> Client {
         let begin = |_: Request<Body>| async {
             let begun = stream::iter([Ok::<_, Infallible>(Frame::data("{".into()))]);

@@ -260,7 +260,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let state = StateDir::new(dir.path()).unwrap();
         drop(state.lock().unwrap());
-        // What `is_running` holds while it looks.
+        // The lock that `is_running` holds during its check.
         let mut looking = Some(File::open(state.path(LOCK)).unwrap());
         looking.as_ref().unwrap().try_lock_shared().unwrap();
         let lock = File::open(state.path(LOCK)).unwrap();

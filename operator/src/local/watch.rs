@@ -106,7 +106,7 @@ fn listing(paths: &[PathBuf]) -> Listing {
 mod tests {
     use super::*;
 
-    /// On a real clock, a busy machine lets the change settle before the wait is given up.
+    /// With a real clock, a busy machine could let the change settle before the cancellation.
     #[tokio::test(start_paused = true)]
     async fn a_change_is_told_even_when_waiting_for_it_was_given_up() {
         let dir = tempfile::tempdir().unwrap();
@@ -115,7 +115,7 @@ mod tests {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while !watch.is_settling {
             assert!(tokio::time::Instant::now() < deadline);
-            // Given up while the change settles.
+            // Cancelled while the change settles.
             let _ = tokio::time::timeout(Duration::from_millis(5), watch.changed()).await;
         }
         watch.changed().await;
@@ -139,7 +139,7 @@ mod tests {
         std::fs::create_dir_all(&watched).unwrap();
         let mut watch = ManifestWatch::new(vec![watched.clone()]);
         assert!(!notices_a_change(&mut watch).await, "nothing has changed");
-        // The kernel reports nothing of a parent that moves.
+        // The kernel sends no event when a parent directory moves.
         std::fs::rename(&project, dir.path().join("earlier")).unwrap();
         std::fs::create_dir_all(&watched).unwrap();
         std::fs::write(watched.join("users.yaml"), "x").unwrap();

@@ -145,7 +145,7 @@ async fn a_restarted_operator_knows_which_records_the_brokers_lacked() {
     let mut keys: Vec<&str> = sync.differing().unwrap().iter().map(RecordKey::as_str).collect();
     keys.sort_unstable();
     assert_eq!(keys, ["client/c", "client/x"]);
-    // Once they have it all, they lack nothing.
+    // Once the brokers are in sync, no record is missing.
     push(&mut sync, &fake, &records(&["a", "b", "x"])).await;
     assert_eq!(sync.differing(), None);
 }

@@ -9,10 +9,11 @@ const GROUP: &str = "admissionregistration.k8s.io";
 const KIND: &str = "MutatingAdmissionPolicy";
 const RENDERED: &str = include_str!("../../../charts/golden/namespaced.golden.yaml");
 
-/// Has the API server give the users of a namespace their finalizer, as the chart does. `false`: it can't.
+/// Makes the API server add the finalizer to a namespace's users, as the chart does. Returns
+/// `false` if unsupported.
 ///
 /// # Errors
-/// The API server refuses it, or does not answer.
+/// The API server rejects the request or does not respond.
 pub async fn give_finalizers(client: &Client, namespace: &str) -> anyhow::Result<bool> {
     let mut served = None;
     for version in ["v1", "v1beta1"] {

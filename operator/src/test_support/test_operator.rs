@@ -28,7 +28,7 @@ pub fn settings() -> Settings {
     }
 }
 
-/// An operator that runs.
+/// A running operator.
 pub struct Running {
     /// Its metrics.
     pub metrics: Metrics,
@@ -37,7 +37,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// Looks after one namespace, or after all.
+    /// Starts an operator that watches one namespace, or all.
     pub fn start(
         client: kube::Client,
         namespace: Option<&str>,
@@ -53,7 +53,7 @@ impl Running {
         Self { metrics, stop, task: tokio::spawn(running) }
     }
 
-    /// The sum of the counters whose lines begin like this.
+    /// The sum of the counters with this prefix.
     fn count(&self, start: &str) -> u64 {
         let text = self.metrics.text().expect("metrics");
         let lines = text.lines().filter(|line| line.starts_with(start));
@@ -66,23 +66,23 @@ impl Running {
         self.count(&format!("mqtt_operator_policy_records_sent_total{{change=\"{change}\"}} "))
     }
 
-    /// How many requests wrote something.
+    /// The number of write requests.
     pub fn writes(&self) -> u64 {
         self.count("mqtt_operator_writes_total{")
     }
 
-    /// How many passes a controller has made.
+    /// The number of reconciles that a controller has run.
     pub fn passes(&self, controller: &str) -> u64 {
         self.metrics.reconcile_seconds.with_label_values(&[controller]).get_sample_count()
     }
 
-    /// Ends it wherever it is, as a kill does.
+    /// Aborts the operator, as if it were killed.
     pub async fn kill(self) {
         self.task.abort();
         let _ = self.task.await;
     }
 
-    /// Stops it and waits until it has.
+    /// Stops the operator and waits for it to exit.
     pub async fn stop(self) {
         self.stop.send(true).expect("it listens");
         tokio::time::timeout(STOPS_WITHIN, self.task).await.expect("in time").expect("no panic");

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/dunlin-system/leases/mqtt-operator";
 const DEADLINE: Duration = Duration::from_mins(10);
-/// How long it may take from silence to normal work.
+/// The time allowed for recovery from hung connections.
 const GOAL: Duration = Duration::from_mins(1);
 
 /// An operator that runs until it is dropped.
@@ -30,12 +30,12 @@ struct Operator {
 }
 
 impl Operator {
-    /// Looks after all namespaces.
+    /// Watches all namespaces.
     fn start(config: &Config, identity: &str) -> Self {
         Self::start_for(config, identity, "dunlin-system", Vec::new())
     }
 
-    /// Looks after one namespace, which also has the Lease.
+    /// Watches one namespace, which also contains the Lease.
     fn start_in(config: &Config, identity: &str, namespace: &str) -> Self {
         Self::start_for(config, identity, namespace, vec![namespace.to_owned()])
     }
@@ -61,7 +61,7 @@ impl Operator {
     }
 }
 
-/// Waits in steps so short that virtual time, which goes on while a socket is waited for, hardly does.
+/// Polls in very short steps, because virtual time auto-advances during socket waits.
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let wait = test_kit::within(DEADLINE).every(Duration::from_millis(1));
     wait.until_async(what, async || holds()).await.expect("in time");
@@ -79,7 +79,7 @@ fn put_user(api: &MockApi, name: &str) {
     });
 }
 
-/// Whether a user was told that there is no such cluster: all that it takes is done.
+/// Whether a user's status reports the missing cluster, which shows that it was reconciled.
 fn is_told(api: &MockApi, name: &str) -> bool {
     let user = api.object(&user_path(name)).unwrap_or_default();
     user["status"]["conditions"][0]["reason"] == "UnknownCluster"
@@ -98,7 +98,7 @@ async fn a_leader_whose_connections_go_silent_works_on_within_a_minute() {
     let (api, mut tasks) = (MockApi::new(), JoinSet::new());
     let proxy = Proxy::to(serve(&api, &mut tasks).await).await;
     let _operator = Operator::start(&through(&proxy), "operator-0");
-    // In the middle of work, so that requests hang as well as watches and connections that lie idle.
+    // Keep the operator busy, so that requests hang as well as watches and idle connections.
     let many: Vec<String> = (0..100).map(|number| format!("pump-{number}")).collect();
     many.iter().for_each(|name| put_user(&api, name));
     until("some are told", || many.iter().any(|name| is_told(&api, name))).await;

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Carries connections to a server until it is dropped.
+/// Forwards connections to a server until dropped.
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     silenced: watch::Sender<()>,
@@ -33,7 +33,7 @@ impl Proxy {
         Self { address, silenced, _tasks: tasks }
     }
 
-    /// From now on the connections that there are carry nothing more, and stay open; new ones work.
+    /// Stalls the existing connections without closing them. New connections work.
     pub(crate) fn silence(&self) {
         self.silenced.send_replace(());
     }
@@ -44,12 +44,12 @@ async fn carry(mut client: TcpStream, server: SocketAddr, mut silenced: watch::R
     tokio::select! {
         biased;
         _ = silenced.changed() => std::future::pending().await,
-        // One that was closed, or broke, is over.
+        // The connection closed or failed.
         _ = copy_bidirectional(&mut client, &mut server) => {}
     }
 }
 
-/// Serves the API server in memory over HTTP.
+/// Serves the mock API server over HTTP.
 pub(crate) async fn serve(api: &MockApi, tasks: &mut JoinSet<()>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");

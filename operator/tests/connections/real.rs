@@ -44,7 +44,7 @@ impl World {
         users.create(&PostParams::default(), &user).await.expect("created");
     }
 
-    /// Waits until a user was told that there is no such cluster.
+    /// Waits until a user's status reports the missing cluster.
     async fn until_told(&self, name: &str) {
         let users: Api<MqttUser> = Api::namespaced(self.client.clone(), &self.namespace);
         let told = async || users.get(name).await.expect("a user").status?.conditions.pop();

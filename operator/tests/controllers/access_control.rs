@@ -187,7 +187,7 @@ async fn users_and_rules_of_no_cluster_are_told_and_cost_nothing_until_it_is_the
             is_told(&world.user("pump-1")) && is_told(&world.acl("pumps"))
         })
         .await;
-    // The time here is the runtime's own, which passes as soon as nothing is to be done.
+    // This is virtual time, which advances whenever the runtime is idle.
     let started = tokio::time::Instant::now();
     world
         .until("a while has passed", |_| started.elapsed() > std::time::Duration::from_secs(50))
@@ -299,7 +299,7 @@ async fn a_secret_that_the_operator_does_not_see_is_left_alone() {
 async fn a_restarted_operator_takes_nothing_from_users_that_it_has_not_looked_at() {
     let (world, running) = World::ready().await;
     running.stop().await;
-    // Its own Secret went while no operator ran, and a new one is slow to come.
+    // Its Secret was deleted while the operator was down, and the replacement is delayed.
     world.delete("/api/v1/namespaces/iot/secrets/pump-1-mqtt");
     world.server.hold("PATCH /api/v1/namespaces/iot/secrets/pump-1-mqtt");
     let restarted = world.start();

@@ -69,7 +69,7 @@ impl Drop for World {
     }
 }
 
-/// What the API server gives back in another form than it was written in, or not at all.
+/// Values that the API server normalises or drops.
 fn odd_forms() -> serde_json::Value {
     json!({"spec": {
         "nodeSelector": {},
@@ -119,7 +119,7 @@ pub(super) async fn clients() -> Option<Accounts> {
     Some(Accounts { admin, operator: Client::try_from(operator).expect("client") })
 }
 
-/// Gives the operator what the chart gives it, as it was rendered.
+/// Grants the operator the rendered chart's permissions.
 async fn grant(client: &Client) {
     let rendered = include_str!("../../../charts/golden/default.golden.yaml");
     let params = PatchParams::apply("test").force();
@@ -217,14 +217,14 @@ impl World {
         wait().until_async("all is ready", is_ready).await.expect("in time");
     }
 
-    /// Has the cluster looked at again, by an edit that is nobody's business.
+    /// Triggers a reconcile with an irrelevant edit.
     pub(super) async fn touch(&self, with: &str) {
         let patch = json!({"metadata": {"annotations": {"touched": with}}});
         let (services, params) = (self.api::<Service>(), PatchParams::default());
         services.patch("fleet-tls", &params, &Patch::Merge(&patch)).await.expect("patched");
     }
 
-    /// Waits until both controllers have looked at everything several times since the last write.
+    /// Waits until both controllers have reconciled several times since the last write.
     pub(super) async fn until_at_rest(&self, running: &Running) {
         let started = tokio::time::Instant::now();
         let (mut writes, mut passes) = (running.writes(), running.passes("cluster"));
@@ -250,7 +250,7 @@ impl World {
         self.api::<MqttAcl>().delete("pumps", &now).await.expect("deleted");
     }
 
-    /// The cluster's identity, and its authority.
+    /// The cluster's ID and CA.
     async fn identity(&self) -> (Option<String>, Option<BTreeMap<String, ByteString>>) {
         let cluster = self.api::<MqttCluster>().get("fleet").await.expect("cluster");
         let authority = self.api::<Secret>().get("fleet-ca").await.expect("authority");
@@ -261,7 +261,7 @@ impl World {
         self.list("", "v1", "PersistentVolumeClaim").await.len()
     }
 
-    /// Waits until nothing is left but volume claims, the authority where it stays with them, and Kubernetes' own.
+    /// Waits until only PVCs, Kubernetes' own objects and optionally the CA remain.
     pub(super) async fn until_only_volumes_are_left(&self, with_authority: bool) {
         let left = async || {
             let mut left: Vec<String> = self.snapshot().await.into_keys().collect();
@@ -283,13 +283,13 @@ impl World {
         api.list(&ListParams::default()).await.expect("list").items
     }
 
-    /// Every object with what it holds, but for what the test and Kubernetes touch.
+    /// The content of every object, except the parts that the test and Kubernetes change.
     async fn snapshot(&self) -> BTreeMap<String, String> {
         let mut all = BTreeMap::new();
         for (group, version, kind) in KINDS {
             for mut object in self.list(group, version, kind).await {
                 let mut version = object.resource_version().unwrap_or_default();
-                // Kubernetes counts the ready pods into their status whenever it gets to it.
+                // Kubernetes updates their ready pod counts asynchronously.
                 let is_counted = ["StatefulSet", "PodDisruptionBudget"].contains(&kind);
                 if is_counted {
                     object.data["status"] = serde_json::Value::Null;
@@ -307,13 +307,13 @@ impl World {
     }
 }
 
-/// Says of each pod that it runs and is ready, as there is no kubelet.
+/// Marks each pod as running and ready, since there is no kubelet.
 async fn kubelet(client: Client, namespace: String, brokers: Arc<FakeBrokers>) {
     let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace);
     let clusters: Api<MqttCluster> = Api::namespaced(client, &namespace);
     let mut changes = watcher(pods.clone(), Config::default()).default_backoff().boxed();
     loop {
-        // Without a change it looks now and then, in case a request has failed.
+        // Also poll periodically, in case a request has failed.
         let _ = tokio::time::timeout(Duration::from_secs(2), changes.next()).await;
         if let Ok(cluster) = clusters.get("fleet").await {
             let cluster_id = cluster.status.and_then(|status| status.cluster_id);
@@ -373,7 +373,7 @@ async fn on_a_real_api_server_manifests_become_ready_restarts_write_nothing_and_
     world.until_only_volumes_are_left(true).await;
     let (now, all) = (DeleteParams::default(), ListParams::default());
     world.api::<PersistentVolumeClaim>().delete_collection(&now, &all).await.expect("deleted");
-    // Nothing is left for the authority to stay with.
+    // No volume remains for which to retain the CA.
     world.until_only_volumes_are_left(false).await;
     restarted.stop().await;
 }

@@ -19,7 +19,7 @@ use super::corporate_pki::{encoded, signing_request};
 /// More new users than the operator works on at once.
 const BULK: usize = 50;
 
-/// Holds back the writes of the sensors' Secrets until it is opened.
+/// Blocks writes to the sensors' Secrets until opened.
 #[derive(Clone, Default)]
 struct Gate {
     is_reached: watch::Sender<bool>,
@@ -62,7 +62,7 @@ impl World {
         self.brokers.policy().get(&RecordKey::client(name)).map(|record| Record::clone(record))
     }
 
-    /// The second at which the certificate in a Secret begins.
+    /// The `notBefore` time of the certificate in a Secret, in seconds.
     async fn certificate_begins(&self, secret: &str) -> i64 {
         let data = self.api::<Secret>().get(secret).await.expect("a Secret").data.expect("data");
         CertificateFacts::from_pem(&data["tls.crt"].0)

@@ -207,9 +207,9 @@ async fn run_job(world: &World, claim: &Path, broker: Option<&Broker>, blocks: &
     message
 }
 
-/// Backs the cluster up, first with room and then without. Returns the archive.
+/// Backs up the cluster with enough free space, then without. Returns the archive.
 async fn back_up(world: &World, claim: &Path) -> PathBuf {
-    // More than one Secret holds: the identities travel in parts.
+    // Too large for one Secret, so the identities are split into parts.
     let mut ballast = vec![0; 900 << 10];
     ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut ballast).expect("random");
     let patch = Patch::Merge(json!({"data": {"ballast": ByteString(ballast)}}));

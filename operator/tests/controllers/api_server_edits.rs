@@ -26,7 +26,7 @@ async fn on_a_real_api_server_what_somebody_adds_to_a_list_is_no_reason_to_write
     services.patch("fleet-tls", &params, &Patch::Strategic(&patch)).await.expect("patched");
     let started = tokio::time::Instant::now();
     let mut quiet = 0;
-    // A cluster that was written is looked at again at once: ten passes without a write are rest.
+    // A write triggers another reconcile, so ten without a write mean a steady state.
     while quiet < 10 {
         assert!(started.elapsed() < DEADLINE, "{}", running.metrics.text().unwrap());
         let (passes, writes) = (running.passes("cluster"), running.writes());
@@ -56,7 +56,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     let writes = running.metrics.writes.with_label_values(&["MqttUser"]);
     assert_eq!(writes.get(), 0);
     users.delete("pump-1", &DeleteParams::default()).await.expect("deleted");
-    // The operator counts its write when the answer comes, and the user is gone before that.
+    // The operator counts a write on its response, which arrives after the user is deleted.
     until_object("it is let go", users, "pump-1", |user| user.is_null() && writes.get() > 0).await;
     running.stop().await;
     assert_eq!(writes.get(), 1);

@@ -16,7 +16,7 @@ impl World {
         json!(self.api::<Secret>().get_opt(name).await.expect("an answer"))
     }
 
-    /// Waits until the condition and a Warning tell of a Secret, and returns the message.
+    /// Waits until the condition and a Warning report a lost Secret, and returns the message.
     async fn until_loss_is_told(&self, name: &str, what: &str) -> String {
         let words = format!("Secret {name}: {what}");
         let look = async || {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
 
-/// The status of a future operator: today's CRD is an old one for it.
+/// The status of a future operator, for which the current CRD is outdated.
 fn newer_status(replicas: Value, weather: &str) -> Value {
     json!({
         "observedGeneration": 1,

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until_object};
 
-/// With the quickstart, an object of every kind. Items of lists leave out what has a default.
+/// With the quickstart, these cover every kind. List items omit defaulted fields.
 const MANIFESTS: [&str; 4] = ["-f", "../examples/quickstart", "-f", "tests/controllers/lists.yaml"];
 
-/// What kubectl prints, if it succeeds.
+/// Runs kubectl, which must succeed, and returns its output.
 async fn kubectl(program: &Path, world: &World, arguments: &[&str]) -> String {
     let cache = tempfile::tempdir().expect("a folder");
     let mut command = tokio::process::Command::new(program);
@@ -51,7 +51,7 @@ async fn every_kind_moves_to_server_side_apply_without_a_conflict_or_a_change() 
     }
     for object in objects {
         assert_eq!(object["metadata"]["generation"], 1, "{object}");
-        // No operator runs, and kstatus must not take the object for ready.
+        // No operator is running, and kstatus must not consider the object ready.
         assert_eq!(object["status"], json!({"observedGeneration": -1}), "{object}");
     }
 }

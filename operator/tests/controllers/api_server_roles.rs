@@ -46,7 +46,7 @@ async fn whoami(world: &World, group: &str) -> String {
     String::from_utf8_lossy(&plugin.output().await.expect("ran").stderr).into_owned()
 }
 
-/// Sends a request as the plugin does, and gives its name.
+/// Sends a request as the plugin does, and returns its name.
 async fn send(namespace: &str, cluster: &str, group: &str) -> String {
     let config = Config::from_custom_kubeconfig(kubeconfig(group), &Default::default()).await;
     let api = Requests::all(Client::try_from(config.expect("config")).expect("client"));
@@ -114,7 +114,7 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
     has(&ask("fleet", "keeper").await, "dunlin:administrator");
     has(&ask("absent", "viewer").await, "no certificate authority");
 
-    // Without the operator the Secret still serves, and an approval by hand grants nothing.
+    // Without the operator the Secret still works, and manual approval grants nothing.
     running.stop().await;
     has(&whoami(&world, "keeper").await, CERTIFIED);
     let name = send(namespace, "fleet", "reader").await;

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use super::api_server::wait;
 
-/// Creates an object from its manifest.
 pub(super) async fn create<K>(api: Api<K>, manifest: Value)
 where
     K: Clone + Debug + Serialize + DeserializeOwned,

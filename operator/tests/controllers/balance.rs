@@ -27,7 +27,7 @@ async fn a_broker_that_comes_back_gets_its_share_once_and_events_tell_of_it() {
     assert!(world.has_event(begun), "{:?}", world.cluster_events());
     running.stop().await;
 
-    // No broker has come back since, so this is the clients' own choice.
+    // No broker has restarted since, so the clients caused this imbalance.
     unevenly();
     let (moved, running) = (world.brokers.moved(), world.start());
     world.until_at_rest(&running).await;

@@ -22,7 +22,7 @@ async fn after(change: impl Fn(&World), is_restarted: bool) -> (World, Running) 
     (world, running)
 }
 
-/// The policy, the membership and the rollout go on.
+/// Checks that policy, membership and rollout changes still proceed.
 async fn everything_else_goes_on(world: &World) {
     world.edit_rule(TOPIC);
     world.until("an edited rule is enforced", |world| world.is_enforced(TOPIC)).await;

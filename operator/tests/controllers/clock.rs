@@ -27,7 +27,7 @@ fn days(count: i64) -> SignedDuration {
 }
 
 impl World {
-    /// The operator's clock. It runs, and [`Self::move_clock`] puts it forward.
+    /// The operator's running clock, which [`Self::move_clock`] advances.
     pub(crate) fn clock(&self) -> Clock {
         let ahead = Arc::clone(&self.ahead);
         Clock::new(move || {
@@ -35,7 +35,7 @@ impl World {
         })
     }
 
-    /// Sets the operator's clock, and waits until both controllers have looked at the new time.
+    /// Sets the operator's clock, and waits until both controllers have reconciled.
     async fn move_clock(&self, running: &Running, to: Timestamp) {
         self.ahead.store(to.duration_since(Timestamp::now()).as_secs(), Ordering::SeqCst);
         let passes = |controller: &str| {
@@ -43,7 +43,7 @@ impl World {
         };
         let before = ["cluster", "rights"].map(|controller| (controller, passes(controller)));
         let have_looked = |world: &Self| {
-            // Their pauses don't follow this clock. An edit of any labelled Secret ends them.
+            // Requeue delays ignore this clock. Editing any labelled Secret triggers a reconcile.
             world.give("tick", &entries(&[("at", Timestamp::now().to_string().as_bytes())]));
             before.iter().all(|(controller, count)| passes(controller) >= count + 3)
         };
@@ -59,14 +59,14 @@ fn dates(world: &World, secret: &str, entry: &str) -> CertificateDates {
     certificate_dates(&decoded(&world.secret(secret)["data"][entry])).remove(0)
 }
 
-/// How many Warnings of the cluster have this reason and name this place.
+/// Counts the cluster's Warnings with this reason that mention this location.
 fn told(world: &World, reason: &str, place: &str) -> usize {
     let (events, start) = (world.cluster_events(), format!("Warning {reason}:"));
     events.iter().filter(|event| event.starts_with(&start) && event.contains(place)).count()
 }
 
-/// Moves the clock over a threshold of certificates that last until `end`. The condition and one
-/// Event must name each place from then on, and no Event before.
+/// Advances the clock past an expiry threshold of certificates valid until `end`. The condition and
+/// one Event must then report each location, and no Event may do so earlier.
 async fn pass_threshold(
     world: &World,
     running: &Running,
@@ -148,7 +148,7 @@ async fn stuck_renewals_of_brokers_and_of_a_user_are_told_at_30_14_and_7_days() 
 async fn brought_certificates_of_every_kind_are_told_at_30_14_and_7_days() {
     let (world, running) = World::ready_at(5).await;
     let (company, end) = (Company::new(), Timestamp::now() + days(90));
-    // An intermediate lives for five years.
+    // An intermediate is valid for five years.
     let wanted = AuthorityRequest { cluster_name: "works".into() };
     let works = ensure_authority(None, &wanted, end - days(5 * 365)).unwrap().value().secret_data();
     let (ca, key) = (&works["client.crt"][..], &works["client.key"][..]);

@@ -28,13 +28,13 @@ impl Company {
         Self(ensure_authority(None, &wanted, days_ago(200)).expect("a CA").into_value())
     }
 
-    /// A server's Secret for 90 days, issued so many days ago.
+    /// A Secret with a 90-day server certificate, issued `age` days ago.
     pub(crate) fn server(&self, name: &str, age: u64) -> SecretData {
         let wanted = LeafRequest::server(name, vec![name.into()], LIFETIME);
         ensure_leaf(None, &self.0, &wanted, days_ago(age)).expect("a leaf").value().secret_data()
     }
 
-    /// A client's chain for 90 days, issued so many days ago.
+    /// A 90-day client chain, issued `age` days ago.
     pub(crate) fn client(&self, name: &str, request: &[u8], age: u64) -> Vec<u8> {
         let request = DeviceRequest::read(request).expect("a request");
         let wanted = LeafRequest::client(name, LIFETIME);

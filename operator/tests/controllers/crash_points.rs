@@ -100,7 +100,7 @@ impl Scenario {
 
     async fn recover(&self, point: &CrashPoint, recovery: Recovery, phase: &str) -> Result<()> {
         let world = World::of(point.server.fork(), point.brokers.fork());
-        // Kubernetes goes on while the operator is down.
+        // Kubernetes keeps running while the operator is down.
         run_pods(&world.server, &world.brokers, "iot");
         let is_bootstrapped = has_raft_state(&world);
         let cluster_id = || world.cluster()["status"]["clusterID"].take();

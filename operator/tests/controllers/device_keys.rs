@@ -115,7 +115,7 @@ fn answer(world: &World, status: Value) {
         request["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::now().to_string());
         request["status"] = status;
     });
-    // The server in memory dates its objects long ago, and old requests are looked at seldom.
+    // The mock API server uses old timestamps, and old requests are rarely polled.
     world.server.put("/api/v1/namespaces/iot/secrets/valve-mqtt", |_| {});
 }
 

@@ -186,7 +186,7 @@ fn fingerprints(world: &World, part: &str) -> Vec<String> {
     all.map(|one| CertificateFacts::from_pem(one.as_bytes()).expect("PEM").fingerprint).collect()
 }
 
-/// Lets these brokers follow their copies until the rotation is in a phase, and says this.
+/// Reloads these brokers' copies until the rotation reports this phase and message.
 async fn until_phase(world: &World, phase: &str, loading: &[u16], says: &str) -> Value {
     let status = |world: &World| world.cluster()["status"]["authority"].take();
     let is_reached = |world: &World| {

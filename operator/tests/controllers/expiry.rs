@@ -164,7 +164,7 @@ fn a_user_whose_renewal_is_stuck_is_told_at_each_threshold_until_it_is_renewed()
     assert!(after.unwrap().conditions.iter().all(|condition| condition.status == "True"));
 }
 
-/// An authority whose intermediates, which live for five years, have so many days left.
+/// A CA whose five-year intermediates expire in `days_left` days.
 fn authority(days_left: u64) -> Authority {
     let wanted = AuthorityRequest { cluster_name: "factory".into() };
     ensure_authority(None, &wanted, days_ago(5 * 365 - days_left)).expect("a CA").into_value()
@@ -304,7 +304,7 @@ async fn the_next_update_of_a_signed_crl_ends_the_budget() {
     let world = World::new();
     world.brokers.set_feature_level(broker_revocation::REVOCATION_LEVEL);
     world.apply_quickstart();
-    // More than the start of the list that is read.
+    // Longer than the CRL prefix that is read.
     let serials =
         (1000..1100).map(|number| json!({"serialNumber": format!("4F0A1C77D203{number}")}));
     let revocation =

@@ -72,7 +72,7 @@ impl Server {
         server
     }
 
-    /// Serves `bytes`, and gives the field `module` that names them.
+    /// Serves `bytes`, and returns the `module` field that refers to them.
     fn offer(&self, path: &str, bytes: &[u8]) -> String {
         self.files.lock().insert(path.to_owned(), bytes.to_vec());
         format!("module: {{url: 'http://{}{path}', sha256: '{}'}}", self.host, Digest::of(bytes))
@@ -87,7 +87,7 @@ fn start() -> (World, Running) {
     (world, running)
 }
 
-/// The module that the brokers can put together.
+/// The module assembled from the brokers' chunks.
 fn held(world: &World) -> Option<Vec<u8>> {
     let policy = world.brokers.policy();
     let extension: ExtensionRecord =
@@ -138,7 +138,7 @@ async fn a_module_from_a_url_stays_in_effect_until_a_good_one_replaces_it() {
     push(&world, "after/restart").await;
     assert!(held(&world).is_some_and(|held| held == large), "after the restart");
 
-    // The file comes late, and no edit tells of it.
+    // The file appears later, without an edit to trigger a reconcile.
     apply(&world, KEY, &second.replace("/2", "/late"));
     until(&world, KEY, "Ready", "FetchFailed").await;
     server.offer("/late", &next);
@@ -149,7 +149,7 @@ async fn a_module_from_a_url_stays_in_effect_until_a_good_one_replaces_it() {
     running.stop().await;
 }
 
-/// A registry that wants a token for the login `u:p`, and redirects to `store` for its blobs.
+/// A registry that requires a token for the login `u:p`, and redirects blobs to `store`.
 async fn registry(store: &Server) -> Server {
     let store = store.host.clone();
     Server::start(move |host, (path, login)| {

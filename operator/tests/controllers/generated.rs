@@ -172,7 +172,7 @@ impl Generator {
     }
 }
 
-/// Decodes an object of any kind, and says why it is unreadable.
+/// Decodes an object of any kind, and returns the error.
 fn problem(object: &Value) -> Option<String> {
     fn of<K: Namespaced>(object: &Value) -> Option<String> {
         let typed = (object["kind"] == *K::kind(&())).then(|| decode::<K>(object))?;
@@ -240,7 +240,7 @@ fn every_value_within_the_schema_is_handled_and_any_other_is_named() {
                 );
                 continue;
             };
-            // Of a flattened struct, serde names the whole.
+            // For a flattened struct, serde reports the parent's path.
             let named = problem.split(' ').nth(2).unwrap();
             assert!(name == named || named == "spec.actions[0].bridge", "{name}: {problem}");
         }
@@ -276,7 +276,7 @@ async fn apply_generated(world: &World, seed: (u32, u32)) {
     let mut cluster = world.cluster();
     cluster["spec"] = json!({"version": "0.1.0", "rollout": {"minimumStable": "0s"}});
     let mut edited = GENERATORS[0].edit(cluster.clone(), seed, 60, keep);
-    // With other values, it would be another cluster than that of the brokers.
+    // Other values would not match the brokers' cluster.
     for field in ["clusterID", "founded", "authority"] {
         edited["status"][field] = cluster["status"][field].take();
     }

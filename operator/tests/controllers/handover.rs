@@ -64,7 +64,7 @@ async fn an_operator_that_is_killed_while_it_records_a_large_handover_loses_no_u
     world
         .until("a user has its password", |world| password(world, "pump-1-mqtt") == archived)
         .await;
-    // The operator ends before its last write.
+    // The operator stops before its last write.
     world.server.refuse(&format!("PATCH {SECRETS}/fleet.restored-0"));
     world.brokers.restore("fleet-0");
     world.until("the write is reached", |world| !world.server.refusals().is_empty()).await;

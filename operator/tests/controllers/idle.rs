@@ -26,9 +26,9 @@ use super::monitoring::install_crds;
 use super::world::{Running, World, run_pods};
 
 const CLUSTERS: u64 = 200;
-/// The seconds that are counted: every watch is renewed once.
+/// The measurement period in seconds, in which every watch is renewed once.
 const PERIOD: u64 = 54;
-/// All clusters have this identity, so that one broker in memory can answer for them.
+/// All clusters share this ID, so that one fake broker can serve them.
 const CLUSTER_ID: &str = "01KABCDEFGHJKMNPQRSTVWXYZ0";
 
 type Calls = Arc<Mutex<BTreeMap<String, u64>>>;
@@ -127,7 +127,7 @@ async fn create_clusters(client: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all clusters are ready, and none has changed since the previous look.
+/// Waits until all clusters are ready and unchanged since the previous poll.
 async fn until_ready(client: &Client, kubelet: impl AsyncFn() -> Result<()>) -> Result<()> {
     let (api, mut before) = (Api::<MqttCluster>::all(client.clone()), Vec::new());
     let mut looks = interval(Duration::from_millis(700));
@@ -152,7 +152,7 @@ async fn prepare_real(kubeconfig: &str) -> Result<Client> {
     Ok(client)
 }
 
-/// Says of each new pod that it runs, as there is no kubelet.
+/// Marks each new pod as running, since there is no kubelet.
 async fn start_real_pods(client: &Client) -> Result<()> {
     let runs = Patch::Merge(json!({"status": {"phase": "Running", "podIP": "10.0.0.1",
         "podIPs": [{"ip": "10.0.0.1"}], "conditions": [{"type": "Ready", "status": "True"}]}}));

@@ -8,7 +8,7 @@ use super::world::World;
 
 const SECRETS: &str = "/api/v1/namespaces/iot/secrets";
 
-/// The patch in the command that a message gives.
+/// Extracts the patch from the command suggested in a message.
 pub(super) fn confirmation_in(message: &str) -> Value {
     let patch = message.split_once(" -p '").and_then(|(_, rest)| rest.split_once('\''));
     serde_json::from_str(patch.expect(message).0).expect("JSON")
@@ -18,7 +18,7 @@ async fn until_told(world: &World, words: &str) {
     world.until_cluster_says("CertificatesValid", "CertificateProblem", words).await;
 }
 
-/// Runs the command of the condition, and waits until the cluster has gone on.
+/// Runs the command suggested by the condition, and waits until the cluster proceeds.
 async fn confirm(world: &World) {
     let patch = confirmation_in(&world.cluster_message("CertificatesValid"));
     world.server.put(&world.cluster_path(), |cluster| {

@@ -203,7 +203,7 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
         })
         .await;
     assert!(world.deleted_pods().is_empty(), "its clients are there still");
-    // The edit is taken back: it lets clients in again.
+    // After the rollback, the broker accepts clients again.
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.1.0"));
     let end = "end drain fleet-2".to_owned();
     world.until("the drain ends", |world| world.brokers.changes().contains(&end)).await;

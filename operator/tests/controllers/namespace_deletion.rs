@@ -17,7 +17,7 @@ async fn a_namespace_that_is_deleted_keeps_no_user_and_is_looked_after_when_it_i
     let is_held = |world: &World| !world.user("pump-1")["metadata"]["finalizers"][0].is_null();
     assert!(is_held(&world));
 
-    // Kubernetes deletes nothing in it yet, and the operator gives no finalizer again.
+    // Kubernetes deletes no content yet, and the operator does not re-add finalizers.
     world.delete(NAMESPACE);
     world.until("users are let go", |world| !is_held(world)).await;
     world.edit_rule("fleet/%u/other");

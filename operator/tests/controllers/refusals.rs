@@ -43,7 +43,7 @@ async fn a_service_name_that_somebody_else_has_is_told_and_left_alone() {
     running.stop().await;
 }
 
-/// A Secret of a name that the operator needs, as somebody makes it who may create Secrets.
+/// Creates a third party's Secret under a name that the operator needs.
 fn put_foreign_secret(world: &World, name: &str, data: serde_json::Value, owner: &str) {
     world.server.put(&format!("/api/v1/namespaces/iot/secrets/{name}"), |secret| {
         secret["apiVersion"] = json!("v1");
@@ -188,7 +188,7 @@ async fn a_step_that_fails_is_tried_less_and_less_often() {
     let (world, running) = World::ready().await;
     world.server.refuse("DELETE /api/v1/namespaces/iot/pods/");
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
-    // The time here is the runtime's own, which passes as soon as nothing is to be done.
+    // This is virtual time, which advances whenever the runtime is idle.
     let started = tokio::time::Instant::now();
     let passed = |_: &World| started.elapsed() > Duration::from_secs(50);
     world.until("a while has passed", passed).await;

@@ -22,7 +22,7 @@ fn end_of_valve(world: &World) -> Option<Timestamp> {
     time(&world.user("valve")["status"]["certificate"]["notAfter"])
 }
 
-/// Rotates the root. Returns when the old root and the old client CA leave.
+/// Rotates the root. Returns the removal times of the old root and the old client CA.
 async fn rotate(world: &World) -> [Timestamp; 2] {
     world.server.put(&world.cluster_path(), |cluster| {
         cluster["spec"]["tls"] = json!({"authority": {"rotation": {"root": 1}}});

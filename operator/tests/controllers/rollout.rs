@@ -31,12 +31,12 @@ async fn until_back(world: &World, restarts: usize) {
     world.until("the old version serves", is_back).await;
 }
 
-/// The writes of some passes, in which clients come and the clock's second changes.
+/// The writes of several reconciles, during which clients connect and the clock advances.
 async fn writes_of_passes(world: &World, running: &Running) -> Vec<String> {
     let passes = running.metrics.reconcile_seconds.with_label_values(&["cluster"]);
     let second = || jiff::Timestamp::now().as_second();
     let mut before = 0;
-    // The first round lets writes end that are under way.
+    // The first round lets pending writes finish.
     for _ in 0..2 {
         before = world.writes().len();
         let (first, began) = (passes.get_sample_count(), second());
@@ -165,7 +165,7 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
     };
     says("lab", "a rollout is in progress in iot/fleet").await;
     world.brokers.set_connections("fleet-2", 0);
-    // One tenant's failure doesn't keep the image from another.
+    // One tenant's failure does not block the image for another.
     says("lab", "the operator rolled back").await;
     apply("plant", MISSING_VERSION);
     says("plant", "failed in lab/fleet").await;

@@ -27,7 +27,7 @@ fn config(world: &World) -> Value {
     config.unwrap_or_default()["data"].clone()
 }
 
-/// These brokers load their files as they are now.
+/// Makes these brokers load their current files.
 pub(super) fn load(world: &World, ordinals: &[u16]) {
     let digest = |pem: &str| Some(Digest::of(pem.as_bytes()).to_string());
     let served = |secret: &str| {
@@ -65,7 +65,7 @@ fn set_authority(world: &World, authority: Value) {
     });
 }
 
-/// Lets these brokers follow their files until the rotation is in a phase, and waits for the others.
+/// Reloads these brokers' files until the rotation is in this phase, waiting for the others.
 pub(super) async fn until_phase(world: &World, phase: &str, loading: &[u16]) {
     let others = (0..3).filter(|at| !loading.contains(at)).map(|at| json!(format!("fleet-{at}")));
     let others: Vec<Value> = others.collect();
@@ -116,7 +116,7 @@ fn give(world: &World, company: &SecretData, key: &str) {
     });
 }
 
-/// The quickstart below the company's CA.
+/// The quickstart under the corporate CA.
 pub(super) fn below(company: &SecretData) -> World {
     let world = World::new();
     give(&world, company, "root.key");

@@ -91,7 +91,7 @@ async fn the_status_adds_up_the_brokers_and_keeps_a_warning_and_the_last_sightin
     let seen = json!({"version": 2, "passed": 15, "lastSeen": "1970-01-01T00:00:01Z"});
     assert_eq!([&status(&world)["versions"][0], &status(&world)["failed"]], [&seen, &json!(3)]);
 
-    // The brokers restart, and another schema comes.
+    // The brokers restart, and another schema is added.
     report(0, None, Vec::new());
     apply(&world, "schema/other", &format!("versions: [{FIRST}]"));
     until(&world, "schema/other", "Ready", "Running").await;

@@ -15,7 +15,7 @@ fn cluster_id(world: &World) -> String {
     world.cluster()["status"]["clusterID"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Whether every volume says whose it is, and the authority stays with all of them.
+/// Whether every PVC records its cluster, and the CA is retained with all of them.
 fn is_kept(world: &World) -> bool {
     let id = cluster_id(world);
     let is_noted = |ordinal| {
@@ -33,7 +33,7 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
         let (id, root) = (cluster_id(&world), world.secret("fleet-ca")["data"].clone());
         let device = world.secret("pump-2-mqtt")["data"].clone();
         if is_old {
-            // As the version before left it: nothing is noted, and the authority is the cluster's alone.
+            // The previous version's state: no annotations, and only the cluster owns the CA.
             running.stop().await;
             for ordinal in 0..3 {
                 world.server.put(&format!("{CLAIMS}/data-fleet-{ordinal}"), |claim| {
@@ -80,7 +80,7 @@ async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_swit
     until_phase(&world, "Trusting", &[0, 1]).await;
     let root = |world: &World| world.secret("fleet-ca")["data"]["root.crt"].take();
     let next = world.secret("fleet-ca")["data"]["next.root.crt"].take();
-    // This is the first write of the pass after the switch.
+    // This is the first write of the reconcile after the switch.
     world.server.hold("PATCH /api/v1/namespaces/iot/secrets/fleet-server");
     load(&world, &[2]);
     world.until("the next root issues", |world| root(world) == next).await;
@@ -101,7 +101,7 @@ async fn the_authority_goes_with_the_last_volume_and_at_once_where_volumes_are_d
     let world = World::quickstart();
     let running = world.start();
     world.until("volumes and authority are kept", is_kept).await;
-    // The server in memory would keep what a pass under way writes for the deleted cluster.
+    // The mock API server would keep a running reconcile's writes for the deleted cluster.
     world.until_at_rest(&running).await;
     world.delete(&world.cluster_path());
     for ordinal in 0..3 {
@@ -216,7 +216,7 @@ async fn a_hold_is_in_effect_from_the_first_start_on_volumes_that_are_taken_up()
     world.server.put(&format!("{CLAIMS}/data-fleet-0"), |claim| {
         claim["metadata"]["creationTimestamp"] = json!("2001-01-01T00:00:00Z");
     });
-    // No broker answers, so the status never says that the cluster is founded.
+    // No broker responds, so the status never reports the cluster as bootstrapped.
     (0..3).for_each(|ordinal| world.brokers.set_up(&format!("fleet-{ordinal}"), false));
     world.apply_cluster(json!({"version": "0.1.0", "rollout": {"holdFeatureLevel": true}}));
     let running = world.start();

@@ -14,17 +14,16 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 pub(crate) const GROUP: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces/iot";
-/// Where the claims of the brokers' volumes are.
 pub(crate) const CLAIMS: &str = "/api/v1/namespaces/iot/persistentvolumeclaims";
 const DEADLINE: Duration = Duration::from_secs(60);
-/// The version of which there is no image.
+/// A version without an image.
 pub(crate) const MISSING_VERSION: &str = "0.1.99";
 
-/// Everything around the operator.
+/// The operator's simulated environment.
 pub(crate) struct World {
     pub(crate) server: MockApi,
     pub(crate) brokers: Arc<FakeBrokers>,
-    /// Seconds by which the operator's clock is ahead of this machine's.
+    /// The operator's clock offset from system time, in seconds.
     pub(crate) ahead: Arc<AtomicI64>,
     kubelet: JoinHandle<()>,
 }
@@ -40,7 +39,7 @@ impl World {
         Self::with_brokers(3)
     }
 
-    /// So many brokers can be started.
+    /// A world in which up to `count` brokers can start.
     pub(crate) fn with_brokers(count: usize) -> Self {
         let names: Vec<String> = (0..count).map(|ordinal| format!("fleet-{ordinal}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -175,14 +174,14 @@ impl World {
         policy.records().any(|record| format!("{record:?}").contains(topic))
     }
 
-    /// Deletes an object as a person does.
+    /// Deletes an object as a user would.
     pub(crate) fn delete(&self, path: &str) {
         self.server.put(path, |object| {
             object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
         });
     }
 
-    /// Damages an entry of a Secret of the cluster, and says what it held.
+    /// Corrupts an entry of a cluster Secret, and returns its previous value.
     pub(crate) fn damage(&self, secret: &str, entry: &str) -> Value {
         let mut before = Value::Null;
         self.server.put(&format!("/api/v1/namespaces/iot/secrets/{secret}"), |secret| {
@@ -191,14 +190,14 @@ impl World {
         before
     }
 
-    /// Puts an entry of a Secret of the cluster back.
+    /// Restores an entry of a cluster Secret.
     pub(crate) fn restore(&self, secret: &str, entry: &str, content: &Value) {
         self.server.put(&format!("/api/v1/namespaces/iot/secrets/{secret}"), |secret| {
             secret["data"][entry] = content.clone();
         });
     }
 
-    /// Has the cluster looked at, by an edit that is nobody's business.
+    /// Triggers a reconcile with an irrelevant edit.
     pub(crate) fn touch(&self) {
         self.touch_in("iot");
     }
@@ -206,7 +205,7 @@ impl World {
     /// The same for the cluster of any namespace.
     pub(crate) fn touch_in(&self, namespace: &str) {
         let path = format!("/api/v1/namespaces/{namespace}/services/fleet-brokers");
-        // A Service that the test made would be in the operator's way.
+        // A Service created by the test would conflict with the operator's.
         if self.server.object(&path).is_some() {
             self.server.put(&path, |service| {
                 service["metadata"]["annotations"]["touched"] = json!(Timestamp::now().to_string());
@@ -225,7 +224,7 @@ impl World {
             .collect()
     }
 
-    /// Whether there is an Event about the cluster whose "Type Reason: note" begins so.
+    /// Whether a cluster Event's "Type Reason: note" has this prefix.
     pub(crate) fn has_event(&self, start: &str) -> bool {
         self.cluster_events().iter().any(|event| event.starts_with(start))
     }
@@ -235,12 +234,12 @@ impl World {
         Self::message(&self.cluster(), type_)
     }
 
-    /// What was written, but for Events.
+    /// All writes except Events.
     pub(crate) fn writes(&self) -> Vec<String> {
         self.server.writes().into_iter().filter(|write| !write.contains("/events")).collect()
     }
 
-    /// The Events there are, each as "Warning UsernameTaken MqttUser pump-3".
+    /// All Events, formatted like "Warning UsernameTaken MqttUser pump-3".
     pub(crate) fn events(&self) -> Vec<String> {
         let prefix = "/apis/events.k8s.io/v1/namespaces/iot/events/";
         let paths = self.server.paths().into_iter().filter(|path| path.starts_with(prefix));
@@ -282,7 +281,7 @@ impl World {
             .all(Self::is_ready)
     }
 
-    /// Waits until both controllers have looked at everything several times since the last change.
+    /// Waits until both controllers have reconciled several times since the last change.
     pub(crate) async fn until_at_rest(&self, running: &Running) {
         let changes = || self.writes().iter().filter(|write| !write.starts_with("NOOP")).count();
         let since = Cell::new((changes(), running.passes("cluster")));
@@ -309,7 +308,7 @@ fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
     conditions.iter().find(|condition| condition["type"] == type_)
 }
 
-/// Makes the pods of the StatefulSet and keeps its status, as the controllers of Kubernetes do.
+/// Creates the StatefulSet's pods and updates its status, as Kubernetes does.
 pub(crate) async fn kubelet(server: MockApi, brokers: Arc<FakeBrokers>, namespace: &str) {
     let mut seen = 0;
     loop {
@@ -321,7 +320,7 @@ pub(crate) async fn kubelet(server: MockApi, brokers: Arc<FakeBrokers>, namespac
     }
 }
 
-/// One pass of the [`kubelet`].
+/// One iteration of the [`kubelet`].
 pub(crate) fn run_pods(server: &MockApi, brokers: &FakeBrokers, namespace: &str) {
     let set_path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/fleet");
     let path = format!("/apis/mqtt.dunlin.io/v1alpha1/namespaces/{namespace}/mqttclusters/fleet");
@@ -376,7 +375,7 @@ pub(crate) fn run_pods(server: &MockApi, brokers: &FakeBrokers, namespace: &str)
     }
 }
 
-/// Makes the claim of a broker's volume where there is none, as the StatefulSet controller does.
+/// Creates a broker's PVC if it is missing, as the StatefulSet controller does.
 fn put_volume_claim(server: &MockApi, set: &Value, namespace: &str, broker: &str) {
     let path = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims/data-{broker}");
     if server.object(&path).is_some() {

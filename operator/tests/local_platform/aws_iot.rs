@@ -8,7 +8,7 @@ const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
     {"Effect": "Allow", "Action": "iot:Publish", "Resource":
         "arn:aws:iot:eu-west-1:123456789012:topic/007/${iot:Connection.Thing.ThingName}/*"}]}"#;
 
-/// Whether it succeeded, and all that it printed.
+/// Returns whether the command succeeded, and its output.
 fn run(command: &mut Command) -> (bool, String) {
     let output = command.output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())

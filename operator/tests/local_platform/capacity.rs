@@ -9,7 +9,7 @@ use super::support::{LocalFixture, OPERATOR, broker};
 
 const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
 
-/// The output, or the complaint.
+/// The output, or the error message.
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -128,7 +128,7 @@ fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
                      --filters 30 --connections 30 --sessions 30 --clients 30 --durable-percent 100 \
                      --queues 3 --queue-length 4 --planned 40 --watch-millis 200";
     let mut command = Command::new(bench);
-    // The system counts no writes to a /tmp in memory.
+    // The kernel does not count writes to an in-memory /tmp.
     command.args(arguments.split(' ')).env("TMPDIR", env!("CARGO_TARGET_TMPDIR"));
     let table = run(&mut command).unwrap();
     for row in [

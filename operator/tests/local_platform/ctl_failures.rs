@@ -25,7 +25,7 @@ fn running(replicas: u8) -> Option<LocalFixture> {
     Some(env)
 }
 
-/// Both outputs of a command.
+/// A command's stdout and stderr.
 fn said(env: &LocalFixture, line: &str) -> String {
     let output = env.ctl(line).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
@@ -117,7 +117,7 @@ fn a_restore_waits_until_the_enrolment_ca_of_its_archive_is_stored() {
     second.until_printed(secret);
     let is_awaited = || second.object("mqc", "fleet").to_string().contains("BackupAwaited");
     second.until("the broker awaits the archive", is_awaited);
-    // These take further passes, of which the first could start the restore.
+    // These need further reconciles, the first of which could start the restore.
     for name in ["one", "two"] {
         apply_backup(&second, name, "fleet", "@yearly");
     }

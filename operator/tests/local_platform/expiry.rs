@@ -11,7 +11,7 @@ use super::support::LocalFixture;
 #[test]
 fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
-    // An intermediate lives for five years.
+    // An intermediate is valid for five years.
     let made = Timestamp::now() - Duration::from_hours(24 * (5 * 365 - 10));
     let wanted = AuthorityRequest { cluster_name: "factory".into() };
     let authority = ensure_authority(None, &wanted, made).unwrap().into_value();

@@ -70,7 +70,7 @@ fn a_module_follows_its_source_and_outlives_a_broken_build_and_a_restore() {
     assert!(output.status.success(), "{output:?}");
     drop(env);
 
-    // This desk has no such file, so only the archive has the module.
+    // This fixture has no such file, so only the archive contains the module.
     let mut env = LocalFixture::with_one_broker().unwrap();
     env.edit("cluster.yaml", "replicas: 1", "replicas: 1\n  foundedFrom: Backup");
     apply(&env, "MqttExtension", "filter", &from_file);

@@ -62,12 +62,12 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     env.write("files.yaml", &secret("device.key"));
     env.until_printed("Secret files: tls.key does not belong to tls.crt");
     shell(&both_work);
-    // Edits are told in their order.
+    // Edits are reported in order.
     env.write("other.yaml", &secret("tls.key").replace("\"files\"", "\"other\""));
     env.until_printed("Secret other created (other.yaml): enforced");
     assert!(!env.printed().contains("Secret files changed"), "{}", env.printed());
 
-    // A user whose request is broken still learns whom to trust.
+    // A user with an invalid request still receives the CA bundle.
     std::fs::remove_file(env.state("secrets/valve-mqtt/ca.crt")).unwrap();
     env.write("files.yaml", &secret("tls.key").replace("CERTIFICATE REQUEST", "BROKEN"));
     env.until_printed("x509.csrSecretRef: tls.csr of the Secret files");

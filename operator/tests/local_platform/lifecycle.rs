@@ -154,7 +154,7 @@ fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
 #[test]
 fn clients_connect_to_the_address_that_was_asked_for_and_find_it_in_the_certificate() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
-    // Another one of this machine than that of localhost.
+    // A loopback address other than that of localhost.
     env.up_with("--client-address=127.0.0.2");
     env.is_ready_within("60s");
     env.until_printed("Ctrl-C stops the brokers");

@@ -93,7 +93,7 @@ fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_ru
             assert!(told, "{file} {what} is not in:\n{text}");
         }
     }
-    // Each put right is taken, the last one too.
+    // Each correction is applied, including the last.
     env.edit("filter.yaml", "a/#/b", "a/b/#");
     env.until("the rule to be Ready", || env.condition("mqa", "filter", "Ready").0 == "True");
     for (file, _) in wrong {
@@ -246,7 +246,7 @@ fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_
     env.until("the objects to go", || {
         !env.state("objects/default/mqttusers/pump-17.json").exists()
     });
-    // So early a signal may end it before it listens for one.
+    // The signal may arrive before the handler is installed.
     test_kit::signal("TERM", env.operator_pid());
     env.ended();
     manifests.iter().zip(&texts).for_each(|(name, text)| env.write(name, text));

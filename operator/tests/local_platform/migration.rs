@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 /// It holds the sessions of the user `u`.
 const DATABASE: &[u8] =
     include_bytes!("../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
-/// YAML takes most of these for something else.
+/// YAML parses most of these as non-strings.
 const USERS: [&str; 7] = ["007", "1e3", "null", "on", "u", "y", "~"];
 
 struct Directory(tempfile::TempDir);
 
 impl Directory {
-    /// A copy of a Docker volume, whose texts an editor on Windows has saved.
+    /// A copy of a Docker volume whose text files were saved on Windows.
     fn with_volume() -> Self {
         let dir = Self(tempfile::tempdir().unwrap());
         for (name, text) in [

@@ -26,7 +26,7 @@ fn holds(content: &[u8], text: &str) -> bool {
     content.contains(text) || content.contains(&encoded)
 }
 
-/// Where the text is that doesn't belong there.
+/// The locations to which the password has leaked.
 fn places(env: &LocalFixture, password: &str) -> Vec<String> {
     let mut all = Vec::new();
     files(&env.state(""), &mut all);
@@ -70,7 +70,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
     env.up_until_ready();
     let generated = env.read("secrets/pump-17-mqtt/password");
     assert!(generated.len() >= 16 && env.read("secrets/chosen-mqtt/password") == CHOSEN);
-    // An edit, a refusal and a restart have been written about, too.
+    // Also cover the output of an edit, a rejection and a restart.
     env.edit("acl.yaml", "telemetry", "measurements");
     env.until_printed("MqttAcl pumps changed (acl.yaml): enforced");
     env.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");

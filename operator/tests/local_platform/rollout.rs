@@ -31,7 +31,7 @@ fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them()
 #[test]
 fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
     let Some(mut env) = LocalFixture::with_brokers() else { return };
-    // The cap stands in for an older program.
+    // The cap simulates an older binary.
     let capped = "0s}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
     let spec = format!("replicas: 1\n  rollout: {{minimumStable: {capped}");
     env.edit("cluster.yaml", "replicas: 3", &spec);

@@ -80,7 +80,7 @@ fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_th
     });
     let status = until_phase(&env, "Retiring");
     let new = Device::new(&env);
-    // It holds the new root alone, and is shown the cross-certificate all the same.
+    // It trusts only the new root, but is still sent the cross-certificate.
     std::fs::copy(env.state("secrets/fleet-ca/root.crt"), new.dir.path().join("ca.crt")).unwrap();
     assert_eq!((old.admitted(), new.admitted()), (3, 3));
 

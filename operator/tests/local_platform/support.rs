@@ -8,14 +8,14 @@ use test_kit::{DEADLINE, Process, within};
 
 pub(crate) const OPERATOR: &str = env!("CARGO_BIN_EXE_mqtt-operator");
 
-/// The broker program beside the operator's, when it is built.
+/// The broker binary next to the operator's, if it is built.
 pub(crate) fn broker() -> Option<PathBuf> {
     let named = std::env::var_os("DUNLIN_BROKER_BINARY").map(PathBuf::from);
     let beside = Path::new(OPERATOR).with_file_name("mqtt-broker");
     named.or_else(|| beside.is_file().then_some(beside))
 }
 
-/// Manifests and state; what runs on them is stopped when this is dropped.
+/// Manifest and state directories. Their processes are stopped on drop.
 pub(crate) struct LocalFixture {
     up: Option<Process>,
     dir: tempfile::TempDir,
@@ -23,7 +23,7 @@ pub(crate) struct LocalFixture {
 }
 
 impl LocalFixture {
-    /// With real brokers; `None` when they are not built, and the test is left out.
+    /// Uses real brokers. Returns `None`, to skip the test, if they are not built.
     pub(crate) fn with_brokers() -> Option<Self> {
         let Some(broker) = broker() else {
             test_kit::left_out("cargo build --workspace");
@@ -45,7 +45,7 @@ impl LocalFixture {
         Some(Self::with_script(&format!("#!/bin/sh\n{line}\nexec {broker:?} \"$@\"\n")))
     }
 
-    /// With a script in the broker's place.
+    /// Uses a script instead of the broker.
     pub(crate) fn with_script(script: &str) -> Self {
         use std::os::unix::fs::PermissionsExt as _;
         let mut env = Self::with_program(PathBuf::new());
@@ -68,12 +68,12 @@ impl LocalFixture {
         env
     }
 
-    /// Where a manifest is.
+    /// The path of a manifest.
     pub(crate) fn manifest(&self, name: &str) -> PathBuf {
         self.dir.path().join("m").join(name)
     }
 
-    /// Writes a manifest as editors do: another file in its place.
+    /// Writes a manifest by replacing the file, as editors do.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let path = self.manifest(name);
         std::fs::write(path.with_extension("tmp"), text).unwrap();
@@ -224,7 +224,7 @@ impl LocalFixture {
         self.up.as_ref().unwrap().id()
     }
 
-    /// Waits until `local up` has ended; its exit code.
+    /// Waits for `local up` to exit, and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
         let status = self.up.as_mut().unwrap().ended_within(DEADLINE);
         status.unwrap_or_else(|error| panic!("{error}; it printed:\n{}", self.printed())).code()
@@ -237,7 +237,7 @@ impl LocalFixture {
 }
 
 pub(crate) fn is_alive(pid: u32) -> bool {
-    // A process that ended and was not waited for is not alive.
+    // A zombie process does not count as alive.
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !stat.rsplit(')').next().unwrap_or_default().starts_with(" Z"))
 }

@@ -8,26 +8,26 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-/// A histogram that keeps nothing.
+/// A no-op histogram.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
 impl<T> Histogram<T> {
-    /// An empty one, which it stays.
+    /// Creates a histogram, which always stays empty.
     #[must_use]
     pub const fn new() -> Self {
         Self(PhantomData)
     }
 
-    /// Forgets a value.
+    /// Discards a value.
     #[inline]
     pub const fn record(&mut self, _value: u64) {}
 
-    /// Forgets a value that came several times.
+    /// Discards a repeated value.
     #[inline]
     pub const fn record_n(&mut self, _value: u64, _count: u64) {}
 
-    /// Zeros.
+    /// Returns zeros.
     #[must_use]
     pub const fn percentile_stats(&self) -> PercentileStats {
         let (p0_1, p1, p5, p10, p50, p90, p99, p99_9) = (0, 0, 0, 0, 0, 0, 0, 0);
@@ -35,26 +35,26 @@ impl<T> Histogram<T> {
     }
 }
 
-/// What a histogram would say of its values.
+/// A histogram's percentiles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many there are.
+    /// The number of samples.
     pub samples: u64,
-    /// One of a thousand is no greater.
+    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// One of a hundred is no greater.
+    /// The 1st percentile.
     pub p1: u64,
-    /// Five of a hundred are no greater.
+    /// The 5th percentile.
     pub p5: u64,
-    /// A tenth is no greater.
+    /// The 10th percentile.
     pub p10: u64,
     /// The median.
     pub p50: u64,
-    /// Nine tenths are no greater.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 of a hundred are no greater.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 999 of a thousand are no greater.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
@@ -64,18 +64,18 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A chart of nothing.
+/// A no-op chart.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct AsciiChart;
 
 impl AsciiChart {
-    /// An empty one.
+    /// Creates an empty chart.
     #[must_use]
     pub const fn new() -> Self {
         Self
     }
 
-    /// Leaves a histogram out.
+    /// Discards a histogram.
     #[must_use]
     pub fn add(self, _name: impl ToString, _histogram: Histogram) -> Self {
         self

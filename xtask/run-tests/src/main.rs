@@ -38,8 +38,8 @@ fn main() -> Result<ExitCode> {
     Ok(if summary.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Runs the programs in their order, and prints a line for each that ends. Four run at once,
-/// of which at most three are programs that wait.
+/// Runs the test binaries in order, and prints a line as each exits. Four run concurrently, of
+/// which at most three are I/O-bound.
 fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let total: usize = programs.iter().map(|program| program.tests).sum();

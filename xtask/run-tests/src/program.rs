@@ -9,13 +9,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// A test program.
+/// A test binary.
 pub(crate) struct Program {
     /// Its source, as in `broker/tests/main.rs`.
     pub(crate) name: String,
     /// How many of its tests are selected.
     pub(crate) tests: usize,
-    /// Whether its tests talk to processes and servers, and so wait for them. The others only compute.
+    /// Whether its tests wait for processes and servers, as opposed to being CPU-bound.
     pub(crate) waits: bool,
     executable: PathBuf,
     package: PathBuf,
@@ -23,7 +23,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// The programs in cargo's messages that have a selected test, in the order to start them.
+    /// The binaries in cargo's messages that contain a selected test, in start order.
     pub(crate) fn all_of(messages: &str, words: &[String]) -> Result<Vec<Self>> {
         let root = std::env::current_dir()?;
         let mut programs = Vec::new();
@@ -57,7 +57,7 @@ impl Program {
         })
     }
 
-    /// As cargo starts it.
+    /// The command as cargo would run it.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.executable);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
@@ -65,7 +65,7 @@ impl Program {
         command
     }
 
-    /// Tests that wait need more threads than cores, and the largest program must not end last.
+    /// I/O-bound tests need more threads than cores, and the largest binary must not finish last.
     fn threads(&self, cores: usize) -> usize {
         if self.waits { cores + 1 + self.tests / 250 } else { cores }
     }
@@ -78,7 +78,7 @@ impl Program {
         Ok(list.lines().filter(|line| line.ends_with(": test")).count())
     }
 
-    /// Starts it. Its output goes to a file, since a process that it leaves would hold a pipe open.
+    /// Starts the binary. Output goes to a file, since a leaked child would keep a pipe open.
     pub(crate) fn start(self, dir: &Path, cores: usize) -> Result<Running> {
         let log = dir.join(self.name.replace('/', "-")).with_extension("log");
         File::create(log.with_extension("left-out"))?;
@@ -96,7 +96,7 @@ impl Program {
     }
 }
 
-/// A program that was started.
+/// A started test binary.
 pub(crate) struct Running {
     pub(crate) program: Program,
     pub(crate) started: Instant,
@@ -105,22 +105,22 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// How it ended, once it has.
+    /// The exit status, if it has exited.
     pub(crate) fn status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// What it has printed.
+    /// The output so far.
     pub(crate) fn output(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 
-    /// The lines in which its tests have left themselves out.
+    /// The list of its skipped tests.
     pub(crate) fn left_out(&self) -> String {
         fs::read_to_string(self.log.with_extension("left-out")).unwrap_or_default()
     }
 
-    /// How many of its tests have ended.
+    /// The number of finished tests.
     pub(crate) fn ended(&self) -> usize {
         let is_end = |line: &&str| line.starts_with("test ") && line.contains(" ... ");
         self.output().lines().filter(is_end).count()

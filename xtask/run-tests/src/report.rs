@@ -7,22 +7,22 @@ use std::path::Path;
 /// How many of the slowest tests the summary names.
 const SLOWEST: usize = 10;
 
-/// How one program's tests went.
+/// The results of one test binary.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// Without those that left themselves out, which the program counts as passed.
+    /// Excludes skipped tests, which libtest counts as passed.
     passed: usize,
     failed: Vec<String>,
-    /// The needs of each left-out test.
+    /// The missing prerequisites of each skipped test.
     left_out: BTreeMap<String, BTreeSet<String>>,
     /// Each test with its wall time in seconds.
     times: Vec<(String, f64)>,
-    /// What the failed tests printed.
+    /// The output of the failed tests.
     pub(crate) details: String,
 }
 
 impl Outcome {
-    /// Reads a program's output, and its list of left-out tests.
+    /// Parses a binary's output and its list of skipped tests.
     pub(crate) fn read(output: &str, left_out: &str, has_succeeded: bool) -> Self {
         let mut outcome = Self { times: times(output), ..Self::default() };
         if !has_succeeded {
@@ -67,7 +67,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// How all programs went. A test's name begins with its program's.
+/// The results of all binaries. Test names are prefixed with the binary's name.
 #[derive(Debug, Default)]
 pub(crate) struct Summary(Outcome);
 
@@ -86,7 +86,7 @@ impl Summary {
         self.0.failed.is_empty()
     }
 
-    /// A line for each left-out test, with its needs.
+    /// One line per skipped test, with its missing prerequisites.
     pub(crate) fn left_out_list(&self) -> String {
         let line = |(test, needs): (&String, &BTreeSet<String>)| {
             format!("{test}: {}\n", Vec::from_iter(needs.iter().cloned()).join("; "))
@@ -120,7 +120,7 @@ impl Summary {
         text + "\n"
     }
 
-    /// Each need with the number of its tests, the greatest first. Debian's packages are one need.
+    /// Missing prerequisites by descending test count. Debian packages are grouped as one.
     fn needs(&self) -> Vec<(String, usize)> {
         const APT: &str = "apt install ";
         let all = self.0.left_out.values();

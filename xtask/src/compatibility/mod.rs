@@ -21,7 +21,7 @@ struct Interface(BTreeMap<String, Item>);
 
 #[derive(Default)]
 struct Item {
-    /// What users may use. Removing an entry is a breaking change.
+    /// Features that users may rely on. Removing an entry is a breaking change.
     provides: BTreeSet<String>,
     /// What users must supply or handle. Adding an entry is a breaking change.
     requires: BTreeSet<String>,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{entries, list};
 
-/// What old clients do with the values of a schema.
+/// How old clients use a schema's values.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Access {
     /// The new schema must accept every old value, with the same meaning.

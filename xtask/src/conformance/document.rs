@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The heading of the list of what no test shows.
+/// The heading of the list of untested statements.
 const NOT_SHOWN: &str = "Untested statements";
 
-/// Starts of lines that list ids without a table: those that don't bind this server.
+/// Prefixes of the lines that list statements that don't apply to this server.
 const LISTS: [&str; 2] = ["Client only: ", "Not applicable: "];
 
-/// A statement of one version of MQTT; ids of two versions may be the same.
+/// A normative statement of one MQTT version. IDs are not unique across versions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     /// `5.0` or `3.1.1`.
@@ -29,31 +29,30 @@ impl fmt::Display for Key {
     }
 }
 
-/// What a row says of its statement.
+/// A statement's table entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Statement {
-    /// The statement of 5.0 with this id says the same.
+    /// Equivalent to the MQTT 5.0 statement with this ID.
     SameAs(String),
-    /// These files hold it.
+    /// Implemented by these modules.
     Held { modules: Vec<String>, evidence: Evidence },
 }
 
-/// What shows a statement.
+/// The test coverage of a statement.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
-    /// Files, each with a test in it.
+    /// Pairs of file and test name.
     Tests(Vec<(String, String)>),
     /// No test: `untested` or `missing`.
     None(String),
 }
 
-/// All tables.
 #[derive(Debug, Default)]
 pub(super) struct Document {
     pub(super) statements: BTreeMap<Key, Statement>,
-    /// What no test shows, with `untested` or `missing`.
+    /// Statements without a test, marked `untested` or `missing`.
     pub(super) not_shown: BTreeMap<Key, String>,
-    /// Statements that don't bind this server.
+    /// Statements that don't apply to this server.
     not_bound: BTreeSet<Key>,
 }
 
@@ -66,13 +65,13 @@ impl Document {
         matches!(same, Some(Statement::Held { evidence: Evidence::Tests(_), .. }))
     }
 
-    /// How many statements of a version are named, those included that don't bind this server.
+    /// The number of listed statements of a version, including inapplicable ones.
     pub(super) fn named(&self, version: &str) -> usize {
         let keys = self.statements.keys().chain(&self.not_bound);
         keys.filter(|key| key.version == version).count()
     }
 
-    /// Statements that stand nowhere, though others of their section before and behind them do.
+    /// Statement IDs missing from the sequence within their section.
     pub(super) fn gaps(&self) -> Vec<Key> {
         let mut sections: BTreeMap<(&str, &str), BTreeSet<u32>> = BTreeMap::new();
         for key in self.statements.keys().chain(&self.not_bound) {
@@ -94,14 +93,14 @@ impl Document {
     }
 }
 
-/// Where in the document a line stands.
+/// The document section that contains a line.
 enum Section {
     Text,
     Version(String),
     NotShown,
 }
 
-/// Reads the tables; the second part is what can't be read, each with what to change.
+/// Parses the tables. Returns the document and the parse errors.
 pub(super) fn parse(text: &str) -> (Document, Vec<String>) {
     let (mut document, mut breaches) = (Document::default(), Vec::new());
     let mut section = Section::Text;
@@ -171,7 +170,7 @@ fn not_shown_line(document: &mut Document, line: &str) -> Result<(), String> {
     }
 }
 
-/// The cells of a row whose first one is an id.
+/// The cells of a row that starts with a statement ID.
 fn cells(line: &str) -> Option<Vec<&str>> {
     let cells = line.strip_prefix('|')?.trim_end().strip_suffix('|')?;
     let cells: Vec<&str> = cells.split('|').map(str::trim).collect();
@@ -212,7 +211,7 @@ fn state_of(word: &str) -> Result<&str, String> {
     }
 }
 
-/// Parts between backticks, with commas between them.
+/// Parses a comma-separated list of code spans.
 fn quoted(cell: &str) -> Result<Vec<String>, String> {
     let parts = cell.split(", ").map(|part| {
         let part = part.strip_prefix('`').and_then(|part| part.strip_suffix('`'));

@@ -14,13 +14,13 @@ use document::{Document, Evidence, Key, Statement};
 /// Where the statements are listed.
 const DOCUMENT: &str = "docs/reference/conformance.md";
 
-/// How many statements each version has, those included that don't bind this server.
+/// The number of statements in each version, including inapplicable ones.
 const STATEMENTS: [(&str, usize); 2] = [("5.0", 251), ("3.1.1", 142)];
 
-/// Checks the document, and says how many statements are shown.
+/// Checks the document, and prints the number of tested statements.
 ///
 /// # Errors
-/// A file can't be read, or the document says what is not so.
+/// A file can't be read, or the document is inaccurate.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let text = fs::read_to_string(root.join(DOCUMENT)).context(DOCUMENT)?;
     let (document, mut breaches) = document::parse(&text);
@@ -36,7 +36,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What the document says and is not so; `read` gives a file of the repository.
+/// Returns the document's inaccuracies. `read` loads a repository file.
 fn check(document: &Document, read: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
     let mut breaches = Vec::new();
     let mut files: BTreeMap<&str, Option<String>> = BTreeMap::new();
@@ -79,7 +79,7 @@ fn check(document: &Document, read: &dyn Fn(&str) -> Option<String>) -> Vec<Stri
     breaches
 }
 
-/// Versions of which the document names more or fewer statements than they have.
+/// Reports the versions whose statement count is wrong.
 fn check_totals(document: &Document, expected: &[(&str, usize)]) -> Vec<String> {
     let wrong = expected.iter().filter_map(|&(version, expected)| {
         let named = document.named(version);
@@ -90,7 +90,7 @@ fn check_totals(document: &Document, expected: &[(&str, usize)]) -> Vec<String> 
     wrong.collect()
 }
 
-/// Whether tests, and the list of what is not shown yet, agree.
+/// Checks that a statement's tests are consistent with the list of untested statements.
 fn check_evidence(document: &Document, key: &Key, evidence: &Evidence) -> Option<String> {
     match (evidence, document.not_shown.get(key)) {
         (Evidence::Tests(_), None) => None,
@@ -105,7 +105,7 @@ fn check_evidence(document: &Document, key: &Key, evidence: &Evidence) -> Option
     }
 }
 
-/// How many statements of each version are shown by a test.
+/// The number of tested statements per version.
 fn counts(document: &Document) -> Vec<String> {
     let versions: BTreeSet<&str> =
         document.statements.keys().map(|key| key.version.as_str()).collect();
@@ -124,8 +124,7 @@ fn counts(document: &Document) -> Vec<String> {
         .collect()
 }
 
-/// Whether a source text has a function of this name with a test attribute above it, and without
-/// one that has it left out.
+/// Whether the source has an enabled test function with this name.
 fn has_test(text: &str, name: &str) -> bool {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     let head = format!("fn {name}(");
@@ -138,8 +137,7 @@ fn has_test(text: &str, name: &str) -> bool {
     })
 }
 
-/// Whether Cargo compiles a source file: it is the root of a crate or of its tests, or a file that is
-/// says `mod` of it.
+/// Whether Cargo compiles a file: it is a crate root, or a compiled file declares it with `mod`.
 fn is_compiled(path: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
     let Some((dir, file)) = path.rsplit_once('/') else { return false };
     let (above, last) = dir.rsplit_once('/').unwrap_or(("", dir));
@@ -154,7 +152,7 @@ fn is_compiled(path: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
         _ => {}
     }
     let Some(stem) = file.strip_suffix(".rs") else { return false };
-    // Who may say `mod` of it, by which name or path.
+    // The files that could declare this module, and the name or path that they would use.
     let (name, parents) = if stem == "mod" {
         (
             last,

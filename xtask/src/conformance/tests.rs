@@ -36,7 +36,7 @@ fn file(path: &str) -> Option<String> {
     }
 }
 
-/// What is wrong with the good document after an edit.
+/// The errors in the valid document after an edit.
 fn breaches(from: &str, to: &str) -> Vec<String> {
     assert!(GOOD.contains(from), "{from}");
     let (document, mut breaches) = document::parse(&GOOD.replace(from, to));

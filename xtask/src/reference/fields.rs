@@ -86,7 +86,7 @@ fn code(value: &Value) -> String {
 fn description(schema: &Value) -> String {
     let words = schema["description"].as_str().unwrap_or_default().split_whitespace();
     let line = Vec::from_iter(words).join(" ").replace("[`", "`").replace("`]", "`");
-    // Every second part is code, where `<` is no tag.
+    // Every second part is a code span, where `<` does not start a tag.
     let parts = line.split('`').enumerate();
     let parts = parts.map(|(at, part)| part.replace('<', if at % 2 == 0 { "&lt;" } else { "<" }));
     Vec::from_iter(parts).join("`").replace('|', "\\|")

@@ -9,7 +9,7 @@ use super::{Report, facts, problems};
 
 const NOW: i64 = 1_800_000_000;
 
-/// The reports of a well cluster.
+/// The reports of a healthy cluster.
 fn cluster(size: u64) -> Vec<Report> {
     let name = |id| format!("b{id}");
     let member = |id| json!({"node_id": NodeId(id), "name": name(id), "voter": true});
@@ -38,7 +38,7 @@ fn cluster(size: u64) -> Vec<Report> {
     (1..=size).map(|id| serde_json::from_value(report(id)).unwrap()).collect()
 }
 
-/// The last broker goes, with its links or without.
+/// Makes the last broker unresponsive, with its links up or down.
 fn silence(reports: &mut Vec<Report>, is_down: bool) -> SilentBroker {
     let broker = reports.pop().unwrap().status.name;
     let links = reports.iter_mut().flat_map(|report| &mut report.status.peers);

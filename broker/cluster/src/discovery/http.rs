@@ -218,7 +218,7 @@ mod tests {
         let client = Client::new(Server { is_tls: false, host, port }, None, None).await.unwrap();
         let mut answer = client.call("/", None).await.unwrap();
         let _client = half.await.unwrap();
-        // The clock goes on by itself where nothing else does.
+        // The paused clock auto-advances when the runtime is idle.
         tokio::time::pause();
         let error = answer.whole().await.unwrap_err().to_string();
         assert!(error.ends_with("timed out reading the response"), "{error}");

@@ -276,7 +276,7 @@ mod tests {
         let slow = readiness.evaluate(Millis(31_000), BEHIND);
         assert!(slow.is_fenced && reason(&slow).contains("keep up"), "{slow:?}");
         assert_eq!(readiness.evaluate(Millis(31_001), SERVING).gate, GateState::Open);
-        // Silence counts from when the leader was heard last.
+        // The timeout runs from the last contact with the leader.
         assert_eq!(readiness.evaluate(Millis(32_000), LOST).gate, GateState::Open);
         assert_eq!(readiness.evaluate(Millis(36_000), BEHIND).gate, GateState::Open);
         assert_eq!(readiness.evaluate(Millis(37_500), LOST).gate, GateState::Open);

@@ -92,7 +92,7 @@ async fn append_large(log: &mut LogStore, ids: impl Iterator<Item = u64>) {
     for entry in large(ids) {
         log.append([entry], IOFlushed::noop()).await.unwrap();
     }
-    // Behind all entries: they are durable then.
+    // The vote is written after all entries, so they are then durable.
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
 }
 

@@ -151,7 +151,7 @@ mod tests {
         LogId::new(openraft::alias::CommittedLeaderIdOf::<TypeConfig>::new(1), index)
     }
 
-    /// A log of the entries from 1 on; gives the bytes of one.
+    /// Returns a log that starts at index 1, and the size of one entry.
     fn tail(count: u64) -> (Tail, usize) {
         let mut tail = Tail::default();
         let batch = CommandBatch::new(RetainedLimits::default(), [&Bytes::from(vec![7; 100])]);
@@ -161,7 +161,7 @@ mod tests {
         (tail, batch.as_bytes().len())
     }
 
-    /// Indices that are on disk alone, and in memory.
+    /// The indices that are only on disk, and those in memory.
     fn found(tail: &Tail, range: Range<u64>) -> (Vec<u64>, Vec<u64>) {
         let (elsewhere, cached) = tail.find(range);
         let elsewhere = elsewhere.iter().map(|log_id| log_id.index).collect();

@@ -14,7 +14,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Far more than a test sends.
 const QUEUE: usize = 16;
 
-/// A disk that says when it is asked to sync, and then waits for what it is to answer.
+/// A disk that reports each sync and blocks until the test supplies the result.
 struct SlowDisk {
     asked: SyncSender<()>,
     answer: Mutex<Receiver<io::Result<()>>>,
@@ -31,14 +31,14 @@ impl LogFile for SlowDisk {
     }
 }
 
-/// A writer on such a disk: that it was asked, and what it is to answer.
+/// A writer on a slow disk, with the channels for sync requests and results.
 fn writer() -> (LogWriter, Receiver<()>, SyncSender<io::Result<()>>) {
     let ((asked, was_asked), (answers, answer)) = (sync_channel(QUEUE), sync_channel(QUEUE));
     let disk = SlowDisk { asked, answer: Mutex::new(answer) };
     (LogWriter::start(SegmentFile::on(Box::new(disk)), Path::new("")).unwrap(), was_asked, answers)
 }
 
-/// Appends a record; gives where its completion says what became of it.
+/// Appends a record, and returns the receiver of its result.
 fn append(writer: &LogWriter, index: u64) -> Receiver<io::Result<()>> {
     let (sender, receiver) = sync_channel(QUEUE);
     let payload = Bytes::from_static(b"x");
@@ -56,7 +56,7 @@ fn a_record_counts_as_durable_when_the_disk_has_synced_it_and_not_before() {
     let (writer, was_asked, answers) = writer();
     let first = append(&writer, 1);
     was_asked.recv_timeout(DEADLINE).expect("the disk is asked to sync");
-    // While it does: what comes now waits for the next time.
+    // Records appended during a sync wait for the next one.
     let second = append(&writer, 2);
     assert!(first.try_recv().is_err() && second.try_recv().is_err());
     answers.send(Ok(())).unwrap();
@@ -82,7 +82,7 @@ fn a_disk_that_fails_once_makes_nothing_durable_any_more() {
     assert_eq!(writer.stats().syncs.load(Ordering::Relaxed), 0);
 }
 
-/// A disk that has room, or has none, or fails to sync.
+/// A disk that can run out of space or fail to sync.
 #[derive(Clone, Default)]
 struct FullDisk {
     state: Arc<Mutex<DiskState>>,
@@ -155,7 +155,7 @@ fn a_full_disk_confirms_nothing_and_what_waits_is_written_when_there_is_room() {
     low(false);
     let state = lock(&disk.state);
     assert!(state.refused > 0);
-    // One behind the other, and each in a batch of its own: no number is left out.
+    // The records are contiguous, each in its own batch, with no gap in the numbering.
     let mut next = SEGMENT_HEADER_BYTES;
     for (batch, (offset, bytes)) in (1..).zip(&state.written) {
         assert_eq!(*offset, next);
@@ -199,7 +199,7 @@ fn a_wait_for_room_is_no_time_of_the_disk_and_the_room_is_looked_at_meanwhile() 
     let writer = LogWriter::start(file, directory.path()).unwrap();
     let waiting = append(&writer, 1);
     let started = Instant::now();
-    // Between two tries it pauses once.
+    // The writer pauses once between attempts.
     while lock(&disk.state).refused < 4 {
         assert!(started.elapsed() < DEADLINE);
         std::thread::yield_now();

@@ -443,7 +443,7 @@ mod tests {
         assert!(!admission.is_busy(0) && admission.is_busy(1));
         places.push(enter());
         assert!(admission.is_busy(0));
-        // Who says nothing is waited for, and nobody waits for that.
+        // Connections that are waiting for their client do not block others.
         places.iter().for_each(ConnectionPermit::waits_for_client);
         assert!(!admission.is_busy(0));
         places.iter().chain(&places).for_each(ConnectionPermit::waits_for_broker);

@@ -12,7 +12,7 @@ const FLEET: usize = 4 * STEP_CLAIMS_MAX + 500;
 struct Pair {
     node: NodeClaims<()>,
     arbiter: Arbiter,
-    /// What the leader's own registry was told.
+    /// Messages sent to the leader's own registry.
     told: Vec<FromArbiter>,
 }
 
@@ -67,7 +67,7 @@ impl Pair {
         }
     }
 
-    /// Takes all steps. Each may change the arbiter's table by a slice.
+    /// Runs all steps. Each may change at most one batch of the arbiter's table.
     fn finish(&mut self) {
         while self.node.reports_to().is_some() || self.arbiter.has_steps() {
             let before = self.arbiter.len();
@@ -78,7 +78,7 @@ impl Pair {
         }
     }
 
-    /// Who has to let go when a client comes to the leader.
+    /// The nodes that must release the client ID when the client connects to the leader.
     fn previous(&mut self, number: usize) -> Vec<NodeId> {
         let (term, request, client_id) = (self.arbiter.term(), RequestId(u64::MAX), id(number));
         self.arbiter.handle(NOW, LEADER, ToArbiter::Request { term, request, client_id });

@@ -229,7 +229,7 @@ fn after_an_election_everything_is_reported_and_asked_for_again() {
     let to_other = |message| NodeAction::ToArbiter { leader: OTHER, message };
     assert_eq!(claims.take_actions(), [to_other(report), to_other(request)]);
 
-    // A grant of the old term comes late: it names a request that is not asked any more.
+    // A grant from the old term arrives late, for a request that is no longer pending.
     let late = FromArbiter::Granted {
         request: RequestId(11),
         client_id: y.clone(),
@@ -307,7 +307,7 @@ fn alone(number: u64) -> Claim {
     Claim { term: 0, seq: number }
 }
 
-/// Cut off from the cluster for as long as it takes, and told to serve nevertheless.
+/// Isolates the node until it starts to serve without the cluster.
 fn cut_off(mut claims: Claims) -> (Claims, Millis) {
     claims.link_down(LEADER);
     claims.link_down(OTHER);
@@ -324,11 +324,11 @@ fn a_node_that_is_alone_grants_by_itself_and_closes_its_own_older_connection() {
     let actions = claims.take_actions();
     assert_eq!(actions.len(), 1, "the older one is told to let go: {actions:?}");
     claims.extracted(ticket(&actions), None);
-    // Its request was the second, from 10 on.
+    // Its request was the second, counting from 10.
     let number = 12;
     let granted = ClaimAnswer::Granted { claim: alone(number), session: None };
     assert_eq!(claims.take_actions(), [answer(2, granted)]);
-    // Back with the same leader: it forgets the claim that was replaced, and hears of this one.
+    // On reconnection, the same leader drops the replaced claim and learns of this one.
     claims.set_alone(false);
     claims.link_up(LEADER);
     claims.leader_changed(now, Some((LEADER, TERM)));

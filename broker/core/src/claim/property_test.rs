@@ -24,14 +24,14 @@ enum Step {
         worker: u8,
         client: usize,
     },
-    /// Deliver one of the messages under way, any of them, or let a worker go on.
+    /// Delivers any message in flight, or advances a worker.
     Deliver(usize),
     /// The same, but what one node sent to another arrives in order.
     DeliverInOrder(usize),
     Break(u64, u64),
     Repair(u64, u64),
     Elect(u64),
-    /// A node hears who leads.
+    /// A node learns of the leader.
     Learn(u64),
     Advance(u64),
 }
@@ -133,7 +133,7 @@ impl World {
         }
     }
 
-    /// Moves what the state machines of a node have put out.
+    /// Collects the output of a node's state machines.
     fn collect(&mut self, id: NodeId) {
         for action in self.node(id).claims.take_actions() {
             match action {
@@ -176,7 +176,7 @@ impl World {
         self.collect(to);
     }
 
-    /// Lets a worker do one thing.
+    /// Runs one step of a worker.
     fn work(&mut self, id: NodeId, worker: usize) -> bool {
         let Some(message) = self.node(id).workers[worker].inbox.pop_front() else { return false };
         match message {
@@ -212,7 +212,7 @@ impl World {
         self.collect(id);
     }
 
-    /// Sessions of even clients stay, those of odd ones end.
+    /// Only even-numbered clients have persistent sessions.
     fn disconnect(&mut self, id: NodeId, worker: u8, number: usize) {
         let client_id = client(number);
         let sessions = &mut self.node(id).workers[usize::from(worker)].sessions;
@@ -289,7 +289,7 @@ impl World {
         }
     }
 
-    /// Delivers all there is, oldest first.
+    /// Delivers all messages, oldest first.
     fn settle(&mut self) {
         let mut delivered = 0;
         loop {
@@ -407,7 +407,7 @@ proptest! {
         for number in 0..CLIENTS {
             let live = world.live(&client(number));
             prop_assert!(live.len() <= 1, "client {number} is live under {live:?}");
-            // Where the last one has ended, an earlier one that it couldn't reach may be left.
+            // If the newest session has ended, an older one that was unreachable may remain.
             let newest = world.granted.get(&client(number));
             if newest.is_some_and(|newest| !world.ended.contains(newest)) {
                 prop_assert_eq!(live.first(), newest);

@@ -71,7 +71,7 @@ fn a_cut_batch_is_an_error_at_every_length() {
     }
 }
 
-/// What is in the log of a running cluster must stay readable: these bytes are never changed.
+/// Existing Raft logs must stay readable: never change these bytes.
 #[test]
 fn a_batch_keeps_its_form() {
     use crate::codec::packet::{Publish, PublishProperties};

@@ -157,7 +157,7 @@ fn messages_expire_in_their_order_so_many_at_a_time() {
     let outcomes = apply(&mut state, RetainedLimits::default(), std::slice::from_ref(&expire));
     assert_eq!(outcomes, [Outcome::Expired { messages: 2 }]);
     assert_eq!(state.retained().next_expiry(), Some(Millis(40)));
-    // A restored state knows when messages expire, too.
+    // A restored state keeps the expiry times.
     let mut restored = ClusterState::default();
     restored.install(state.snapshot());
     for state in [&mut state, &mut restored] {

@@ -82,7 +82,7 @@ impl OutboundAliases {
 mod tests {
     use super::*;
 
-    /// What is sent for a topic: alias, and whether it stands for the topic already.
+    /// Returns the topic's alias, and whether it was already established.
     fn send(aliases: &mut OutboundAliases, topic: &str) -> Option<(u16, bool)> {
         let alias = aliases.choose(topic)?;
         if !alias.is_known {

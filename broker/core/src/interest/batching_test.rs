@@ -21,11 +21,11 @@ fn added(number: usize) -> InterestChange {
     InterestChange::Added(format!("fleet/{number:04}/commands/+").into())
 }
 
-/// A tells B its filters.
+/// Node A advertises its filters to node B.
 struct Pair {
     a: InterestGossip,
     b: InterestGossip,
-    /// What B's worker was told.
+    /// The updates that B's worker received.
     updates: Vec<RemoteInterest>,
     /// The latest change that A's worker may acknowledge to its clients.
     confirmed: u64,
@@ -73,7 +73,8 @@ impl Pair {
         }
     }
 
-    /// Carries what was sent, and takes a step on both sides. No slice changes more of B's table than it may.
+    /// Delivers messages and steps both sides. Checks that each change to B's table stays within
+    /// the batch limit.
     fn round(&mut self) {
         let before = self.b.table().filter_count();
         self.sent().into_iter().for_each(|message| self.b.handle(A, message));
@@ -126,7 +127,7 @@ fn no_message_is_lost_while_a_set_travels_not_even_for_a_subscription_of_that_ti
     let mut pair = Pair::new();
     pair.change(2, &[InterestChange::Removed(added(0).filter().into())]);
     pair.round();
-    // The snapshot is past this filter, and its SUBACK leaves without B's word.
+    // The snapshot is past this filter, and the SUBACK does not wait for B.
     pair.change(3, &[added(0)]);
     pair.a.handle_timeout(Millis(ACKNOWLEDGE_MILLIS_MAX));
     for seq in 4..4 + 2 * SLICE {

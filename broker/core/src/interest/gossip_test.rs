@@ -285,7 +285,7 @@ fn peers_are_told_the_members_of_all_workers_together_and_workers_those_of_each(
     assert_eq!(exchange.member("$share/g/t", 5, QoS::AtLeastOnce), Some((WorkerIndex(1), 0)));
 }
 
-/// What the workers are told of the peer's groups now.
+/// The workers' current updates about the peer's groups.
 fn of_peer(exchange: &mut InterestGossip) -> Vec<RemoteInterest> {
     let changes = exchange.take_actions().into_iter().filter_map(|action| match action {
         InterestAction::ToWorkers { changes, .. } => Some(changes.to_vec()),

@@ -8,14 +8,14 @@ use crate::types::NodeId;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// A worker's sessions begin or end to want a filter, or messages of QoS 0 alone.
+    /// A worker gains or loses interest in a filter, or in its QoS 0 messages only.
     Want {
         node: u64,
         worker: u8,
         filter: usize,
         wanted: Option<Wanted>,
     },
-    /// The members that a worker's sessions are of a group have come to be so many.
+    /// Sets a worker's member count in a group.
     Share {
         node: u64,
         worker: u8,
@@ -27,7 +27,7 @@ enum Step {
     Deliver(u64, u64),
     /// A worker applies its oldest update.
     Work(u64, u8),
-    /// A node tells or sweeps its next slice.
+    /// A node sends or cleans up its next batch.
     Slice(u64),
     Break(u64, u64),
     Repair(u64, u64),
@@ -118,7 +118,7 @@ proptest! {
         }
     }
 
-    /// Without time-outs: what is confirmed is known to everyone who can be reached.
+    /// Without timeouts, every reachable node has each confirmed change.
     #[test]
     fn a_confirmed_change_is_known_to_all_who_are_linked(
         steps in prop::collection::vec(step(), 0..100),

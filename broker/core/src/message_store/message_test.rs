@@ -13,7 +13,7 @@ fn message(number: usize) -> Arc<Message> {
     Arc::new(Message::from_frame(qos, number % 2 == 1, expires_at, frame))
 }
 
-/// Moves a block to a file of its own, and gives the extent.
+/// Moves a block to its own file, and returns the extent.
 fn write(block: &Block, change: impl FnOnce(&mut Vec<u8>)) -> Bytes {
     let extent = block.extent().unwrap();
     let mut bytes = extent.bytes().to_vec();

@@ -45,7 +45,7 @@ fn key(group: usize, filter: &str) -> String {
     format!("$share/g{group}/{filter}")
 }
 
-/// Destinations 0 and 2 are workers before and behind this one, 1 and 3 nodes likewise.
+/// Destinations 0 and 2 are workers before and after this one; 1 and 3 are such nodes.
 fn holder(destination: u8) -> (Option<NodeId>, MemberHolder) {
     match destination {
         1 => (Some(NodeId(2)), MemberHolder { node: NodeId(2), worker: 0 }),
@@ -72,7 +72,7 @@ impl Model {
         members
     }
 
-    /// Every place of a group's connected members, in order.
+    /// The locations of a group's connected members, in order.
     fn places(&self, key: &str) -> Vec<MemberPlace> {
         let mut by_holder: BTreeMap<MemberHolder, Vec<MemberPlace>> = BTreeMap::new();
         let here = (0..self.members(key).connected).map(MemberPlace::Here).collect();

@@ -159,7 +159,6 @@ fn settle(
 }
 
 proptest! {
-    /// Whatever comes in whatever order, the window owes exactly what the plain model owes.
     #[test]
     fn the_window_agrees_with_a_plain_list(steps in prop::collection::vec(step(), 0..80)) {
         let (mut window, mut model, mut last) = (InFlight::default(), Model::new(), None);

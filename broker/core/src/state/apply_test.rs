@@ -172,7 +172,7 @@ fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
     assert_eq!(applied.live.len(), 1);
     assert_eq!((applied.live[0].node, applied.live[0].start), (NodeId(7), 1));
     assert_eq!(machine.payloads("watcher"), ["gone"]);
-    // One that comes back in time takes its will with it.
+    // Reconnecting in time cancels the will.
     let (a, present) = machine.attach_with("a", false, Some(will(10)));
     assert!(present);
     machine.one(detach(session("a", a), 0));
@@ -184,7 +184,7 @@ fn sessions_end_when_they_expire_and_wills_leave_after_their_delay() {
     machine.one(expire());
     assert!(!machine.store.sessions().contains("a"));
     assert_eq!(machine.store.next_due(), None, "the watcher is connected");
-    // A will without delay, and a client that says goodbye.
+    // A will without delay, and a normal disconnection.
     let (b, _) = machine.attach_with("b", false, Some(will(0)));
     assert_eq!(machine.run(&[detach(session("b", b), 0)]).live.len(), 1);
     let (b, _) = machine.attach_with("b", false, Some(will(0)));
@@ -329,7 +329,7 @@ fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
     assert_eq!(away(&machine), (2, 3, 1));
     let a = machine.attach("a");
     assert_eq!(away(&machine), (1, 0, 0));
-    // Taken over, by a clean start, and parted again.
+    // Taken over by a clean start, then disconnected again.
     let a = { machine.attach_with("a", true, None).0.max(a) };
     assert_eq!(away(&machine), (1, 0, 0));
     machine.subscribe(session("a", a), "t", AtLeastOnce);

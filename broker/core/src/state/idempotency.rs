@@ -205,7 +205,7 @@ mod tests {
         machine
     }
 
-    /// Also checks that those outside the state get the message only if it is published.
+    /// Also checks that non-durable subscribers receive the message only if it is published.
     fn send(machine: &mut Machine, user: u64, id: u64, payload: u64) -> OperationOutcome {
         let message = message("t", &payload.to_string(), QoS::AtLeastOnce);
         let form = KeyedForm {

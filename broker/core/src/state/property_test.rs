@@ -42,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A session as lists.
+/// A list-based reference model of a session.
 #[derive(Debug, Default, Clone)]
 struct Naive {
     attachment: Option<u64>,
@@ -70,7 +70,7 @@ impl Model {
     }
 }
 
-/// What the machines are told: one of them everything twice.
+/// The state machines under test. One receives every operation twice.
 struct Pair {
     once: Machine,
     twice: Machine,
@@ -89,7 +89,7 @@ impl Pair {
         if let Operation::Acknowledge { session, .. } | Operation::Receive { session, .. } =
             operation
         {
-            // A client answers only what it was given.
+            // A client acknowledges only messages that it was sent.
             self.sliced.one(Operation::Subscribe { session: *session, subscriptions: Vec::new() });
         }
         assert_eq!(self.sliced.run(std::slice::from_ref(operation)).outcomes, [outcome]);
@@ -193,7 +193,7 @@ fn publish(client: usize, topic: usize, number: u8, id: u16, model: &mut Model, 
     assert_eq!(pair.run(&operation), OperationOutcome::Done);
 }
 
-/// Acknowledges or receives the message at a place among those that wait.
+/// Acknowledges, or marks as received, the message at a queue position.
 fn settle(
     client: usize,
     place: usize,

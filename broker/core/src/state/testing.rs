@@ -68,13 +68,13 @@ impl Machine {
         })])
     }
 
-    /// Takes one slice, if something is due.
+    /// Runs one batch, if work is due.
     pub(super) fn step(&mut self) -> Option<SessionBatchResult> {
         self.store.next_due().filter(|at| *at <= self.now)?;
         Some(self.run(&[Operation::Expire { sessions_max: 1_000 }]))
     }
 
-    /// Takes all slices, and gives the greatest change of a total in one of them.
+    /// Runs all batches, and returns the largest change of a total in any one.
     pub(super) fn settle(&mut self, total: fn(SessionTotals) -> u64) -> u64 {
         let (mut before, mut most) = (total(self.store.totals()), 0);
         while self.step().is_some() {
@@ -118,7 +118,7 @@ impl Machine {
         self.run(&[operation]).outcomes[0]
     }
 
-    /// A client connects, with a session of an hour; gives the attachment.
+    /// Connects a client with a one-hour session, and returns the attachment.
     pub(super) fn attach(&mut self, client_id: &str) -> u64 {
         self.attach_with(client_id, false, None).0
     }
@@ -168,7 +168,7 @@ impl Machine {
         })
     }
 
-    /// What waits for a client, in order: numbers and payloads; `-` where PUBREL is to be sent.
+    /// A client's queue as numbers and payloads; `-` marks a pending PUBREL.
     pub(super) fn waiting(&self, client_id: &str) -> Vec<(u64, String)> {
         let shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get(client_id) else { return Vec::new() };
@@ -188,14 +188,13 @@ impl Machine {
         self.waiting(client_id).into_iter().map(|(_, payload)| payload).collect()
     }
 
-    /// The whole state as bytes.
     pub(super) fn encoded(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.store.snapshot().write(&mut Sink::new(&mut out), FEATURE_LEVEL_MAX).unwrap();
         out
     }
 
-    /// The same state, gone through a snapshot with its messages, and one with links.
+    /// Round-trips the state through a snapshot with inline messages, and one with links.
     pub(super) fn restore(&mut self) {
         self.restore_from(self.encoded(), Source::default());
         let mut linked = Vec::new();
@@ -222,7 +221,7 @@ impl Machine {
     }
 }
 
-/// How often something looks at a record.
+/// Counts the record accesses of an action.
 pub(super) fn looks<T>(action: impl FnOnce() -> T) -> usize {
     sessions::table::LOOKS.set(0);
     action();
@@ -264,7 +263,7 @@ pub(super) fn subscription(filter: &str, qos: QoS) -> SubscriptionState {
     SubscriptionState { filter: filter.into(), options, id: None }
 }
 
-/// A client comes with a session of an hour.
+/// An attach request with a one-hour session.
 pub(super) const fn attach_form(client_id: &str) -> AttachForm<'_> {
     AttachForm {
         client_id,

@@ -7,7 +7,7 @@ use broker_config::{FileSource, ProviderConfig, RawProvider};
 
 use crate::{Identity, User};
 
-/// Keeps answers for 60 s and refusals for 10 s, three of each. Takes two requests at a time.
+/// Caches three successes for 60 s and three rejections for 10 s. Allows two concurrent requests.
 fn source() -> ProviderConfig {
     let raw = RawProvider {
         name: "registry".into(),

@@ -284,7 +284,7 @@ mod tests {
         let queue: &'static Queue = Box::leak(Box::new(Queue::new()));
         queue.finish(Duration::from_secs(60));
         queue.push(b"1\n", Level::INFO);
-        // Nobody writes it.
+        // No writer drains the queue.
         queue.finish(Duration::from_millis(1));
         let (sender, written) = std::sync::mpsc::sync_channel(2);
         std::thread::spawn(move || {

@@ -145,7 +145,7 @@ mod tests {
         ear.peer_frame(NodeId(2), FrameKind::TOTALS, told, Replier::silent());
         let count = || lock(&heard).with(clients(1), Instant::now()).sum.clients_connected;
         assert_eq!(count(), 8);
-        // What can't be read changes nothing.
+        // Undecodable input changes nothing.
         let damaged = Bytes::from_static(&[9]);
         ear.peer_frame(NodeId(2), FrameKind::TOTALS, damaged, Replier::silent());
         assert_eq!(count(), 8);

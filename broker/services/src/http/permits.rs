@@ -77,7 +77,7 @@ impl RequestPermit {
 mod tests {
     use super::*;
 
-    /// Whether the place is taken away by now.
+    /// Whether the permit has been revoked.
     fn is_lost(place: &mut RequestPermit) -> bool {
         !matches!(place.0.try_recv(), Err(oneshot::error::TryRecvError::Empty))
     }

@@ -135,7 +135,7 @@ fn a_critical_policy_is_accepted_and_no_other_critical_extension() {
     }
 }
 
-/// Each fault stands in a chain that webpki reads, and in three kinds of chain that it doesn't.
+/// Each fault is tested in a chain that webpki parses, and in three kinds that it cannot.
 #[test]
 fn what_webpki_refuses_for_a_reason_is_refused_in_a_chain_that_it_cannot_read() {
     let Some(files) = Files::new(

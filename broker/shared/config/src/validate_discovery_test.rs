@@ -23,7 +23,7 @@ fn static_peers_have_their_own_names_and_ports() {
     }
 }
 
-/// What is said of `[peers.discovery.KIND]` with these lines.
+/// Validates `[peers.discovery.KIND]` with these lines.
 fn discovery(kind: &str, lines: &str) -> Result<Discovery, String> {
     let table = format!("[peers.discovery.{kind}]\n{lines}\n");
     let mut text: String = MINIMAL.to_owned();

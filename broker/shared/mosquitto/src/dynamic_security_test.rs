@@ -11,7 +11,7 @@ fn read(text: &str, admits_anonymous: bool) -> Result<ParsedPolicy, String> {
     .map_err(|faults| faults.to_string())
 }
 
-/// What Mosquitto 2.0.11 answers to the same document, with the default access that denies.
+/// Expects Mosquitto 2.0.11's decisions for the same document, with default access denied.
 #[test]
 fn a_wildcard_covers_the_broker_s_own_topics_where_a_client_subscribes() {
     let document = |topic: &str, more: &str| {

@@ -18,8 +18,8 @@ fn policy(file: &str) -> Policy {
     Policy::from_records(records.unwrap().records).unwrap()
 }
 
-/// Names with a wildcard: Mosquitto takes every pattern away from such a client. Here only those go
-/// that hold the name, as in its dynamic security; the others hold for it as for anybody.
+/// Mosquitto disables all patterns for a client with a wildcard in its name. Dunlin disables only
+/// the patterns that use that name, as Mosquitto's dynamic security does.
 fn is_known_difference(file: &str, name: &str, id: &str, topic: &str) -> bool {
     let is_dangerous = |text: &str| text.contains(['+', '#']);
     (is_dangerous(name) || is_dangerous(id))
@@ -30,7 +30,7 @@ fn is_known_difference(file: &str, name: &str, id: &str, topic: &str) -> bool {
         }
 }
 
-/// A pattern that holds the one name which is not dangerous.
+/// Whether the pattern uses the one name that is safe to substitute.
 fn is_named(topic: &str, name: &str, id: &str) -> bool {
     topic.split('/').any(|level| level == name || level == id)
 }

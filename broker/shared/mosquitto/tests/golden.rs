@@ -98,7 +98,7 @@ impl ConfSource for One<'_> {
     }
 }
 
-/// A configuration, and what is said of it; `{}` stands for the refusal.
+/// Configurations and their error messages; `{}` stands for the rejection text.
 const REFUSED: &[(&str, &str)] = &[
     ("certfile c", "m:1: TLS{}it needs both certfile and keyfile: add the missing one"),
     ("cafile c", "m:1: cafile{}it needs certfile and keyfile for this listener"),

@@ -7,8 +7,8 @@ use mqtt_protocol::topic::{FilterTrie, LEVELS_MAX, TopicFilter, TopicName, Topic
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// Few different levels, so that topics and filters meet; empty and `$` levels among them, and
-/// one longer than a tree's node holds inline.
+/// Few distinct levels, so that topics often match filters. Includes empty and `$` levels, and one
+/// too long to store inline.
 const LEVEL: &str = "(|a|b|\\$x|\\$|é|日本|a level that is longer than a node)";
 
 fn topic() -> impl Strategy<Value = String> {

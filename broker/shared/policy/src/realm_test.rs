@@ -7,7 +7,7 @@ use crate::{
     Role, RoleAssignment, Settings,
 };
 
-/// A policy in which `bob` may publish to one topic, and everybody else is of a group that may not.
+/// A policy in which `bob` may publish to one topic, and other clients' group may not.
 fn records(topic: &str, has_guests: bool) -> Vec<Record> {
     let acl = Acl {
         acl_type: AclType::PublishClientSend,

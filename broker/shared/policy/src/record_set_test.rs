@@ -56,7 +56,7 @@ fn all_keys(set: &RecordSet) -> Vec<BucketKeys> {
     (0..=u8::MAX).map(|index| set.bucket_keys(index)).collect()
 }
 
-/// The whole way from `theirs` to `desired` in one change.
+/// A single change from `theirs` to `desired`.
 fn change_for(
     desired: &RecordSet,
     theirs: &PolicyDigests,

@@ -25,7 +25,7 @@ fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Poli
     .unwrap()
 }
 
-/// An own user, a source's superuser, and a user whose source is asked about each topic.
+/// A built-in user, an external superuser, and an external user authorised per topic.
 fn users() -> [String; 3] {
     let outside = |is_superuser, is_asked| {
         let user =

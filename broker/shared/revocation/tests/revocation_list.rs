@@ -23,7 +23,7 @@ fn revoked(policy: &Policy, entries: &[Revocation], now: i64) -> Policy {
     policy.edited(&revoke(policy, entries, now).unwrap().0).unwrap()
 }
 
-/// Brings the copy up to date, and counts the shards that it took.
+/// Updates the copy, and returns the number of shards loaded.
 fn follow(list: &mut List, policy: &Policy) -> usize {
     let mut shards = 0;
     loop {

@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    /// The schema of these payloads, after each has passed it.
+    /// Infers a schema, and checks that every payload is valid against it.
     fn learnt(payloads: &[impl AsRef<[u8]>]) -> Value {
         let source =
             infer(payloads.iter().map(|payload| ("a", payload))).unwrap().definition.source;

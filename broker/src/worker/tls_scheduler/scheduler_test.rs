@@ -25,7 +25,7 @@ fn with_rig(test: impl AsyncFnOnce(Rc<Rig>)) {
     LocalSet::new().block_on(&runtime, test(Rc::new(rig)));
 }
 
-/// A client with an address of its own that answers at once; `None`: it ran out of time.
+/// A client with its own address that responds immediately. Returns `None` on timeout.
 async fn client(rig: Rc<Rig>, number: u8, mut steps: u32) -> Option<io::Result<()>> {
     let time = ConnectTimer::new(Instant::now().into_std());
     let who = PendingClient { address: Some([10, 0, 0, number].into()), time: &time };
@@ -42,7 +42,7 @@ async fn client(rig: Rc<Rig>, number: u8, mut steps: u32) -> Option<io::Result<(
     time.within(TIMEOUT, all).await
 }
 
-/// Lets the clients run, and gives the steps that they took.
+/// Runs the clients, and returns their steps.
 async fn steps_taken(rig: &Rig) -> Vec<u8> {
     for _ in 0..20 {
         yield_now().await;
@@ -59,7 +59,7 @@ fn a_turn_has_a_few_steps_and_begun_handshakes_finish_before_new_ones_begin() {
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
         rig.handshakes.begin_turn();
         assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
-        // Who comes later goes behind those who wait.
+        // A new client queues behind the waiting ones.
         spawn_local(client(rig.clone(), 6, 1));
         spawn_local(client(rig.clone(), 7, 1));
         assert!(steps_taken(&rig).await.is_empty());

@@ -60,7 +60,7 @@ fn kicks_and_connections_span_the_cluster_and_a_dead_broker_catches_up() {
     admin.ok(CREATE_ANN);
     let mut devices: Vec<_> = addresses.iter().map(|at| log_in(*at, "ann", "secret")).collect();
     let mut bystander = brokers[0].plain("p");
-    // The answer leaves out a broker that is silent for two seconds.
+    // The response omits a broker that does not reply within two seconds.
     eventually("the connections of all brokers are listed", || {
         let ann = admin.ok(r#"getClient "username":"ann""#);
         ann["client"]["connections"] == json!(vec![json!({"address": "127.0.0.1"}); 3])

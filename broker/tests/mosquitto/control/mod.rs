@@ -38,7 +38,7 @@ fn log_in(address: SocketAddr, username: &str, password: &str) -> Client {
     client
 }
 
-/// `admin`, subscribed to the answers.
+/// `admin`, subscribed to the responses.
 fn administrator(address: SocketAddr) -> Client {
     let mut client = log_in(address, "admin", "secret");
     client.subscribe(&response_topic(DYNAMIC_SECURITY_TOPIC), 0);

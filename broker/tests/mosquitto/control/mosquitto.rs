@@ -65,7 +65,7 @@ fn initialised() -> Option<Mosquitto> {
     Some(broker)
 }
 
-/// All that `mosquitto_ctrl` prints.
+/// The complete output of `mosquitto_ctrl`.
 fn ctrl(address: SocketAddr, subcommand: &str) -> String {
     let port = address.port();
     let words = format!("-h 127.0.0.1 -p {port} -u admin -P secret dynsec {subcommand}");

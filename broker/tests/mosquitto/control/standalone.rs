@@ -110,7 +110,7 @@ fn commands_need_an_acl_and_reach_no_subscriber_and_answers_reach_all() {
     let code = ann.publish_acknowledged(DYNAMIC_SECURITY_TOPIC, &message("listRoles"));
     assert_eq!(code, NOT_AUTHORIZED);
 
-    // Nothing was retained, and only the sender learns that an endpoint is off.
+    // Nothing was retained, and only the sender learns that an endpoint is disabled.
     admin.subscribe("$CONTROL/#", 0);
     admin.publish(BROKER_TOPIC, &message("listPlugins"));
     let expected = br#"{"error": "endpoint not available"}"#.to_vec();

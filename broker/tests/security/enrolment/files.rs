@@ -50,7 +50,7 @@ fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
     site.dir.run("mv late.key enrolment.key");
     until_status(200, || site.enrol("d", WITH_TOKEN));
 
-    // The next CA has an RSA key in PKCS #1, and ends before a certificate would.
+    // The next CA has a PKCS #1 RSA key, and expires before a new certificate would.
     site.dir.run(
         "openssl genrsa -traditional -out next.key 2048
          openssl req -x509 -new -key next.key -subj /O=works/CN=next -days 1 -out next.crt

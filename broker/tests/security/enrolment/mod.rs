@@ -18,7 +18,7 @@ use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::node::policy;
 
-/// May ask for any name.
+/// A token that is valid for any name.
 const TOKEN: &str = "0123456789abcdef-any";
 const WITH_TOKEN: &str = "-u :0123456789abcdef-any";
 
@@ -86,7 +86,7 @@ impl Directory {
         }];
     }
 
-    /// Asks the endpoint at `address`, which `server.crt` vouches for.
+    /// Calls the endpoint at `address`, verified against `server.crt`.
     fn curl(&self, address: &str, operation: &str, options: &str) -> Answer {
         let status = self.run(&format!(
             ": > body; curl -sS --noproxy '*' --cacert server.crt -D head -o body \
@@ -117,7 +117,7 @@ struct Site {
     address: String,
 }
 
-/// The own user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
+/// The built-in user `pump`, and the group `pumps`, whose members have `pumps/%u/#`.
 fn permissions() -> Policy {
     let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
@@ -191,7 +191,7 @@ impl Site {
     }
 }
 
-/// The options by which curl shows `file.crt`.
+/// The curl options that present `file.crt`.
 fn showing(file: &str) -> String {
     format!("--cert {file}.crt --key {file}.key")
 }

@@ -60,7 +60,7 @@ impl Running {
         self.dir.curl(&self.address.to_string(), "simpleenroll", &options)
     }
 
-    /// A connection that has its place, and sends no request.
+    /// A connection that holds a permit but sends no request.
     fn silent(&self) -> Client {
         Client::secure(self.address, &tls_client(&self.dir.0.read("server.crt"), None).unwrap())
     }

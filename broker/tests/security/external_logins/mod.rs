@@ -14,7 +14,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
 use crate::support::node::policy;
 
-/// A source named `outside`, still without a kind.
+/// An identity provider named `outside`, with no kind set.
 fn source(cache_seconds: u32) -> RawProvider {
     RawProvider {
         name: "outside".into(),
@@ -24,7 +24,7 @@ fn source(cache_seconds: u32) -> RawProvider {
     }
 }
 
-/// These own users, and the group `pumps`, whose members have `pumps/%u/#`.
+/// These built-in users, and the group `pumps`, whose members have `pumps/%u/#`.
 fn permissions(own_users: &[&str]) -> Policy {
     let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
     let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };

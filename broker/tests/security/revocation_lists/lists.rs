@@ -18,7 +18,7 @@ fn by_url(server: &Server, when_stale: Option<WhenStale>) -> RevocationChecks {
     RevocationChecks { crl_urls, crl_refresh_seconds: Some(1), when_stale, ocsp: None }
 }
 
-/// A broker whose own user `pump` has a certificate of the CA, with the lists in `ca.crl`.
+/// A broker whose built-in user `pump` has a certificate from the CA, with CRLs in `ca.crl`.
 fn with_file(ca: &Openssl, when_stale: Option<WhenStale>) -> Broker {
     let mut brokers = Broker::cluster_with(1, |raw| {
         let tls = raw.tls.as_mut().unwrap();
@@ -204,7 +204,7 @@ fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_al
     eventually("its devices are refused", || show(&broker, &pump).is_none());
 }
 
-/// A trusted root with its list, and `pump` below an intermediate. `list` makes that one's `plant.pem`.
+/// A trusted root with its CRL, and `pump` under an intermediate whose `plant.pem` `list` creates.
 fn below_an_intermediate(list: &str) -> Openssl {
     Openssl::works(&format!(
         "list root; mv ca.crt root.crt; mv ca.key root.key; echo basicConstraints=CA:TRUE > e

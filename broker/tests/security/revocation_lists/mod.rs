@@ -36,7 +36,7 @@ fn device(broker: &Broker, ca: &Openssl, name: &str) -> Arc<ClientConfig> {
     broker.pki.showing(ca.read(&format!("{name}.crt")), ca.read(&format!("{name}.key")))
 }
 
-/// The client, if it is let in.
+/// Returns the client if it is accepted.
 fn show(broker: &Broker, device: &Arc<ClientConfig>) -> Option<Client> {
     let mut client = Client::try_secure(broker.process.listener("secure"), device).ok()?;
     client.try_send(&connect("", None, b"", true)).ok()?;
@@ -50,7 +50,7 @@ fn end_of(mut client: Client) -> u8 {
     client.expect(DISCONNECT).body[0]
 }
 
-/// Waits until the broker's one check is as wanted.
+/// Waits until the broker's only revocation check meets a condition.
 fn until(broker: &Broker, what: &str, holds: impl Fn(&RevocationCheck) -> bool) {
     eventually(what, || broker.status().certificates.revocation_checks.pop().filter(&holds));
 }

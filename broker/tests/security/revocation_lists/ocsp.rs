@@ -29,7 +29,8 @@ fn no_handshake_waits_for_the_responder_and_revoked_closes_the_connection() {
     let server = Server::new(Serves::Silence);
     let ocsp = ClientOcsp { url: Some(server.url()), ..ClientOcsp::default() };
     let checks = asking(ocsp);
-    // A handshake that waits outlasts its question on every new broker. A stalled machine does so once.
+    // A blocking handshake would outlast its OCSP request on every new broker; a machine stall does
+    // so only once.
     let (broker, [good, lost], [mut stays, mut goes]) =
         eventually("both are in before a question has failed", || {
             let broker = with_source(&ca, &checks);

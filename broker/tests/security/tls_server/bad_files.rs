@@ -13,7 +13,7 @@ fn is_in_use(store: &TlsStore, leaf: &Leaf) -> bool {
     store.status().server.unwrap().fingerprint == fingerprint
 }
 
-/// What is wrong with a server's files and a peer's alike, and words of the message.
+/// Files that are invalid for both servers and peers, each with part of the error.
 fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
     let good = || files.servers.localhost(ALWAYS);
     let cut = |mut leaf: Leaf, keep: fn(&Leaf) -> usize| {

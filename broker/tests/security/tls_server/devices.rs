@@ -5,7 +5,7 @@ use test_kit::{Openssl, eventually, has, has_library};
 use crate::support::client::{connect, publish, subscribe_to};
 use crate::support::mosquitto::Mosquitto;
 
-/// What AES-GCM adds to a record in TLS 1.2, which is the most of all cipher suites.
+/// The AES-GCM record overhead in TLS 1.2, the largest of all cipher suites.
 const OVERHEAD: usize = 24;
 
 struct Site {

@@ -21,7 +21,7 @@ fn subscribed() -> (Node, Client) {
     (node, client)
 }
 
-/// The records that carry `bytes`, behind whatever else the client has to send.
+/// The TLS records for `bytes`, after the client's other pending output.
 fn sealed(client: &mut Client, bytes: &[u8]) -> Vec<u8> {
     let (connection, mut records) = (&mut tls(client).conn, Vec::new());
     connection.writer().write_all(bytes).unwrap();

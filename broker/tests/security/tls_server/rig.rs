@@ -23,7 +23,7 @@ pub(crate) fn only_for(purpose: ExtendedKeyUsagePurpose) -> CertificateParams {
 
 /// Clients of a root.
 pub(crate) trait Trusted {
-    /// A client that trusts this root alone. Its clock stands at 0.
+    /// A client that trusts only this root. Its clock is fixed at 0.
     fn client(&self, version: Version, shows: Option<&Leaf>) -> Arc<ClientConfig>;
 }
 
@@ -40,7 +40,7 @@ impl Trusted for Ca {
     }
 }
 
-/// The files of a broker, all fit to begin with.
+/// A broker's files, all initially valid.
 pub(crate) struct Files {
     dir: tempfile::TempDir,
     pub(crate) root: Ca,
@@ -94,7 +94,7 @@ impl Files {
         TlsStore::load_with_clock(files, self.clock.clone())
     }
 
-    /// The store of a broker that stands alone.
+    /// The store of a stand-alone broker.
     pub(crate) fn alone(&self, lines: &str) -> Result<TlsStore, TlsError> {
         self.load(TlsFiles::new(Some(&self.paths(lines)), None, "alone").unwrap())
     }
@@ -116,13 +116,13 @@ pub(crate) fn listener(store: &TlsStore) -> Arc<ServerConfig> {
     store.listener(0, ClientCertificates::None).unwrap()
 }
 
-/// Reads all files again; the error that the status has then.
+/// Reloads all files, and returns the error in the status.
 pub(crate) fn reload(store: &TlsStore) -> Option<String> {
     store.reload(true);
     store.status().last_reload_error.map(|error| error.message)
 }
 
-/// What a handshake came to.
+/// The result of a handshake.
 #[derive(Debug)]
 pub(crate) struct Shaken {
     pub(crate) is_resumed: bool,

@@ -9,7 +9,7 @@ use crate::support::client::{Client, connect, connect_tcp};
 use crate::support::eventually;
 use crate::support::node::{Node, Options};
 
-/// Connections that the one worker has, and that have said nothing; or had, if their time is over.
+/// Idle connections that the only worker has accepted. They may have timed out since.
 fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
     let before = node.worker_readings()[0].sockets;
     let all = (0..count).map(|_| connect_tcp(node.secure).unwrap()).collect();
@@ -21,7 +21,7 @@ fn accepted(node: &Node, count: u64) -> Vec<TcpStream> {
     all
 }
 
-/// Sends the first message of a handshake.
+/// Sends the ClientHello.
 fn hello(node: &Node, mut tcp: TcpStream) -> Client {
     let name = ServerName::try_from("localhost").unwrap();
     let mut tls = ClientConnection::new(node.pki.device(), name).unwrap();
@@ -35,14 +35,14 @@ fn node(connect_timeout_seconds: u16) -> Node {
     Node::start(options)
 }
 
-/// Holds a client up for longer than the connect timeout. `None`: it has not come in.
+/// Delays a client beyond the connect timeout. Returns `None` if it fails to connect.
 fn comes_in_after(connect_timeout_seconds: u16) -> Option<()> {
     let node = node(connect_timeout_seconds);
     let mut both = accepted(&node, 2);
     let (mut silent, first) = (Client::Plain(both.pop().unwrap()), both.pop().unwrap());
     let hold = node.admission.hold();
     let mut waiting = hello(&node, first);
-    // The time of this one began later, and is over.
+    // This client's timeout started later, and has expired.
     silent.until_closed();
     assert_eq!(node.worker_readings()[0].tls_handshakes, 0);
     drop(hold);
@@ -55,8 +55,8 @@ fn comes_in_after(connect_timeout_seconds: u16) -> Option<()> {
 
 #[test]
 fn a_client_that_waits_longer_than_the_connect_timeout_for_the_broker_comes_in() {
-    // On a loaded machine the client's own steps may use up a short timeout. A broker that counts the
-    // wait lets it in with none of them.
+    // On a loaded machine the client itself may exceed a short timeout. A broker that counted the
+    // queueing time would fail with all of them.
     assert!([2, 8, 32].into_iter().find_map(comes_in_after).is_some());
 }
 

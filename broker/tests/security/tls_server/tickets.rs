@@ -148,7 +148,7 @@ fn a_device_resumes_at_each_of_three_brokers_and_after_a_restart_under_its_own_n
         let shows = Arc::clone(&pki.device_named("pump").client_auth_cert_resolver);
         Arc::new(builder.with_root_certificates(roots).with_client_cert_resolver(shows))
     });
-    // A broker may be without a leader for a moment; its ticket has come all the same.
+    // A broker may briefly have no leader, but still sends its ticket.
     let resumes = |broker: &Broker, device: &Arc<ClientConfig>| {
         let mut first = None;
         eventually("the device is let in by its certificate", || {

@@ -30,7 +30,7 @@ impl Files {
         names.iter().map(read).collect()
     }
 
-    /// What becomes of a client that shows certificates, the first its own, after so many days.
+    /// Verifies a client's chain, leaf first, after the given number of days.
     fn shown_after(
         &self,
         days: u64,
@@ -90,7 +90,7 @@ fn a_certificate_of_version_1_is_taken_from_an_authority_that_is_listed_for_as_l
         assert_eq!(files.shown_after(31, &lenient, &[name]), Ok(()), "{name}");
     }
     assert!(files.shown_after(31, &lenient, &["stranger"]).is_err());
-    // Its authority has ended before it.
+    // Its CA expired first.
     assert_eq!(files.shown_after(10, &trusted, &["below1"]), Err(CertificateError::Expired));
     let stranger = files.shown(&trusted, &["stranger"]);
     assert_eq!(stranger, Err(CertificateError::BadSignature), "of another authority of this name");
@@ -130,7 +130,7 @@ fn a_certificate_of_version_1_vouches_for_others_only_as_a_root_that_is_listed()
         let shown = files.shown(&trusted, &[&format!("by-{name}"), name]).unwrap_err();
         assert_eq!(ChainError::from(&shown), fault, "{name}");
     }
-    // What webpki can't read can't be held against the names that an authority is limited to.
+    // A certificate that webpki cannot parse cannot be checked against name constraints.
     let limited = files.shown(&files.trusted(&["limited"], &[]), &["by-limited"]).unwrap_err();
     assert_eq!(ChainError::from(&limited), ChainError::UncheckedConstraints);
     // Also where a device's own certificate is listed.

@@ -18,7 +18,7 @@ use crate::ocsp::{Responder, Status};
 const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
 
-/// `openssl` dates what it makes by the system's clock.
+/// `openssl` uses the system clock for its timestamps.
 fn unix_now() -> i64 {
     SystemClock::start().unix()
 }
@@ -42,7 +42,7 @@ fn by_url(ca: &Openssl, when_stale: Option<WhenStale>) -> Arc<RevocationChecker>
     checker
 }
 
-/// Gives the failure.
+/// Returns the error, if any.
 fn download(checker: &RevocationChecker, bytes: &[u8], now: i64) -> Option<String> {
     let result = merge(checker.lists().unwrap().of_url(0), bytes, &checker.authorities(), now);
     checker.change_lists(|held| held.set_url(0, result.clone()));

@@ -21,10 +21,10 @@ impl Admin {
         Self { address, config }
     }
 
-    /// Status and body of the answer; each step waits `within` at most.
+    /// Returns the response status and body. `within` is the timeout of each step.
     ///
     /// # Errors
-    /// There is none, or not in time.
+    /// The request fails or times out.
     pub fn call(
         &self,
         method: &str,
@@ -44,7 +44,7 @@ impl Admin {
         Ok(answer.body)
     }
 
-    /// What the broker says of itself.
+    /// Fetches the broker's status.
     ///
     /// # Errors
     /// As [`Admin::call`].

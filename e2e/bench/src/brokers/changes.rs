@@ -9,10 +9,10 @@ use broker_policy::{Acl, AclType, Policy, Record};
 use super::{ANSWERS_WITHIN, Brokers, accepted, join, until};
 
 impl Brokers {
-    /// Lets the user read the past of streams. Returns the cluster's new policy.
+    /// Grants the user stream replay. Returns the new policy.
     ///
     /// # Errors
-    /// The cluster refuses the right, or does not enforce it in time.
+    /// The cluster rejects the ACL, or does not enforce it in time.
     pub fn allow_replay(&self, before: &Policy) -> Result<Policy> {
         let role = before.records().records().find_map(|record| match &**record {
             Record::Role(role) => Some(role.clone()),
@@ -37,7 +37,7 @@ impl Brokers {
         Ok(before.apply(&change)?)
     }
 
-    /// A follower loses its disk, and joins under a new identity.
+    /// Wipes a follower's disk, and rejoins it with a new node ID.
     ///
     /// # Errors
     /// The leader refuses a step, or the follower does not catch up `within` this time.
@@ -47,7 +47,7 @@ impl Brokers {
         node.kill();
         let request = RemoveRequest { node_id, expected_membership_log_index: None };
         accepted(leader, path::REMOVE, &serde_json::to_string(&request)?)?;
-        // Deleting gigabytes would hold up the disk that the other brokers share here.
+        // Deleting gigabytes would stall the disk that the brokers share.
         std::fs::rename(node.data(), node.data().with_extension("lost"))?;
         node.start()?;
         join(leader, node, within)

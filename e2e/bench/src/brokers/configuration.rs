@@ -5,11 +5,11 @@ use test_servers::Pki;
 use super::CLUSTER_NAME;
 use super::node::{Placement, Ports};
 
-/// What a benchmark opens is not what is limited here.
+/// High enough that no benchmark reaches it.
 const CONNECTIONS_MAX: u32 = 10_000_000;
 const CONNECTIONS_PER_SECOND: u32 = 1_000_000;
 
-/// The file of the broker at `place`.
+/// Renders the configuration of the broker at `place`.
 pub(super) fn render(
     pki: &Pki,
     place: &Placement,

@@ -28,26 +28,25 @@ pub use node::{Node, Placement};
 use crate::target::{Login, Target, Tls, Version};
 
 const CLUSTER_NAME: &str = "fleet";
-/// How long a certificate holds: far longer than any run.
+/// Certificate lifetime, far longer than any run.
 const HOLDS: Duration = Duration::from_hours(7 * 24);
-/// The one user.
 const USERNAME: &str = "fleet";
 
-/// How long a cluster may take to be founded, and a broker to be ready.
+/// Timeout for cluster bootstrap and broker readiness.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// How long one step of a call to the admin API may take.
+/// The timeout for each step of an admin API call.
 pub const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
-/// What is started.
+/// The settings of a benchmark cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSettings {
-    /// The program `mqtt-broker`.
+    /// The `mqtt-broker` binary.
     pub program: PathBuf,
     /// An empty directory for certificates, configuration and logs.
     pub dir: PathBuf,
-    /// One broker each.
+    /// One placement per broker.
     pub places: Vec<Placement>,
-    /// Workers of each broker; 0: one a core.
+    /// Workers per broker; 0 means one per core.
     pub workers: u16,
 }
 
@@ -55,17 +54,16 @@ pub struct ClusterSettings {
 pub struct Brokers {
     /// The brokers by their ordinal.
     pub nodes: Vec<Node>,
-    /// Who may log in.
+    /// The client credentials.
     pub login: Login,
     pub(crate) pki: Pki,
 }
 
 impl Brokers {
-    /// Starts the brokers, founds the cluster, makes every broker a voter, and gives it its policy. All of them serve when this
-    /// returns.
+    /// Bootstraps a cluster of voters, applies its policy, and waits until all brokers serve.
     ///
     /// # Errors
-    /// A broker did not start, or was not ready in time; the text says where its log is.
+    /// A broker did not become ready in time. The error includes its log path.
     pub fn start(settings: &ClusterSettings) -> Result<Self> {
         Self::start_with(settings, "")
     }
@@ -202,7 +200,7 @@ impl Brokers {
         Ok(before.apply(&change)?)
     }
 
-    /// The ordinal of the broker that leads, where one says so within `within`.
+    /// The leader's ordinal. `within` is the request timeout.
     #[must_use]
     pub fn leader(&self, within: Duration) -> Option<usize> {
         let leads =
@@ -210,14 +208,14 @@ impl Brokers {
         let terms = self.nodes.iter().enumerate().filter_map(|(ordinal, node)| {
             Some((node.admin.status(within).ok().and_then(leads)?, ordinal))
         });
-        // One that was cut off may not know yet that it leads no more.
+        // A partitioned broker may still report itself as leader of an old term.
         terms.max().map(|(_, ordinal)| ordinal)
     }
 
     /// Waits until every broker is ready.
     ///
     /// # Errors
-    /// One is not within `within`: why.
+    /// A broker is still not ready after `within`.
     pub fn ready(&self, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         for node in &self.nodes {
@@ -231,10 +229,10 @@ impl Brokers {
         Ok(())
     }
 
-    /// Broker `ordinal` as a client sees it.
+    /// The client settings for broker `ordinal`.
     ///
     /// # Errors
-    /// The authority's file can't be read.
+    /// The CA file can't be read.
     pub fn target(&self, ordinal: usize, is_tls: bool, version: Version) -> Result<Target> {
         let node = &self.nodes[ordinal];
         let tls = if is_tls {
@@ -250,7 +248,7 @@ impl Brokers {
 /// A password user with all permissions. External users get the same permissions.
 fn policy(login: &Login) -> Result<Policy> {
     let password = login.password.as_deref().unwrap_or_default();
-    // One round: what a password costs is not what is looked at, and this one is as good as random.
+    // One iteration: hashing cost is not under test, and the password is random.
     let hash = PasswordHash::pbkdf2_sha512(password.as_bytes(), &[7; 16], 1)?;
     let mut role = PolicyRole::new("everything");
     role.acls = [
@@ -274,14 +272,14 @@ fn policy(login: &Login) -> Result<Policy> {
     Ok(Policy::from_records([Record::Group(outside), Record::Client(client), Record::Role(role)])?)
 }
 
-/// A password that nobody else on this machine knows.
+/// Generates a password that other local users can't guess.
 fn password() -> Result<String> {
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// Makes a broker with an empty disk a voter. It may take `within` to catch up.
+/// Adds a broker with an empty disk as a voter. `within` is the catch-up timeout.
 fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
     let status = until("a broker responds", || new.admin.status(ANSWERS_WITHIN))?;
     let (node_id, name) = (status.node_id, status.name);
@@ -303,7 +301,7 @@ fn accepted_within(node: &Node, path: &str, body: &str, within: Duration) -> Res
     })
 }
 
-/// Addresses of this machine for brokers that need no namespace: the run's own of 127.0.0.0/8, so that nobody else listens there.
+/// Placements without namespaces, on addresses in 127.0.0.0/8 that are unique to this run.
 #[must_use]
 pub fn loopback(brokers: usize, dir: &Path) -> Vec<Placement> {
     let run = (std::process::id() % 250) as u8 + 1;

@@ -9,7 +9,7 @@ use test_kit::Launcher;
 
 use super::admin::Admin;
 
-/// The broker that takes clients in memory. It reads their description from its standard input.
+/// The broker binary with in-process clients, which are configured on standard input.
 pub(crate) const FLEET_PROGRAM: &str = "mqtt-broker-fleet";
 
 /// Where a broker runs.
@@ -17,7 +17,7 @@ pub(crate) const FLEET_PROGRAM: &str = "mqtt-broker-fleet";
 pub struct Placement {
     /// Its address.
     pub address: Ipv4Addr,
-    /// The network namespace, as `ip netns` knows it; `None`: that of this process.
+    /// The `ip netns` name; `None` uses this process's namespace.
     pub namespace: Option<String>,
     /// The data directory.
     pub data: PathBuf,
@@ -33,7 +33,7 @@ pub(super) struct Ports {
 }
 
 impl Placement {
-    /// In a namespace nobody else listens; on an address of this machine somebody may.
+    /// Ports are always free in a namespace, but may be in use on a host address.
     pub(super) fn ports(&self) -> Result<Ports> {
         if self.namespace.is_some() {
             return Ok(Ports { plain: 1883, tls: 8883, peers: 7000, admin: 7001 });
@@ -89,7 +89,7 @@ impl Node {
         &self.place.data
     }
 
-    /// The process id, while it runs.
+    /// The process ID, while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         self.running().map(|child| child.id())

@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use crate::fleet::harness::{Devices, Harness};
 use crate::fleet::queues::PAYLOAD_BYTES;
 
-/// Workers of most measurements, and of the one that shows their cost.
+/// Worker counts: the default, and the count for measuring the cost per worker.
 const WORKERS: [u16; 2] = [2, 16];
-/// Messages that wait in each session.
+/// Queued messages per session.
 const QUEUE_LENGTH: u32 = 200;
 
-/// The bytes and the CPU-microseconds of an idle connection.
+/// The memory in bytes and the CPU-microseconds per idle connection.
 pub(super) fn connection(binaries: &Path, count: u32, is_tls: bool) -> Result<[u64; 2]> {
     eprintln!("{count} idle connections; TLS: {is_tls}");
     let report = Harness::with(binaries, WORKERS[0], |rig| rig.idle(count as usize, is_tls))?;
@@ -24,7 +24,7 @@ pub(super) fn connection(binaries: &Path, count: u32, is_tls: bool) -> Result<[u
     Ok(costs.map(|cost| cost.unwrap_or_default() as u64))
 }
 
-/// The bytes of a connected client, a further filter and a will, in each broker.
+/// Memory per connected client, additional filter and will, on each broker.
 pub(super) fn device(binaries: &Path, count: u32, is_durable: bool) -> Result<Value> {
     let measure = |keys| each_device(binaries, count, &format!("durable={is_durable},{keys}"));
     let plain = measure("filters=1")?;
@@ -36,7 +36,7 @@ pub(super) fn device(binaries: &Path, count: u32, is_durable: bool) -> Result<Va
     )
 }
 
-/// The bytes of a device in the leader, in the follower that has its connection, and in the other one.
+/// Memory per device on the leader, the follower that it connects to, and the other follower.
 fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
     let bytes = Harness::with(binaries, WORKERS[0], |rig| {
         let roles = rig.roles()?;
@@ -58,7 +58,7 @@ fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
     Ok(bytes)
 }
 
-/// The bytes of a further worker that shares the same clients.
+/// Memory per additional worker, with the same clients.
 pub(super) fn worker(binaries: &Path, count: u32) -> Result<u64> {
     let [few, many] = WORKERS.map(|workers| {
         Harness::with(binaries, workers, |rig| {

@@ -11,7 +11,7 @@ use crate::load::{self, BrokerCost, NothingDelivered, Plan, Refused, Settings, S
 use crate::process::usage;
 use crate::target::Version;
 
-/// The payload that shows the cost of a byte.
+/// The payload size for measuring the cost per byte.
 const LARGE_BYTES: usize = 8192;
 /// Pairs at full speed: three for each broker.
 const SATURATING_PAIRS: usize = 9;
@@ -21,7 +21,7 @@ const REPEATS_MAX: u32 = 3;
 /// The loads to run.
 pub(super) struct Traffic<'a> {
     pub(super) brokers: &'a Brokers,
-    /// Publishers of paced traffic. Each has a subscriber on another broker.
+    /// Rate-limited publishers. Each has a subscriber on another broker.
     pub(super) pairs: usize,
     pub(super) rates: &'a [u32],
     pub(super) length: Duration,
@@ -51,7 +51,7 @@ impl Traffic<'_> {
         }))
     }
 
-    /// The busiest broker's cores at each rate. A point has the rate that was reached.
+    /// The busiest broker's CPU usage in cores, by achieved message rate.
     fn curve(&self, qos: u8, is_durable: bool) -> Result<Vec<Value>> {
         let point = |rate: &u32| {
             let rate = Some(f64::from(*rate));
@@ -105,14 +105,14 @@ pub(crate) fn durable_cores(
     Ok((rate, cost.cores_busiest))
 }
 
-/// Runs a load, and returns its messages a second and their cost.
+/// Runs a workload, and returns its message rate and cost.
 fn run(settings: &Settings) -> Result<(f64, BrokerCost)> {
     let sessions = if settings.is_durable { "durable" } else { "live" };
     let name = format!("QoS {}, {sessions}, {} B", settings.qos, settings.payload_bytes);
     let mut report = load::run(settings);
     for attempt in 1..=REPEATS_MAX {
         let Err(error) = &report else { break };
-        // A slow fsync or an election can outlast a short measurement, or a proposal's time.
+        // A slow fsync or an election can exceed a short measurement or the proposal timeout.
         let length = if error.is::<NothingDelivered>() {
             settings.length * 10
         } else if error.downcast_ref::<Refused>() == Some(&Refused::UNCONFIRMED) {

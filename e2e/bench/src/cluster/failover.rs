@@ -15,21 +15,21 @@ use crate::process::runtime;
 use crate::target::{Connection, Target, Version};
 use crate::template::PublishTemplate;
 
-/// The topic that the durable session wants.
+/// The topic that the durable session subscribes to.
 const TOPIC: &str = "bench/failover";
 /// Longest wait for an acknowledgement; far longer than an election.
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
-/// How long one attempt may take: a broker that has gone silent is left for another one.
+/// Timeout per attempt, after which the publisher tries another broker.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
-/// Pause before a broker that refuses is asked again.
+/// The delay between connection attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How long a broker may take to be ready again after its start.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Kills the leader so many times.
+/// Kills the leader `kills` times.
 ///
 /// # Errors
-/// Nothing was acknowledged again in time.
+/// Acknowledgements did not resume in time.
 pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result<Failover> {
     let runtime = runtime()?;
     let count = brokers.nodes.len();
@@ -40,7 +40,7 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
     let mut millis = Vec::new();
     for kill in 0..kills {
         let leader = brokers.leader(LEADS_WITHIN).context("no Raft leader")?;
-        // The publisher's own broker lives on.
+        // The publisher's broker is not killed.
         let places = [(leader + 1) % count, (leader + 2) % count];
         let mut publisher =
             Publisher { targets: places.map(|place| &targets[place]), next_id: PacketId::MIN };
@@ -58,7 +58,7 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
     Ok(Failover::of(millis))
 }
 
-/// Leaves a durable session behind that wants the topic.
+/// Creates an offline durable session that subscribes to the topic.
 async fn subscribe(target: &Target) -> Result<()> {
     let options = Options::new("bench-failover").session(Session::Kept { seconds: 3600 });
     let (mut connection, _) = target.connect(0, options).await?;
@@ -72,7 +72,7 @@ async fn subscribe(target: &Target) -> Result<()> {
 }
 
 struct Publisher<'a> {
-    /// The brokers that live on.
+    /// The surviving brokers.
     targets: [&'a Target; 2],
     next_id: PacketId,
 }
@@ -83,7 +83,7 @@ impl Publisher<'_> {
         Ok(target.connect(0, Options::new("bench-failover-publisher")).await?.0)
     }
 
-    /// A message, and its acknowledgement.
+    /// Publishes a message and waits for its acknowledgement.
     async fn publish(&mut self, connection: &mut Connection) -> Result<()> {
         let stamp = Stamp { sent_nanos: 0, sequence: self.next_id.get().into(), publisher: 0 };
         let template =

@@ -20,7 +20,7 @@ use crate::target::Version;
 use reconnect::Returning;
 use row::{Case, Failover, Measured};
 
-/// How long the leader is asked for.
+/// Timeout for finding the leader.
 const LEADS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Benchmarks a three-broker cluster. CPU time is the sum over the broker processes, and excludes
@@ -63,7 +63,7 @@ pub struct ClusterArgs {
     output: Format,
 }
 
-/// What is measured.
+/// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
     /// QoS 1 to durable sessions, acknowledged once a quorum has written it to disk.
@@ -78,7 +78,6 @@ pub enum Part {
     Returning,
 }
 
-/// Everything that was measured.
 #[derive(Debug, Default, Serialize)]
 struct Results {
     load: Vec<Measured>,
@@ -94,7 +93,6 @@ impl Results {
     }
 }
 
-/// A run under way.
 struct Bench<'a> {
     args: &'a ClusterArgs,
     program: PathBuf,
@@ -105,7 +103,7 @@ struct Bench<'a> {
 /// `mqtt-bench cluster`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &ClusterArgs) -> Result<()> {
     let binaries = crate::process::binaries(args.binaries.as_deref())?;
     let length = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
@@ -206,7 +204,7 @@ impl Bench<'_> {
         let targets = |first: usize, step: usize| {
             (0..count).map(|n| target((first + n * step) % count)).collect::<Result<Vec<_>>>()
         };
-        // The leader has more to do than the others: what is compared begins at the same broker.
+        // The leader has extra load, so compared workloads publish to the same broker.
         let leader = brokers.leader(LEADS_WITHIN).context("no Raft leader")?;
         let (publishers, subscribers) = match case.route {
             row::Route::All => (targets(0, 1)?, targets(1, 1)?),
@@ -235,7 +233,7 @@ impl Bench<'_> {
     }
 }
 
-/// The medians of the rounds; `before` has what the case is compared with.
+/// The medians of the rounds. `before` contains the baseline case.
 fn measured(case: &Case, reports: &[Report], before: &[Measured]) -> Measured {
     let of = |value: fn(&Report) -> f64| median(&reports.iter().map(value).collect::<Vec<_>>());
     let cost = of(|report| report.broker.map_or(0.0, |broker| broker.cpu_micros_per_message));

@@ -8,10 +8,10 @@ use crate::brokers::{Brokers, Node};
 use crate::reconnect::{AT_ONCE, Fleet, Report, Settings};
 use crate::target::Version;
 
-/// CPU-microseconds over all brokers, and devices a second.
+/// Targets: CPU-microseconds over all brokers, and devices per second.
 const BARS: [f64; 2] = [100.0, 10_000.0];
 
-/// What they cost.
+/// The cost of reconnecting devices.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Returning {
     #[serde(flatten)]
@@ -20,10 +20,10 @@ pub(super) struct Returning {
     devices_per_second_bar: f64,
 }
 
-/// Has them come back so many times; the medians count.
+/// Runs the reconnect rounds and returns the medians.
 ///
 /// # Errors
-/// A broker refused a device, or a message did not come.
+/// A broker rejected a device, or a message did not arrive.
 pub(super) fn measure(brokers: &Brokers, args: &ClusterArgs) -> Result<Returning> {
     let target = |ordinal| brokers.target(ordinal, args.tls, Version::V311);
     let mut fleet = Fleet::new(Settings {
@@ -36,7 +36,7 @@ pub(super) fn measure(brokers: &Brokers, args: &ClusterArgs) -> Result<Returning
     Ok(Returning::of(Report::median(&rounds)))
 }
 
-/// The heading.
+/// The table heading.
 pub(super) const HEAD: &str = "| devices reconnecting to another of three brokers | CPU-us each, all brokers | target | devices/s | target | generator CPU-us |
 |---|---:|---:|---:|---:|---:|";
 
@@ -57,7 +57,7 @@ impl Returning {
         )
     }
 
-    /// The bars that it misses, in words.
+    /// Describes the missed targets.
     pub(super) fn missed(&self) -> Vec<String> {
         let (micros, rate) = (self.micros(), self.report.devices_per_second);
         let cost = (micros > self.cpu_micros_bar)

@@ -4,44 +4,44 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-/// Where publishers and subscribers are.
+/// The placement of publishers and subscribers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    /// On all brokers, a pair's two ends on different ones.
+    /// On all brokers, with each pair split across two.
     All,
     /// Both on the leader.
     Local,
     /// Publishers on the leader, subscribers on another broker.
     Across,
-    /// On two brokers that don't lead.
+    /// On two followers.
     Lone,
 }
 
-/// One load.
+/// A workload.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
     pub(super) name: String,
     pub(super) title: String,
     pub(super) route: Route,
     pub(super) pairs: usize,
-    /// Messages of one publisher on their way.
+    /// Maximum in-flight messages per publisher.
     pub(super) window: u32,
     pub(super) qos: u8,
     pub(super) is_durable: bool,
     pub(super) payload_bytes: usize,
     pub(super) rate: Option<f64>,
-    /// CPU-microseconds for each message, over all brokers.
+    /// Target CPU-microseconds per message, over all brokers.
     pub(super) bar: Option<f64>,
-    /// The case whose cost is the measure, and how many times that it may cost.
+    /// The baseline case for the cost ratio.
     pub(super) compared_with: Option<String>,
     pub(super) ratio_bar: Option<f64>,
     pub(super) p50_bar: Option<f64>,
-    /// Cores that all brokers together may keep busy.
+    /// Target CPU usage of all brokers, in cores.
     pub(super) cores_bar: Option<f64>,
 }
 
 impl Case {
-    /// Ten pairs with a window of 100 each: 1,000 messages on their way.
+    /// Ten pairs with a window of 100 each: 1,000 messages in flight.
     fn pairs(name: impl Into<String>, title: impl Into<String>, route: Route, qos: u8) -> Self {
         Self {
             name: name.into(),
@@ -118,8 +118,8 @@ pub(super) fn forward() -> Vec<Case> {
         .collect()
 }
 
-/// One broker with so many workers: as fast as it goes, and at a rate that one worker has time for, which shows what a second one
-/// costs.
+/// Single-broker workloads: at full speed, and at a rate that one worker can sustain, which shows
+/// the overhead of a second worker.
 pub(super) fn workers(workers: u16) -> Vec<Case> {
     let case = |qos: u8, load: &str, title: &str, rate: Option<f64>| Case {
         rate,
@@ -145,14 +145,14 @@ pub(super) struct Measured {
     /// Over all brokers, without the generator.
     pub(super) cpu_micros_per_message: f64,
     pub(super) cpu_micros_bar: Option<f64>,
-    /// To the cost of what it is compared with.
+    /// Cost relative to the baseline case.
     pub(super) ratio: Option<f64>,
     pub(super) ratio_bar: Option<f64>,
-    /// CPU time of the brokers over time.
+    /// The brokers' CPU usage, in cores.
     pub(super) cores: f64,
     pub(super) cores_bar: Option<f64>,
     pub(super) messages_per_second: f64,
-    /// From sending to receiving.
+    /// End-to-end latency.
     pub(super) p50_micros: f64,
     pub(super) p50_micros_bar: Option<f64>,
     pub(super) p99_micros: f64,
@@ -162,7 +162,7 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    /// The bars that it misses, in words.
+    /// Describes the missed targets.
     pub(super) fn missed(&self) -> Vec<String> {
         let figures = [
             ("CPU-us per message", Some(self.cpu_micros_per_message), self.cpu_micros_bar),
@@ -179,7 +179,7 @@ impl Measured {
     }
 }
 
-/// How long nothing was acknowledged, from the kill on.
+/// The time from killing the leader to the next acknowledgement.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Failover {
     pub(super) kills: usize,
@@ -189,14 +189,14 @@ pub(super) struct Failover {
     pub(super) p99_millis_bar: f64,
 }
 
-/// The bar for [`Failover`].
+/// The target for [`Failover`].
 const FAILOVER_MILLIS_BAR: f64 = 2_000.0;
 
 impl Failover {
-    /// From one time in milliseconds for each kill; at least one.
+    /// Summarises the failover times in milliseconds. `millis` must not be empty.
     pub(super) fn of(mut millis: Vec<f64>) -> Self {
         millis.sort_by(f64::total_cmp);
-        // The least value that this share of all lies at or below.
+        // Nearest-rank quantile.
         let quantile = |q: f64| {
             let at = (millis.len() as f64 * q).ceil() as usize;
             millis.get(at.saturating_sub(1)).copied().unwrap_or_default()
@@ -210,18 +210,18 @@ impl Failover {
         }
     }
 
-    /// The bar, in words, if it is missed.
+    /// Describes the target if it was missed.
     pub(super) fn missed(&self) -> Option<String> {
         let (value, bar) = (self.p99_millis, self.p99_millis_bar);
         (value > bar).then(|| format!("failover: {value:.0} ms at p99, target {bar:.0}"))
     }
 }
 
-/// The heading of loads.
+/// The heading of the workload table.
 pub(super) const LOAD_HEAD: &str = "| three brokers, TLS between them | CPU-us per message, all brokers | target | ratio to baseline | target | broker cores | target | msg/s | p50 / p99 us | target p50 | generator CPU-us |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// The heading of failovers.
+/// The heading of the failover table.
 pub(super) const FAILOVER_HEAD: &str =
     "| leader killed to the next durable acknowledgement | p50 ms | p99 ms | max ms | target p99 |
 |---|---:|---:|---:|---:|";

@@ -12,8 +12,8 @@ use test_kit::{DEADLINE, Launcher, Process, within};
 
 use crate::target::{Login, Target, Tls, Version};
 
-/// One broker, one user, one rule that is checked on every message; nothing is switched off. The limits on connections are
-/// raised, as opening them fast is part of what is measured.
+/// One broker, one user and one ACL rule that is checked on every message, with no feature
+/// disabled. Connection limits are raised because the connection rate is measured.
 const MANIFESTS: &str = r#"
 apiVersion: mqtt.dunlin.io/v1alpha1
 kind: MqttCluster
@@ -44,17 +44,16 @@ spec:
   rules: [{effect: Allow, actions: [Publish, Subscribe, Receive], topics: ["bench/#"]}]
 "#;
 
-/// A running broker.
 pub(super) struct Broker {
     pub(super) name: &'static str,
     pub(super) plain: Target,
     pub(super) tls: Target,
     pub(super) pid: u32,
-    /// Ends what was started when dropped.
+    /// Stops the process when dropped.
     _process: Box<dyn Send + Sync>,
 }
 
-/// Where the programs are, and what is spoken to them.
+/// The broker binaries and the protocol version.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
     /// The directory with mqtt-operator and mqtt-broker.
@@ -96,7 +95,7 @@ pub(super) fn mosquitto_version(programs: &Programs) -> Result<String> {
     Ok(version.unwrap_or("of unknown version").to_owned())
 }
 
-/// Debian puts the broker where a user's PATH does not lead.
+/// Debian installs Mosquitto in sbin, which is not on a regular user's PATH.
 pub(crate) fn path_with_sbin() -> String {
     format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap_or_default())
 }
@@ -165,7 +164,7 @@ fn start_dunlin(programs: &Programs, dir: &Path) -> Result<(Broker, Pem)> {
 
 fn start_mosquitto(programs: &Programs, dir: &Path, pem: &Pem) -> Result<Broker> {
     let tls = test_kit::free_port();
-    // `user root`: started by root it would otherwise change to a user who can't read the key.
+    // Without `user root`, a Mosquitto started by root switches to a user who can't read the key.
     let text = format!(
         "user root\nallow_anonymous true\nmax_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n\
          persistence true\npersistence_location {}/\nlog_type none\nlistener {tls} 127.0.0.1\ncertfile {}\nkeyfile {}\nlistener PORT 127.0.0.1\n",

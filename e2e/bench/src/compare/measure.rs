@@ -10,32 +10,32 @@ use super::row::LoadRow;
 use crate::tally::{Latency, median};
 use crate::{idle, load, subscribe};
 
-/// How long and how often.
+/// The duration and repetitions of the measurements.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Effort {
     pub(super) rounds: usize,
     pub(super) warm_up: Duration,
     pub(super) length: Duration,
-    /// Messages delivered each second while the latency is measured.
+    /// Messages delivered per second while the latency is measured.
     pub(super) latency_rate: f64,
     pub(super) latency_length: Duration,
-    /// Devices that come back to their sessions.
+    /// Devices that resume their sessions.
     pub(super) devices: usize,
     /// How long a broker without clients is watched.
     pub(super) rest: Duration,
 }
 
-/// What one broker showed under load.
+/// A broker's results under load.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct LoadFigures {
     pub(super) cpu_micros_per_message: f64,
     pub(super) messages_per_second: f64,
-    /// At the given rate.
+    /// Latency at the configured rate.
     pub(super) latency_micros: Latency,
     pub(super) lost: u64,
 }
 
-/// What one broker showed with idle connections.
+/// A broker's results with idle connections.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct IdleFigures {
     pub(super) bytes_per_connection: f64,
@@ -43,7 +43,7 @@ pub(super) struct IdleFigures {
     pub(super) opened_per_second: f64,
 }
 
-/// What one broker showed with many subscriptions.
+/// A broker's results with many subscriptions.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct SubscribeFigures {
     pub(super) bytes_per_subscription: f64,

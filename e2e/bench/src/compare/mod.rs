@@ -118,7 +118,6 @@ impl CompareArgs {
     }
 }
 
-/// A run of the comparison.
 struct Comparison {
     programs: Programs,
     effort: Effort,
@@ -130,7 +129,7 @@ struct Comparison {
 /// `mqtt-bench compare`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &CompareArgs) -> Result<()> {
     let (rows, effort, programs) = (args.rows()?, args.effort()?, args.programs()?);
     let mosquitto = broker::mosquitto_version(&programs);
@@ -174,7 +173,7 @@ fn introduce(mosquitto: &Result<String>, rows: &[Row], effort: &Effort) {
 }
 
 impl Comparison {
-    /// Load shares one pair of brokers; what is measured by memory gets fresh ones.
+    /// Load rows share one pair of brokers. Memory measurements start new brokers.
     fn run(&mut self, rows: &[Row]) -> Result<()> {
         let load: Vec<_> = rows
             .iter()

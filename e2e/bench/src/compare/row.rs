@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::load::{Plan, Topology};
 
-/// Traffic that is measured.
+/// A workload to measure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct LoadRow {
     pub(super) topology: Topology,
@@ -15,9 +15,9 @@ pub(super) struct LoadRow {
     pub(super) qos: u8,
     pub(super) payload_bytes: usize,
     pub(super) is_tls: bool,
-    /// Whether the subscribers' sessions outlive their connections.
+    /// Whether subscribers use persistent sessions.
     pub(super) is_durable: bool,
-    /// CPU-microseconds for each delivered message.
+    /// Target CPU-microseconds per delivered message.
     pub(super) bar: Option<f64>,
 }
 
@@ -31,36 +31,36 @@ pub(super) enum Row {
     Subscribe {
         filters: usize,
     },
-    /// Devices that come back to their sessions.
+    /// Devices that resume their sessions.
     Returning {
         is_durable: bool,
     },
-    /// A broker with nobody connected.
+    /// A broker without clients.
     IdleBroker,
 }
 
-/// KB for each idle connection.
+/// Target KB per idle connection.
 pub(super) const IDLE_KILOBYTES_BAR: f64 = 1.5;
-/// CPU-microseconds for each opened connection.
+/// Target CPU-microseconds per opened connection.
 pub(super) const OPENED_MICROS_BAR: f64 = 40.0;
 
-/// CPU-microseconds for each device that comes back.
+/// Target CPU-microseconds per reconnect.
 pub(super) const RETURNING_MICROS_BAR: f64 = 100.0;
-/// Devices that come back each second.
+/// Target reconnects per second.
 pub(super) const RETURNING_PER_SECOND_BAR: f64 = 10_000.0;
-/// MB that a broker without clients has for itself.
+/// Target private memory of an idle broker, in MB.
 pub(super) const IDLE_MEGABYTES_BAR: f64 = 6.0;
-/// Percent of a core that it uses.
+/// Target CPU usage of an idle broker, in percent of a core.
 pub(super) const IDLE_PERCENT_BAR: f64 = 0.1;
 
-/// Topologies, and their bars at 64 bytes by QoS.
+/// Topologies, and their targets at 64 bytes by QoS.
 const TOPOLOGIES: [(Topology, usize, usize, [f64; 3]); 3] = [
     (Topology::Pairs, 10, 10, [0.65, 0.85, 1.3]),
     (Topology::FanIn, 20, 1, [0.6, 0.75, 1.3]),
     (Topology::FanOut, 1, 50, [0.18, 0.45, 0.7]),
 ];
 const PAYLOADS: [usize; 2] = [64, 1024];
-/// The payload that the bars are for.
+/// The payload size that the targets apply to.
 const BAR_PAYLOAD: usize = 64;
 
 impl LoadRow {
@@ -91,7 +91,7 @@ impl Row {
         }
     }
 
-    /// How it is called in the table.
+    /// The row's label in the table.
     pub(super) fn title(&self) -> String {
         match self {
             Self::Load(row) => {
@@ -115,7 +115,6 @@ impl Row {
     }
 }
 
-/// Every row of load.
 fn load_rows() -> impl Iterator<Item = LoadRow> {
     let plain = TOPOLOGIES.into_iter().flat_map(|(topology, publishers, subscribers, bars)| {
         PAYLOADS.into_iter().flat_map(move |payload_bytes| {
@@ -184,7 +183,8 @@ pub(super) fn rows(only: &str, idle: &[usize], filters: &[usize]) -> Result<Vec<
     Ok(chosen)
 }
 
-/// How long the rows take at most, for two brokers; connections and subscriptions are taken as Mosquitto's, which is slower.
+/// Estimates the maximum run time for two brokers, using Mosquitto's slower connection and
+/// subscription rates.
 pub(super) fn estimate(rows: &[Row], load: Duration, rounds: u32, latency: Duration) -> Duration {
     let one = |row: &Row| match row {
         Row::Load(_) => 2 * (load * rounds + latency),

@@ -15,7 +15,7 @@ use crate::target::{Target, Version};
 /// How long a broker may be busy after its start.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
-/// A running broker, ended when dropped.
+/// A running broker, stopped when dropped.
 pub(crate) struct Broker {
     name: &'static str,
     pub(crate) target: Target,
@@ -44,7 +44,7 @@ pub(super) fn start(
         .collect()
 }
 
-/// Starts one program with further `lines` in its mosquitto.conf.
+/// Starts a broker with additional `lines` in its mosquitto.conf.
 pub(crate) fn start_one(
     version: Version,
     name: &'static str,
@@ -54,8 +54,8 @@ pub(crate) fn start_one(
 ) -> Result<Broker> {
     let dir = dir.join(name);
     std::fs::create_dir(&dir)?;
-    // `user root`: started by root, Mosquitto would otherwise change to a user who can't write here. Nobody reads a line for each
-    // connection, so neither broker is to write one.
+    // Without `user root`, a Mosquitto started by root switches to a user who can't write here.
+    // Connection logging is disabled for both brokers.
     let text = format!(
         "user root\nlog_type error\nlog_type warning\npersistence_location {}/\n\
          listener PORT 127.0.0.1\n{lines}",
@@ -66,7 +66,7 @@ pub(crate) fn start_one(
     Ok(Broker { name, target, pid: process.id(), _process: process })
 }
 
-/// Devices come back to each broker in turn, round by round; the medians count.
+/// Runs reconnect rounds, alternating between brokers, and returns the medians.
 pub(crate) fn returning(devices: usize, brokers: &[Broker], count: usize) -> Result<Vec<Report>> {
     let settings = |broker: &Broker| reconnect::Settings {
         targets: vec![broker.target.clone()],
@@ -85,7 +85,7 @@ pub(crate) fn returning(devices: usize, brokers: &[Broker], count: usize) -> Res
     Ok(rounds.iter().map(|reports| Report::median(reports)).collect())
 }
 
-/// What the broker holds and uses for `length`, once its start is over.
+/// Measures the broker's idle resource usage for `length`, after start-up.
 pub(super) fn at_rest(length: Duration, broker: &Broker) -> Result<IdleUsage> {
     runtime()?.block_on(settled(broker.pid, SETTLES_WITHIN))?;
     idle_usage::watch(broker.pid, length).context(broker.name)

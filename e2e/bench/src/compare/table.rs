@@ -13,7 +13,7 @@ use crate::idle_usage::IdleUsage;
 use crate::reconnect;
 use crate::tally::Latency;
 
-/// A measured row: the figures of each broker, Dunlin first.
+/// A row with each broker's results, Dunlin first.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Measured<F> {
     pub(super) name: String,
@@ -24,7 +24,7 @@ pub(super) struct Measured<F> {
     pub(super) mosquitto: Option<F>,
 }
 
-/// Everything that was measured.
+/// All results of a comparison.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Results {
     pub(super) load: Vec<Measured<LoadFigures>>,
@@ -34,28 +34,28 @@ pub(super) struct Results {
     pub(super) idle_broker: Option<Measured<IdleUsage>>,
 }
 
-/// The heading of the rows of load.
+/// The heading of the workload table.
 pub(super) const LOAD_HEAD: &str = "| CPU-us per delivered message | Dunlin | Mosquitto | ratio | target | msg/s Dunlin | Mosquitto | p50 / p99 / p999 us Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// The heading of the rows of idle connections.
+/// The heading of the idle connection table.
 pub(super) const IDLE_HEAD: &str = "| idle | KB per connection: Dunlin | Mosquitto | target | CPU-us per connect: Dunlin | Mosquitto | ratio | target | connects/s Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// The heading of the rows of subscriptions.
+/// The heading of the subscription table.
 pub(super) const SUBSCRIBE_HEAD: &str = "\
 | subscriptions | CPU-us each: Dunlin | Mosquitto | ratio | bytes each: Dunlin | Mosquitto | added/s Dunlin | Mosquitto | CPU-us per message without -> with: Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// The heading of the rows of devices that come back.
+/// The table heading for reconnecting devices.
 pub(super) const RETURNING_HEAD: &str = "| reconnecting devices | CPU-us each: Dunlin | Mosquitto | ratio | target | devices/s Dunlin | Mosquitto | target | generator CPU-us |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// The heading of the row of a broker without clients.
+/// The heading of the idle broker table.
 pub(super) const AT_REST_HEAD: &str = "| idle broker | private MB (of which anonymous): Dunlin | Mosquitto | target | % of a core: Dunlin | Mosquitto | target | threads: Dunlin | Mosquitto | wake-ups/s: Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
-/// A figure of a broker that may be left out.
+/// Formats a result of a broker that may have been skipped.
 fn cell<F>(figures: Option<&F>, show: impl Fn(&F) -> String) -> String {
     figures.map_or_else(|| "-".to_owned(), show)
 }

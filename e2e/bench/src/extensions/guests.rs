@@ -20,13 +20,13 @@ pub(crate) const BY_BYTES: &str = "a hook that reads them byte by byte";
 /// 64 bytes.
 pub(super) const PAYLOAD: &str =
     r#"{"id":17,"temperature":21.5,"hpa":1013,"on":true,"state":"idle"}"#;
-/// What `edit.c` makes of them.
+/// The payload after `edit.c` has transformed it.
 pub(super) const EDITED: &str =
     r#"{"id":17,"temperature":21.5,"hpa":1013,"on":true,"state":"idle","site":"north"}"#;
 
 /// Copies the payload to the start of the guest's memory.
 const READ: &str = "(if (i32.ne (call $read PAYLOAD 0 64) 64) (then (return REFUSE)))";
-/// The fuel of one turn of the loop of [`greedy`].
+/// Fuel per loop iteration of [`greedy`].
 const TURN_FUEL: u32 = 6;
 
 pub(crate) fn publish_and_deliver() -> Vec<u8> {
@@ -47,7 +47,7 @@ pub(crate) fn by_bytes() -> Vec<u8> {
     hook("publish", &format!("{READ} {sum} (i32.store 64 (local.get $j)) PASS"))
 }
 
-/// It uses 95 % of the default fuel for each message.
+/// A module that uses 95% of the default fuel per message.
 pub(super) fn greedy() -> Vec<u8> {
     let turns = ExtensionLimits::DEFAULT.fuel / 100 * 95 / TURN_FUEL;
     let spin = "(loop $turn (br_if $turn (local.tee $i (i32.sub (local.get $i) 1))))";
@@ -91,7 +91,7 @@ pub(crate) fn table(dir: &Path, module: &[u8], topic: &str) -> Result<String> {
     ))
 }
 
-/// Waits until a module gets the topic's messages: the figures would mean nothing otherwise.
+/// Waits until the module is called for the topic, so that the measurement includes it.
 pub(crate) fn until_called(address: SocketAddr, topic: &str) -> Result<()> {
     let mut client = connect(address, "probe", Session::Clean)?;
     until(&format!("an extension handles {topic}"), || {
@@ -101,7 +101,7 @@ pub(crate) fn until_called(address: SocketAddr, topic: &str) -> Result<()> {
     })
 }
 
-/// Publishes at QoS 1, and gives the answer.
+/// Publishes at QoS 1, and returns the response.
 pub(super) fn acknowledged(
     client: &mut Connection,
     topic: &str,

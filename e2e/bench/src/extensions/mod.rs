@@ -51,7 +51,7 @@ pub struct ExtensionsArgs {
     rounds: u32,
 }
 
-/// A running broker, ended when dropped.
+/// A running broker, stopped when dropped.
 struct Running {
     address: SocketAddr,
     pid: u32,
@@ -93,7 +93,7 @@ pub fn main(args: &ExtensionsArgs) -> Result<()> {
     beside_a_greedy_guest(&binaries, 4 * length)
 }
 
-/// The rows of Dunlin and those of Mosquitto. The first of each has nothing added.
+/// Starts the Dunlin and Mosquitto rows. The first of each is the baseline.
 fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let with = |module: Vec<u8>| dunlin(binaries, Some((&module[..], TOPIC)));
@@ -150,7 +150,7 @@ fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
 }
 
 impl Row {
-    /// Sees that a message arrives as `wanted`, and reads the memory before there is traffic.
+    /// Checks that a message arrives as `wanted`, and records the idle memory usage.
     fn new(name: &'static str, broker: Running, wanted: &str) -> Result<Self> {
         let mut client = workload::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
         round_trip(&mut client, wanted).context(name)?;
@@ -202,7 +202,7 @@ fn beside_a_greedy_guest(binaries: &Path, length: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the greedy module busy, and gives the number of its calls.
+/// Keeps the greedy module busy, and returns its call count.
 fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
     let (mut publisher, mut calls) = (workload::connect(address, "greedy", Session::Clean)?, 0);
     while !is_over.load(Relaxed) {

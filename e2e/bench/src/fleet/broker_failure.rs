@@ -14,11 +14,11 @@ use super::table::{Table, note};
 use crate::process::runtime;
 use crate::target::Version;
 
-/// The goal for the last will.
+/// The target time until the last will arrives.
 const WILLS_WITHIN: Duration = Duration::from_secs(10);
 /// Wills that are missing after such a silence count as lost.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// Who dies, with the place in [`Harness::roles`].
+/// The brokers to kill, each with its index in [`Harness::roles`].
 const VICTIMS: [(&str, usize); 2] = [("a follower", 1), ("the leader", 0)];
 
 pub(super) fn wills(args: &FleetArgs, table: &mut Table) -> Result<()> {

@@ -12,7 +12,7 @@ use crate::compare::same_config;
 use crate::idle;
 use crate::target::{Tls, Version};
 
-/// Rounds of returning devices. The median counts.
+/// Reconnect rounds; the median is reported.
 const ROUNDS: usize = 3;
 
 /// The clients are at one follower and the other is measured, because the leader also has their claims.
@@ -55,7 +55,7 @@ impl Harness {
         let (pid, hold) = (self.brokers.nodes[at].pid(), Duration::ZERO);
         let settings =
             idle::Settings { target, pid, connections, opening: 64, per_second: None, hold };
-        // The first connections also load the program's code.
+        // The first connections also page in the binary's code.
         idle::run(&idle::Settings { pid: None, connections: 8, ..settings.clone() })?;
         idle::run(&settings)
     }
@@ -64,7 +64,7 @@ impl Harness {
 /// With 15,000 devices, Mosquitto has left one without its SUBACK for 20 seconds.
 const RETURNING_MAX: u32 = 3_000;
 
-/// One broker and Mosquitto take turns, with the same mosquitto.conf.
+/// Measures Dunlin and Mosquitto alternately, with the same mosquitto.conf.
 pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let mut probe = std::process::Command::new(&args.mosquitto);
     let mosquitto = probe.arg("-h").env("PATH", path_with_sbin()).output().ok();

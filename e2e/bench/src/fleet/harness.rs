@@ -18,14 +18,14 @@ use crate::queued::client::Client;
 pub(super) const STEP_WITHIN: Duration = Duration::from_secs(600);
 /// The longest wait for brokers to finish their work before a reading.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
-/// The pause between two looks at a step's progress.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(100);
 /// A message of the traffic that causes snapshots, and how many are in flight.
 const FILLER: (usize, usize) = (16 << 10, 16);
 /// The metric of all queued messages.
 pub(super) const QUEUED: &str = "durable_queued{unit=\"messages\"}";
 
-/// No limit ends a run, whatever its sizes and the machine's memory.
+/// Limits that no run reaches, regardless of its size and the machine's memory.
 const LIMITS: &str = "[sessions]\ndurable_max = 1000000000\ndurable_bytes_max = 1000000000000\n\
     queued_messages_max = 100000000\nqueued_bytes_max = 100000000000\n\
     [mqtt]\noutput_bytes_max = 268435456\n";
@@ -40,7 +40,6 @@ pub(crate) struct Devices<'a> {
     pub(crate) kind: &'a str,
 }
 
-/// A running cluster.
 pub(crate) struct Harness {
     pub(super) brokers: Brokers,
 }
@@ -85,7 +84,7 @@ impl Harness {
         Ok([0, 1, 2].map(|next| (leader + next) % 3))
     }
 
-    /// Connects all groups side by side, and waits until every device has subscribed.
+    /// Connects all groups concurrently, and waits until every device has subscribed.
     pub(crate) fn connect(&self, groups: &[Devices<'_>]) -> Result<()> {
         let login = &self.brokers.login;
         let login = format!("{}:{}", login.username, login.password.as_deref().unwrap_or_default());
@@ -100,7 +99,7 @@ impl Harness {
         })
     }
 
-    /// Waits for a step. It gives up at once after an error, or if a broker has ended by itself.
+    /// Waits for a step. Fails immediately on an error or an unexpected broker exit.
     fn wait(&self, what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
         let started = Instant::now();
         while !is_done()? {
@@ -165,7 +164,7 @@ impl Harness {
     }
 }
 
-/// Shares devices out among the three brokers.
+/// Distributes devices across the three brokers.
 pub(super) fn spread<'a>(name: &str, count: u32, kind: &'a str) -> [Devices<'a>; 3] {
     [0, 1, 2].map(|at| Devices {
         at,

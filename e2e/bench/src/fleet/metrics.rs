@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::table::Table;
 
-/// The goal for a turn, in seconds. It is a bound of the histograms.
+/// The target duration of an event-loop iteration, in seconds. It is a histogram bucket bound.
 const TURN_GOAL: f64 = 0.05;
 
 /// Values by name and labels, without `mqtt_broker_`.
@@ -27,7 +27,7 @@ impl Metrics {
         self.0.get(name).copied().unwrap_or_default()
     }
 
-    /// The lowest bound of a histogram that holds all that it has counted since `before`.
+    /// The lowest bucket bound that covers all observations since `before`.
     fn bound_since(&self, before: &Self, histogram: &str) -> f64 {
         let growth = |name: &str| self.get(name) - before.get(name);
         let (all, bucket) =
@@ -44,7 +44,7 @@ pub(super) fn growth(before: &Scrapes, after: &Scrapes, name: &str) -> impl Iter
     after.iter().filter_map(move |(pid, now)| Some(now.get(name) - before.get(pid)?.get(name)))
 }
 
-/// Prints the longest turn of any broker between two scrapes.
+/// Prints the longest event-loop iteration of any broker between two scrapes.
 pub(super) fn turn_row(table: &mut Table, when: &str, before: &Scrapes, after: &Scrapes) {
     let new = Metrics::default();
     let [wall, cpu] = ["cluster_turn_seconds", "cluster_turn_cpu_seconds"].map(|name| {

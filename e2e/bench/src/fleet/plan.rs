@@ -11,11 +11,11 @@ use super::queues::PAYLOAD_BYTES;
 use super::table::Table;
 use crate::capacity::traffic::durable_cores;
 
-/// Each device gets a message a minute, and a tenth of the devices is away for so many minutes.
+/// A tenth of the devices is offline for this long. Each device gets one message per minute.
 const OUTAGE_MINUTES: u32 = 30;
-/// The plan also has room for 30 seconds of all traffic. That is so many messages for each absent device.
+/// The plan's headroom for 30 seconds of all traffic, in messages per offline device.
 const LAGGING: u32 = 5;
-/// The goal, in percent.
+/// The maximum deviation from the plan, in percent.
 const DEVIATION_MAX: f64 = 20.0;
 
 pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {

@@ -13,7 +13,6 @@ use super::{FleetArgs, Part};
 use crate::brokers::Node;
 use crate::process::written_bytes;
 
-/// The payload of a queued message.
 pub(crate) const PAYLOAD_BYTES: usize = 512;
 /// Readings while the queues fill.
 const POINTS: u32 = 4;
@@ -26,7 +25,7 @@ pub(crate) struct Reading {
 }
 
 impl Harness {
-    /// Makes sessions whose devices are away.
+    /// Creates offline sessions.
     pub(crate) fn open_queues(&self, count: u32) -> Result<()> {
         self.connect(&[Devices {
             at: 0,
@@ -36,7 +35,7 @@ impl Harness {
         }])
     }
 
-    /// Gives each of them the messages with these numbers. The queues take turns, as in a real outage.
+    /// Queues the numbered messages for each session, interleaved as in a real outage.
     pub(crate) fn fill_queues(&self, count: u32, numbers: Range<u32>) -> Result<()> {
         let mut client = self.client(self.roles()?[0], "backend", false)?;
         let topics: Vec<_> = (0..count).map(|n| format!("fleet/away-{n}/commands/set")).collect();
@@ -120,7 +119,7 @@ fn stand_still(rig: &Harness, args: &FleetArgs, messages: f64, table: &mut Table
         0.0,
         "B",
     );
-    // A cluster without queues shows what the traffic itself writes.
+    // A cluster without queues gives the baseline for disk writes.
     let (alone, beside) = (args.with_rig(|empty| traffic(empty))?, traffic(rig)?);
     let more = beside.written - beside.sent * alone.written / alone.sent;
     let what = format!(

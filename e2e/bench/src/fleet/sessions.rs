@@ -18,7 +18,8 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// Pages that are listed in each order.
 const PAGES: usize = 3;
 
-/// Something that happens to the cluster. It leaves the publisher's broker running, whose ordinal it gets.
+/// An operation on the cluster. It receives the ordinal of the publisher's broker, which it must
+/// leave running.
 type Work = fn(&mut Harness, &FleetArgs, usize) -> Result<()>;
 
 pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
@@ -105,7 +106,7 @@ fn rest(_: &mut Harness, args: &FleetArgs, _: usize) -> Result<()> {
     Ok(())
 }
 
-/// Several scrapes, because only some of them look at the ages of the queues.
+/// Scrapes several times, because only some scrapes compute the queue ages.
 fn scrape(rig: &mut Harness, args: &FleetArgs, _: usize) -> Result<()> {
     for _ in 0..4 {
         std::thread::sleep(args.watch());
@@ -142,7 +143,7 @@ fn broadcast(rig: &mut Harness, args: &FleetArgs, at: usize) -> Result<()> {
     rig.all_reach(QUEUED, args.sessions.into())
 }
 
-/// A follower loses its disk, and joins under a new identity.
+/// Wipes a follower's disk, and rejoins it with a new node ID.
 fn join(rig: &mut Harness, args: &FleetArgs, at: usize) -> Result<()> {
     let [leader, first, second] = rig.roles()?;
     rig.brokers.replace_disk(leader, if first == at { second } else { first }, STEP_WITHIN)?;

@@ -2,7 +2,7 @@
 
 use crate::output::print_head;
 
-/// Counts the rows that fall short.
+/// Counts the rows that miss their targets.
 pub(super) struct Table {
     pub(super) missed: usize,
     pub(super) failed: Vec<String>,
@@ -30,7 +30,7 @@ impl Table {
     }
 }
 
-/// A row without a goal.
+/// Prints a row without a target.
 pub(super) fn note(what: &str, measured: &str) {
     println!("| {what} | {measured} | | |");
 }

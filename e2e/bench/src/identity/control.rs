@@ -20,7 +20,7 @@ const PASSWORD: &str = "admin-secret";
 const RULES: u32 = 10;
 /// Clients that one message creates.
 const BATCH: u32 = 250;
-/// Fewest changes of a row, however slow they are.
+/// The minimum number of changes per row, however slow they are.
 const CHANGES_MIN: u32 = 4;
 
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {

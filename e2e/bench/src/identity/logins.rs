@@ -12,7 +12,7 @@ use super::{Cluster, IdentityArgs, cpu, print_head, providers};
 use crate::process::runtime;
 use crate::target::{Login, Target, Tls, Version};
 
-/// Clients that log in at a time. Each is another user, so that no two share a question.
+/// Concurrent logins. Each uses a different user, so that no requests are coalesced.
 const CLIENTS: u32 = 64;
 
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
@@ -67,7 +67,7 @@ fn by_password(cluster: Cluster, logins: &[Login], rounds: u32) -> Result<String
     measure(&cluster, &logins.iter().map(with).collect::<Vec<_>>(), rounds)
 }
 
-/// Two cells: logins a second, and the broker's CPU time for one.
+/// Two cells: logins per second, and the broker's CPU time for one.
 fn measure(cluster: &Cluster, targets: &[Target], rounds: u32) -> Result<String> {
     let runtime = runtime()?;
     let all = |rounds| {

@@ -20,7 +20,7 @@ use crate::output::print_head;
 use crate::process::{binaries, usage};
 use crate::target::{Connection, Target};
 
-/// How long an answer may take.
+/// The response timeout.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
 
 /// Measures logins per identity provider, a reconnect storm, $CONTROL changes, and the effect of
@@ -126,7 +126,7 @@ impl IdentityArgs {
         Ok(Cluster { brokers, dir })
     }
 
-    /// One broker that asks these sources, and keeps their answers for `cache_seconds`.
+    /// Starts a broker with these identity providers and a cache lifetime of `cache_seconds`.
     fn broker(&self, sources: &[RawProvider], cache_seconds: u32) -> Result<Cluster> {
         let mut tables = String::new();
         for (number, source) in sources.iter().cloned().enumerate() {

@@ -14,7 +14,7 @@ const QUERY: &str = "SELECT password_hash FROM devices WHERE name =";
 /// Longer than any measurement.
 const TOKEN_SECONDS: u32 = 3_600;
 
-/// A source, the logins that it accepts, and its server, which stops when dropped.
+/// An identity provider, its valid credentials, and its server, which stops when dropped.
 pub(super) struct TestProvider {
     pub(super) source: RawProvider,
     pub(super) logins: Vec<Login>,

@@ -10,7 +10,7 @@ use crate::load::{self, Plan, Topology};
 use crate::tally::median;
 use crate::target::{Login, Target, Version};
 
-/// The rows take turns, and the median counts.
+/// Rounds, alternating between rows; the median is reported.
 const ROUNDS: usize = 3;
 const PAIRS: usize = 10;
 

@@ -13,9 +13,9 @@ use crate::process::{allow_connections, runtime, settled};
 use crate::tally::{Latency, Tally};
 use crate::target::{Connection, Target, Version};
 
-/// A device that fails tries again after this.
+/// The retry delay after a failed connection.
 const RETRY: Duration = Duration::from_millis(500);
-/// The storm has failed after this.
+/// The time limit for the storm.
 const ENDS_WITHIN: Duration = Duration::from_secs(90);
 /// The time between two messages of the other client.
 const PACE: Duration = Duration::from_millis(2);

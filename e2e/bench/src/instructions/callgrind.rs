@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use test_kit::Launcher;
 
-/// It opens the socket of the admin API.
+/// Enabling the console opens the admin API socket.
 pub(super) const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"\n";
 
 /// A running broker whose instructions are counted.

@@ -14,7 +14,7 @@ use super::workload::{TOPIC, Traffic, Work};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View {
     pub(super) name: &'static str,
-    /// The route; `None`: nobody looks.
+    /// The route; `None` if no view is open.
     path: Option<&'static str>,
     /// The request's field beside its `id`.
     field: Option<(&'static str, &'static str)>,

@@ -111,7 +111,7 @@ fn count_schemas(args: &InstructionsArgs) -> Result<()> {
     }
     for sample in Sample::ALL {
         let (name, payload) = (sample.to_string(), sample.payload());
-        // A large message takes callgrind long, and a few show its cost.
+        // Large messages are slow under callgrind, and a few are enough.
         let rounds = args.rounds.div_ceil(if payload.len() > 10_000 { 20 } else { 1 });
         print(&name, &sample.table()?, workload::TOPIC, Traffic::of(payload), rounds)
             .context(name)?;
@@ -159,7 +159,7 @@ fn count_streams(args: &InstructionsArgs) -> Result<()> {
     Ok(())
 }
 
-/// Instructions for one piece of the work.
+/// Instructions per operation.
 fn count(broker: &ProfiledBroker, work: Work, traffic: Traffic, rounds: u32) -> Result<f64> {
     let mut clients = work.connect(broker.address, traffic)?;
     // The first rounds fill caches and grow buffers.

@@ -17,20 +17,20 @@ const MESSAGES_PER_ROUND: u32 = 50;
 const BYTES_PER_ROUND_MAX: usize = 500_000;
 const CONNECTIONS_PER_ROUND: u32 = 5;
 pub(crate) const TOPIC: &str = "bench/a";
-/// Many more topics than a worker keeps routes for.
+/// Far more topics than a worker's route cache holds.
 const MANY_TOPICS: u32 = 100_000;
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) type Connection = BlockingConnection<TcpStream>;
 
-/// What a row counts.
+/// The operation that a row measures.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
     Messages { qos: QoS, is_durable: bool },
     Connections,
 }
 
-/// What a publisher sends.
+/// A publisher's messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Traffic {
     payload: Vec<u8>,
@@ -55,7 +55,7 @@ impl Traffic {
         Self { payload, next_topic: None }
     }
 
-    /// Each message has a topic whose route the broker has not kept.
+    /// Traffic in which every message misses the route cache.
     pub(super) fn uncached() -> Self {
         Self { next_topic: Some(0), ..Self::default() }
     }
@@ -89,7 +89,7 @@ impl Work {
 }
 
 impl Clients {
-    /// Runs rounds, and returns how many messages or connections they were.
+    /// Runs rounds, and returns the number of messages or connections.
     pub(crate) fn run(&mut self, rounds: u32) -> Result<u32> {
         match self {
             Self::Pair { publisher, subscriber, qos, traffic } => {
@@ -113,13 +113,13 @@ pub(crate) fn subscribed(address: SocketAddr, session: Session, qos: QoS) -> Res
     Ok(subscriber)
 }
 
-/// Fails unless a schema checks the topic: the figures would mean nothing.
+/// Fails unless a schema validates the topic, which the measurement requires.
 pub(crate) fn ensure_checked(address: SocketAddr, topic: &str) -> Result<()> {
     ensure!(probe(address, topic)?.is_error(), "no schema validates {topic}");
     Ok(())
 }
 
-/// Fails if the broker answers that nobody wants the topic.
+/// Fails if the broker reports no matching subscribers.
 pub(super) fn ensure_wanted(address: SocketAddr, topic: &str) -> Result<()> {
     ensure!(probe(address, topic)? == ReasonCode::Success, "no subscriber for {topic}");
     Ok(())
@@ -152,7 +152,7 @@ fn visit(address: SocketAddr, number: u32) -> Result<()> {
     connection.stream().read_to_end(&mut Vec::new()).context("wait for the close").map(drop)
 }
 
-/// One round of messages, with all their acknowledgements. Returns how many they were.
+/// Exchanges one round of messages with acknowledgements, and returns their number.
 fn exchange(
     publisher: &mut Connection,
     subscriber: &mut Connection,
@@ -171,7 +171,7 @@ fn exchange(
     Ok(count)
 }
 
-/// Takes so many packets, and answers those that need it.
+/// Reads `packets` packets, and acknowledges them as required.
 fn answer(connection: &mut Connection, packets: u32) -> Result<()> {
     for _ in 0..packets {
         let packet = connection.receive()?.packet()?;

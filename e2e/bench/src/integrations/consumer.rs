@@ -19,14 +19,13 @@ use crate::process::runtime;
 
 /// Messages in a full batch.
 pub(super) const BATCH: usize = 500;
-/// How long a message waits for more.
+/// The longest wait for a batch to fill.
 pub(super) const LINGER: Duration = Duration::from_millis(20);
-/// Batches on their way, as for a rule that is not ordered.
+/// Batches in flight, as for an unordered rule.
 const BATCHES: usize = 4;
 /// Messages that the broker must allow in flight for that.
 pub(super) const WINDOW: usize = BATCH * BATCHES;
 
-/// The consumer's thread.
 pub(super) struct Consumer {
     thread: JoinHandle<Result<Duration>>,
     stop: oneshot::Sender<()>,
@@ -57,7 +56,7 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Ends it, and returns the CPU time that it has used for messages.
+    /// Stops the consumer, and returns the CPU time that it spent on messages.
     pub(super) fn finish(self) -> Result<Duration> {
         drop(self.stop);
         self.thread.join().map_err(|_| anyhow!("the consumer panicked"))?

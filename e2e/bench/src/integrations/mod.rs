@@ -18,7 +18,7 @@ use crate::queued::broker::Broker;
 use crate::queued::client::Client;
 use crate::tally::median;
 
-/// How long messages may take to arrive, or a broker to come to rest.
+/// The timeout for messages to arrive, or for a broker to become idle.
 const WITHIN: Duration = Duration::from_secs(120);
 /// The topic of the messages.
 const TOPIC: &str = "devices/pump-17/telemetry";
@@ -91,7 +91,7 @@ impl IntegrationsArgs {
         Ok(broker)
     }
 
-    /// Measures the rows in turn, and returns the medians of each row's figures.
+    /// Measures the rows alternately, and returns each row's medians.
     fn in_turn<R, const N: usize>(
         &self,
         rows: &[R],
@@ -118,7 +118,7 @@ fn publish(broker: SocketAddr, messages: u32) -> Result<()> {
     client.wait_for_acknowledgements()
 }
 
-/// Messages a second during `work`, and the CPU-µs of process `pid` for each.
+/// Messages per second during `work`, and the CPU-µs per message of process `pid`.
 pub(crate) fn timed(
     pid: u32,
     messages: u32,

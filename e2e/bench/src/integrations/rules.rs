@@ -40,7 +40,7 @@ pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
 
 fn measure(args: &IntegrationsArgs, rules: u32) -> Result<[f64; 5]> {
     let messages = (args.messages * 3 / rules.max(1)).min(args.messages);
-    // Each rule reports the last message, and so that it has worked through its queue.
+    // Each rule reports the last message, which shows that its queue is drained.
     let rule = |number| {
         format!(
             "[[rule]]

@@ -92,7 +92,7 @@ fn with_rule(args: &IntegrationsArgs, place: &Destination, dir: &Path) -> Result
     args.dunlin("", &tables)
 }
 
-/// Messages a second, and the CPU-µs for each in the broker and in the consumer.
+/// Messages per second, and the CPU-µs per message in the broker and in the consumer.
 fn measure(args: &IntegrationsArgs, way: Writer, place: &Destination) -> Result<[f64; 3]> {
     let (runtime, dir) = (runtime()?, tempfile::tempdir()?);
     let store = runtime.block_on(place.connect())?;
@@ -112,7 +112,7 @@ fn measure(args: &IntegrationsArgs, way: Writer, place: &Destination) -> Result<
     figures.map(|[rate, broker]| [rate, broker, micros_each(consumer, args.messages)])
 }
 
-/// What messages cost while the link to the database is cut. All must arrive afterwards.
+/// Measures the cost of queued messages during a database outage. All must arrive afterwards.
 fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Destination) -> Result<()> {
     link.cut();
     let dir = tempfile::tempdir()?;

@@ -12,7 +12,7 @@ use test_servers::{DATABASE, KafkaAdmin, PASSWORD, USER};
 
 use super::WITHIN;
 
-/// What both the rule and the consumer take from a message.
+/// The fields that both the rule and the consumer extract from a message.
 #[derive(Deserialize, Serialize)]
 pub(super) struct Reading {
     pub(super) n: i64,
@@ -107,9 +107,9 @@ impl Store {
         Ok(())
     }
 
-    /// Waits until it holds exactly so many readings.
+    /// Waits until the store contains exactly `messages` readings.
     pub(super) async fn wait_for(&self, messages: u32) -> Result<()> {
-        // Counting is dear, so it waits for the last reading.
+        // Counting is expensive, so wait for the last reading first.
         const COUNT: &str =
             "SELECT count(*) FROM readings WHERE EXISTS (SELECT FROM readings WHERE n = $1)";
         let (wanted, start) = (i64::from(messages), std::time::Instant::now());

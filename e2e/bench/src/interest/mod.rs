@@ -23,11 +23,11 @@ use resync::Resync;
 
 mod resync;
 
-/// How long messages to all filters are waited for.
+/// The delivery timeout for the messages to all filters.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(60);
-/// How long brokers are waited for until they have no work left.
+/// The longest wait for a broker to become idle.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
-/// Messages that a peer sends in one write: the subscriber's socket takes them before QoS 0 is dropped.
+/// Messages per write: few enough to fit the subscriber's socket without QoS 0 drops.
 const MESSAGES_PER_WRITE: usize = 500;
 
 /// Brokers of the cluster that `--binaries` starts.
@@ -74,26 +74,26 @@ pub struct InterestArgs {
     output: OutputArgs,
 }
 
-/// What came of it.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// Filters that were subscribed to.
     pub filters: usize,
     /// The other brokers.
     pub peers: usize,
-    /// Seconds from the first SUBSCRIBE to the last SUBACK: until every peer knew all filters.
+    /// The propagation time: seconds from the first SUBSCRIBE to the last SUBACK.
     pub known_seconds: f64,
-    /// CPU time of all brokers for each filter, in microseconds, where their processes are known.
+    /// CPU-microseconds per filter over all brokers, if their process IDs are known.
     pub cpu_micros_per_filter: Option<f64>,
     /// Messages that the peers sent, one for each filter and peer.
     pub messages: usize,
-    /// Those that arrived.
+    /// Messages received.
     pub arrived: usize,
-    /// Filters taken away or added each second.
+    /// Filters removed or added per second.
     pub changes_per_second: Option<f64>,
-    /// CPU time of all brokers for each of them, in microseconds.
+    /// CPU-microseconds per change over all brokers.
     pub cpu_micros_per_change: Option<f64>,
-    /// A peer that was killed and came back, where brokers were started here.
+    /// The resynchronisation of a restarted peer, if the benchmark started the brokers.
     pub returned: Option<Resync>,
 }
 
@@ -107,7 +107,7 @@ struct Bench {
 /// `mqtt-bench interest`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &InterestArgs) -> Result<()> {
     let filters = args.filters.max(1);
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
@@ -158,7 +158,7 @@ fn start(binaries: &Path, dir: &Path) -> Result<Brokers> {
     })
 }
 
-/// The broker that is subscribed at, and the others, as the command line names them.
+/// The subscribers' broker and its peers, from the command line.
 fn named(args: &InterestArgs) -> Result<(Target, Vec<Target>)> {
     let target = args.target.target()?;
     let peers = args.peer.iter().map(|peer| {
@@ -171,7 +171,7 @@ fn named(args: &InterestArgs) -> Result<(Target, Vec<Target>)> {
 }
 
 impl Bench {
-    /// `last`: the broker that the last peer is, where it may be killed.
+    /// `last` is the last peer's process, if it may be killed.
     async fn run(&self, last: Option<&mut Node>) -> Result<Report> {
         let settings = &self.settings;
         let mut connections: Vec<Connection> = futures::stream::iter(0..settings.connections)
@@ -215,7 +215,7 @@ impl Bench {
         if let Some(node) = last {
             drop(publishers);
             report.returned = Some(resync::measure(node, settings.filters)?);
-            // What it says it knows is shown as before.
+            // Verify the resynchronised filters by publishing again.
             let mut publisher = [self.publisher(self.peers.len() - 1).await?];
             report.messages += settings.filters;
             report.arrived += self.reach(&mut publisher, &mut connections).await?;
@@ -229,7 +229,7 @@ impl Bench {
         Ok(self.peers[n].connect(0, Options::new(&client_id)).await?.0)
     }
 
-    /// CPU time of all brokers, once they have no work left.
+    /// The CPU time of all brokers, once they are idle.
     async fn cpu(&self) -> Result<Option<Duration>> {
         let mut total = (!self.pids.is_empty()).then_some(Duration::ZERO);
         for &pid in &self.pids {
@@ -239,7 +239,7 @@ impl Bench {
         Ok(total)
     }
 
-    /// Publishes to every filter at every peer; how many messages arrive.
+    /// Publishes to every filter on every peer. Returns the number of messages received.
     async fn reach(
         &self,
         publishers: &mut [Connection],
@@ -250,7 +250,7 @@ impl Bench {
         let mut arrived = 0;
         let mut sent = 0;
         while arrived < wanted && tokio::time::Instant::now() < deadline {
-            // What was sent is received before more is: a subscriber that is behind loses QoS 0.
+            // Receive each batch before sending more: a slow subscriber loses QoS 0 messages.
             let until = self.settings.filters.min(sent + MESSAGES_PER_WRITE);
             for publisher in publishers.iter_mut() {
                 for n in sent..until {
@@ -273,7 +273,7 @@ impl Bench {
         Ok(arrived)
     }
 
-    /// Takes filters away and adds them again until it is time; how many changes that were.
+    /// Removes and re-adds filters until the deadline. Returns the number of changes.
     async fn churn(&self, connections: &mut [Connection], until: Instant) -> Result<usize> {
         let churning = connections.iter_mut().enumerate();
         futures::stream::iter(churning)
@@ -309,7 +309,7 @@ impl Bench {
     }
 }
 
-/// Reads from all until so many messages have come.
+/// Reads from all connections until `wanted` messages have arrived.
 async fn receive(connections: &mut [Connection], wanted: usize) -> Result<usize> {
     let mut arrived = 0;
     while arrived < wanted {

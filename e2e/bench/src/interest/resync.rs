@@ -9,31 +9,31 @@ use serde::Serialize;
 
 use crate::brokers::{ANSWERS_WITHIN, Node};
 
-/// How long that may take.
+/// The resynchronisation timeout.
 const KNOWS_WITHIN: Duration = Duration::from_secs(60);
-/// Between two looks at its metrics: how exact the times are.
+/// The metrics polling interval, which limits the timing resolution.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// A broker that came back.
+/// The resynchronisation times of a restarted broker.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Resync {
     /// Seconds from the start of its process to the first link with another broker.
     pub linked_seconds: f64,
-    /// Seconds from there until it knew all filters of the others.
+    /// Seconds from that link until it had received all peer filters.
     pub known_seconds: f64,
 }
 
-/// Kills the broker, starts it again, and waits until it knows so many filters of the others and is ready.
+/// Kills and restarts the broker, and waits until it is ready and has `filters` peer filters.
 ///
 /// # Errors
-/// It does not come back, or does not know them in time.
+/// The restart or the resynchronisation fails or times out.
 pub(super) fn measure(node: &mut Node, filters: usize) -> Result<Resync> {
     node.kill();
     let started = Instant::now();
     node.start()?;
     let (mut linked, mut known_at) = (None, None);
     loop {
-        // It does not answer at first.
+        // The admin API is unavailable during start-up.
         if let Ok((200, metrics)) = node.admin.call("GET", path::METRICS, "", ANSWERS_WITHIN) {
             let value = |name: &str| value(&metrics, name);
             let has_links = ["dialled", "accepted"].iter().any(|direction| {
@@ -45,7 +45,7 @@ pub(super) fn measure(node: &mut Node, filters: usize) -> Result<Resync> {
             let known = value("mqtt_broker_interest_filters{of=\"peers\"}").unwrap_or(0.0);
             if let Some(linked) = linked.filter(|_| known >= filters as f64) {
                 let known = *known_at.get_or_insert_with(|| started.elapsed());
-                // It takes clients a moment later.
+                // The broker accepts clients slightly later.
                 let readiness = node.admin.call("GET", path::READYZ, "", ANSWERS_WITHIN);
                 if readiness.is_ok_and(|(code, _)| code == 200) {
                     let known_seconds = (known - linked).as_secs_f64();

@@ -35,21 +35,21 @@ pub(super) fn places(plan: &Plan, group: usize) -> impl Iterator<Item = Slot> + 
     })
 }
 
-/// How long a session of a durable load outlives a run that was cut short.
+/// The session expiry, which cleans up after an aborted run.
 const KEPT_SECONDS: u32 = 600;
 
 fn client_id(n: usize) -> String {
     format!("bench-{}-load-{n}", std::process::id())
 }
 
-/// Ends the session that a subscriber of a durable load has left.
+/// Discards a subscriber's persistent session.
 pub(super) async fn discard(settings: &Settings, place: Slot) -> Result<()> {
     let target = settings.target_of(place.group, true);
     target.connect(place.n, Options::new(&client_id(place.n))).await?;
     Ok(())
 }
 
-/// A connection that stands.
+/// An established connection.
 pub(super) struct Opened {
     pub(super) group: usize,
     /// The publisher's number in its group; `None`: a subscriber.

@@ -33,7 +33,7 @@ fn windows(size: u32, receivers: u32) -> Windows {
     Windows::from([RefCell::new(Window::new(size, receivers, false))])
 }
 
-/// What a broker answers a publisher or subscriber, packet by packet.
+/// The broker's response to each packet of a publisher or subscriber.
 fn answer(to: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     for frame in frames(to) {

@@ -34,7 +34,7 @@ use crate::template::{PublishTemplate, qos_of};
 use crate::window::Window;
 use shared::{Phase, Shared};
 
-/// The largest window: brokers take 1,024 unacknowledged messages or more unless they say less.
+/// Brokers accept at least 1,024 in-flight messages unless they advertise a lower limit.
 const WINDOW_MAX: i64 = 1000;
 
 /// Generates traffic, and reports throughput, latency and, with --pid, the broker's resource usage.
@@ -98,7 +98,7 @@ pub struct LoadArgs {
 impl LoadArgs {
     fn settings(&self) -> Result<Settings> {
         let (publishers, subscribers) = match self.topology {
-            // Who says how many publishers has said how many pairs.
+            // The number of publishers determines the number of pairs.
             Topology::Pairs => {
                 let pairs = self.publishers.or(self.subscribers).unwrap_or(10);
                 (pairs, pairs)
@@ -138,23 +138,23 @@ fn duration(seconds: f64) -> Result<Duration> {
     Duration::try_from_secs_f64(seconds).map_err(|error| anyhow!("{seconds} seconds: {error}"))
 }
 
-/// The brokers of a cluster: groups are dealt to them in turn.
+/// The brokers of a cluster. Groups are assigned round-robin.
 #[derive(Clone)]
 pub struct Spread {
-    /// Where the publishers of a group connect; not empty.
+    /// The publishers' brokers; not empty.
     pub publishers: Vec<Target>,
-    /// Where its subscribers do; not empty.
+    /// The subscribers' brokers; not empty.
     pub subscribers: Vec<Target>,
 }
 
-/// What to run.
+/// The benchmark's settings.
 #[derive(Clone)]
 pub struct Settings {
     /// The broker.
     pub target: Target,
-    /// Several brokers in its place.
+    /// Several brokers to use instead of `target`.
     pub spread: Option<Spread>,
-    /// The brokers' process ids, when they run on this machine.
+    /// The brokers' process IDs, if they are local.
     pub pids: Vec<u32>,
     /// The name of the plan.
     pub topology: Topology,
@@ -162,17 +162,17 @@ pub struct Settings {
     pub plan: Plan,
     /// QoS of messages and subscriptions: 0, 1 or 2.
     pub qos: u8,
-    /// Whether the subscribers' sessions outlive their connections.
+    /// Whether subscribers use persistent sessions.
     pub is_durable: bool,
     /// Bytes of each payload, at least [`crate::payload_header::Stamp::BYTES`].
     pub payload_bytes: usize,
-    /// Messages on their way per publisher; `None`: [`Plan::window`].
+    /// In-flight messages per publisher; `None` uses [`Plan::window`].
     pub window: Option<u32>,
-    /// Traffic before it is measured.
+    /// The warm-up time before the measurement.
     pub warm_up: Duration,
-    /// What is measured.
+    /// The duration of the measurement.
     pub length: Duration,
-    /// Messages published each second in all; `None`: as many as possible.
+    /// The requested total publish rate per second; `None` is unlimited.
     pub rate: Option<f64>,
     /// Threads, at least 1.
     pub threads: usize,
@@ -188,7 +188,7 @@ impl Settings {
         targets.get(group % targets.len().max(1)).unwrap_or(&self.target)
     }
 
-    /// Messages on their way per publisher.
+    /// Maximum in-flight messages per publisher.
     #[must_use]
     pub fn window_size(&self) -> u32 {
         // A message that can't be encoded fails the run when its connections open.
@@ -211,7 +211,7 @@ impl Settings {
 /// `mqtt-bench load`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &LoadArgs) -> Result<()> {
     let report = run(&args.settings()?)?;
     args.output.print(&report)
@@ -259,7 +259,7 @@ fn start(settings: &Settings, shared: &Shared) -> Result<Vec<JoinHandle<Result<T
     Ok(threads)
 }
 
-/// What one measured stretch counted.
+/// The counts of one measurement interval.
 struct Measured {
     seconds: f64,
     delivered: u64,
@@ -296,7 +296,7 @@ fn measure(
     })
 }
 
-/// Waits, but not for a generator that has failed.
+/// Sleeps, but returns early if a generator thread fails.
 fn wait(length: Duration, threads: &[JoinHandle<Result<Tally>>]) {
     let deadline = Instant::now() + length;
     while !threads.iter().any(JoinHandle::is_finished) {

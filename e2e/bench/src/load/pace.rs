@@ -2,7 +2,7 @@
 
 use super::receiver::Windows;
 
-/// The pace of one thread's publishers.
+/// The rate limiter of one thread's publishers.
 #[derive(Debug)]
 pub(super) struct Pace {
     per_second: f64,
@@ -11,14 +11,14 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// So many messages a second by all publishers of the thread together.
+    /// `per_second` is the total message rate of the thread's publishers.
     #[must_use]
     pub(super) fn new(per_second: f64) -> Self {
         Self { per_second, granted: 0, turn: 0 }
     }
 
-    /// Grants what has become due `now`, in nanoseconds from when publishing began; `at` is the same moment from the run's
-    /// start.
+    /// Releases the messages due at `now`, in nanoseconds since publishing began. `at` is the same
+    /// instant relative to the run's start.
     pub(super) fn grant(&mut self, now: u64, at: u64, groups: &[Windows]) {
         let due = (self.per_second * now as f64 / 1e9) as u64;
         // All groups have the same size.

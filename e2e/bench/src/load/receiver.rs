@@ -30,11 +30,11 @@ impl Receiver {
         Self { template, expected: vec![0; windows.len()], windows }
     }
 
-    /// Takes what the broker sent, and returns how many messages of this run it was: 0 or 1. The latency is recorded when
-    /// `now`, in nanoseconds from the run's start, is given.
+    /// Handles a packet. Returns 1 for a message of this run, otherwise 0. Records the latency if
+    /// `now`, in nanoseconds since the run's start, is set.
     ///
     /// # Errors
-    /// It is malformed or not due.
+    /// The packet is malformed or unexpected.
     #[inline]
     pub fn handle(
         &mut self,
@@ -81,7 +81,7 @@ impl Receiver {
             return 0;
         }
         let mut window = window.borrow_mut();
-        // Messages of one publisher keep their order, so what a later one overtook is lost.
+        // A publisher's messages are ordered, so a sequence gap is a loss.
         window.missed(*expected, stamp.sequence);
         window.received(stamp.sequence);
         *expected = stamp.sequence + 1;

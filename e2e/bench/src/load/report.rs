@@ -10,63 +10,63 @@ use super::{Measured, Settings};
 use crate::tally::{Latency, Tally};
 use crate::target::Version;
 
-/// What a load measured.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Who published to whom.
+    /// The traffic topology.
     pub topology: Topology,
-    /// Publishers in all.
+    /// Total publishers.
     pub publishers: usize,
-    /// Subscribers in all.
+    /// Total subscribers.
     pub subscribers: usize,
     /// QoS of messages and subscriptions.
     pub qos: u8,
-    /// Whether the subscribers' sessions outlived their connections.
+    /// Whether subscribers used persistent sessions.
     pub is_durable: bool,
     /// Bytes of each payload.
     pub payload_bytes: usize,
-    /// The protocol.
+    /// The MQTT protocol version.
     pub mqtt: Version,
-    /// Whether TLS was spoken.
+    /// Whether TLS was used.
     pub is_tls: bool,
-    /// Messages on their way per publisher, at most.
+    /// Maximum in-flight messages per publisher.
     pub window: u32,
-    /// Messages that were to be published each second; `None`: as many as possible.
+    /// The requested total publish rate per second; `None` is unlimited.
     pub rate: Option<f64>,
     /// Seconds measured.
     pub seconds: f64,
     /// Messages that arrived at subscribers.
     pub delivered: u64,
-    /// The same, each second.
+    /// Deliveries per second.
     pub messages_per_second: f64,
-    /// Deliveries that did not come, warm-up included.
+    /// Lost deliveries, including the warm-up.
     pub lost: u64,
-    /// Messages that came again.
+    /// Duplicate deliveries.
     pub duplicates: u64,
-    /// Messages that were due and not sent: the broker did not keep up.
+    /// Scheduled messages that were not sent because the broker did not keep up.
     pub skipped: u64,
-    /// From sending to receiving.
+    /// End-to-end latency.
     pub latency_micros: Latency,
-    /// What it cost the broker, where its process is known.
+    /// The broker's resource usage, if its process ID is known.
     pub broker: Option<BrokerCost>,
     /// The generator's own CPU time for each delivered message, in microseconds.
     pub generator_cpu_micros_per_message: f64,
 }
 
-/// What a load cost the broker.
+/// The broker's resource usage under load.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct BrokerCost {
     /// CPU time for each delivered message, in microseconds.
     pub cpu_micros_per_message: f64,
-    /// CPU time over time: 1 is one core.
+    /// CPU usage in cores.
     pub cores: f64,
-    /// The same for the busiest of several brokers.
+    /// The busiest broker's CPU usage in cores.
     pub cores_busiest: f64,
     /// Resident memory at the end.
     pub resident_bytes: u64,
 }
 
-/// The error of a load that has nothing to report.
+/// The error of a run that delivered no messages.
 #[derive(Debug)]
 pub(crate) struct NothingDelivered {
     topic: String,

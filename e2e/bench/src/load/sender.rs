@@ -18,7 +18,7 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Publisher number `publisher` of its group; it keeps to the broker's Receive Maximum.
+    /// Creates a group's publisher, which respects the broker's Receive Maximum.
     #[must_use]
     pub fn new(template: PublishTemplate, publisher: u32, receive_maximum: u16) -> Self {
         let unacknowledged_max =
@@ -26,7 +26,7 @@ impl Sender {
         Self { template, publisher, next_id: PacketId::MIN, unacknowledged: 0, unacknowledged_max }
     }
 
-    /// Messages whose acknowledgement is still due.
+    /// The number of unacknowledged messages.
     #[must_use]
     pub fn unacknowledged(&self) -> u64 {
         self.unacknowledged
@@ -47,10 +47,10 @@ impl Sender {
         count
     }
 
-    /// Takes what the broker sent.
+    /// Handles a packet from the broker.
     ///
     /// # Errors
-    /// It refused a message, or sent what is not due.
+    /// The broker rejected a message, or sent an unexpected packet.
     pub fn handle(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
         let ack = match frame.ack() {
             Err(_) if matches!(frame.packet(), Ok(Packet::PingResp)) => return Ok(()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Where the run is.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Phase {
@@ -23,7 +23,7 @@ struct Inner {
     delivered: AtomicU64,
 }
 
-/// A handle on what is shared.
+/// A handle to the state shared between threads.
 #[derive(Clone, Debug)]
 pub(super) struct Shared(Arc<Inner>);
 

@@ -24,20 +24,21 @@ use crate::tally::Tally;
 use crate::target::Connection;
 use crate::window::Window;
 
-/// Connections that are opened at a time.
+/// Concurrent connection attempts.
 const OPENING_MAX: usize = 32;
-/// How often a thread looks at the phase, and at its windows.
+/// How often a thread checks the phase and its windows.
 const TICK: Duration = Duration::from_millis(20);
-/// The same when there is a rate to keep.
+/// The tick interval with a rate limit.
 const PACED_TICK: Duration = Duration::from_millis(1);
-/// A window in which nothing moves for so long has lost what is in it.
+/// A window's messages count as lost after this long without progress.
 const STALLED: Duration = Duration::from_secs(2);
-/// How long the messages on their way are awaited at the end.
+/// The final wait for in-flight messages.
 const DRAIN: Duration = Duration::from_secs(5);
 /// A subscriber that wrote nothing for so long sends PINGREQ.
 const PING_AFTER_NANOS: u64 = 60_000_000_000;
 
-/// Runs the groups until the phase says stop. `ready` is told when all connections stand, `start` when publishing may begin.
+/// Runs the groups until the stop phase. Signals `ready` once all are connected, and waits for
+/// `start` before publishing.
 pub(super) fn run(
     settings: &Settings,
     groups: Range<usize>,
@@ -94,7 +95,7 @@ async fn open_all(settings: &Settings, groups: &Range<usize>) -> Result<Vec<Open
         .await
 }
 
-/// Ends what the subscribers' sessions would be kept for.
+/// Discards the subscribers' persistent sessions.
 async fn discard_all(settings: &Settings, groups: &Range<usize>) -> Result<()> {
     let places = groups.clone().flat_map(|group| connect::places(&settings.plan, group));
     let subscribers = places.filter(connect::Slot::is_subscriber);
@@ -165,7 +166,7 @@ async fn receive(
             let mut count = 0;
             let mut read_at = None;
             let read = connection.poll_frames(cx, |frame, out| {
-                // One look at the clock serves all that came with one read.
+                // All packets of one read share a timestamp.
                 let now = *read_at.get_or_insert_with(|| shared.nanos());
                 let measured = (shared.phase() == Phase::Measure).then_some(now);
                 count += receiver.handle(frame, measured, &mut tally.borrow_mut(), out)?;
@@ -180,7 +181,7 @@ async fn receive(
                     written_at = now;
                 }
             }
-            // What can't be written yet is written when the socket takes it; reading goes on, or both sides might wait.
+            // Keep reading while the socket is not writable, or both sides could deadlock.
             let _ = connection.poll_flush(cx)?;
             match read {
                 Poll::Ready(read) => read?,
@@ -191,7 +192,7 @@ async fn receive(
     .await
 }
 
-/// Keeps the pace and looks for losses, until the phase is over and what was on its way has arrived.
+/// Maintains the rate and detects losses, until the run stops and in-flight messages arrive.
 async fn watch(
     tasks: &mut JoinSet<Result<()>>,
     mut pace: Option<Pace>,
@@ -223,7 +224,7 @@ async fn watch(
     }
 }
 
-/// When each window moved last.
+/// When each window last advanced.
 struct Stalls(Vec<(u64, Instant)>);
 
 impl Stalls {

@@ -18,11 +18,11 @@ pub enum Topology {
     FanOut,
 }
 
-/// Messages on their way to one subscriber at most, unless a window is asked for: below the queue limits of brokers.
+/// The default limit of in-flight messages per subscriber, below the brokers' queue limits.
 const TO_SUBSCRIBER_MAX: usize = 500;
-/// The same in bytes: below Dunlin's limit of what waits for one socket, above which QoS 0 is dropped.
+/// The same in bytes: below Dunlin's output buffer limit, above which QoS 0 is dropped.
 const TO_SUBSCRIBER_BYTES_MAX: usize = 512 << 10;
-/// Messages of one publisher on their way at most, unless a window is asked for.
+/// The default limit of in-flight messages per publisher.
 const WINDOW: usize = 100;
 
 /// Groups of connections; a group has one topic, and every message of its publishers goes to all its subscribers.
@@ -37,7 +37,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Deals connections out to groups.
+    /// Divides the connections into groups.
     ///
     /// # Errors
     /// The numbers don't divide.
@@ -77,7 +77,7 @@ impl Plan {
         (messages / self.publishers).clamp(1, WINDOW) as u32
     }
 
-    /// The groups of each thread; a group is never cut.
+    /// Assigns whole groups to threads.
     #[must_use]
     pub fn threads(&self, threads: usize) -> Vec<Range<usize>> {
         let threads = threads.clamp(1, self.groups);

@@ -10,14 +10,13 @@ use test_kit::{Launcher, Process, within};
 use super::client::Client;
 use crate::process::{raise_open_files, usage};
 
-/// How long one may take to start.
+/// The start-up timeout.
 const STARTS_WITHIN: Duration = Duration::from_secs(120);
-/// Between two tries to connect.
+/// The delay between connection attempts.
 const TRY_AGAIN: Duration = Duration::from_millis(5);
-/// Open files of a broker.
 const OPEN_FILES: u64 = 4096;
 
-/// The program, its configuration, and its process.
+/// A broker's binary, configuration and process.
 pub(crate) struct Broker {
     launcher: Launcher,
 }
@@ -38,7 +37,7 @@ impl Broker {
         Self { launcher }
     }
 
-    /// Starts it and waits until it has let a client in.
+    /// Starts the broker and waits until it accepts a client.
     pub(crate) fn start(&mut self) -> Result<()> {
         let _ = raise_open_files(OPEN_FILES);
         let (address, wait) = (self.address, within(STARTS_WITHIN).every(TRY_AGAIN));
@@ -47,7 +46,7 @@ impl Broker {
         process.until(wait, "a client connects", enter)?.disconnect()
     }
 
-    /// Waits until it has no more to do.
+    /// Waits until the broker is idle.
     pub(crate) fn settle(&self, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         let mut before = usage(self.id())?.cpu;

@@ -16,12 +16,11 @@ use crate::target::Login;
 
 /// How long the broker may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Messages that are not acknowledged at a time.
+/// Maximum in-flight messages.
 const WINDOW: u16 = 1000;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// A connection.
 pub(crate) struct Client {
     connection: BlockingConnection<TcpStream>,
     payload: Vec<u8>,
@@ -30,12 +29,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects; a session that is kept is gone on with.
+    /// Connects, and resumes a persistent session if `is_kept`.
     pub(crate) fn connect(address: SocketAddr, client_id: &str, is_kept: bool) -> Result<Self> {
         Self::log_in(address, client_id, is_kept, None)
     }
 
-    /// The same with a login.
+    /// Connects with credentials.
     pub(crate) fn log_in(
         address: SocketAddr,
         client_id: &str,
@@ -67,7 +66,7 @@ impl Client {
         self.send(topic, false)
     }
 
-    /// The same with a given payload.
+    /// Publishes a given payload at QoS 1.
     pub(crate) fn publish_text(&mut self, topic: &str, payload: String) -> Result<()> {
         self.payload = payload.into_bytes();
         self.send(topic, false)
@@ -106,14 +105,14 @@ impl Client {
         Ok(())
     }
 
-    /// Takes a message of QoS 0, and returns its topic.
+    /// Receives a QoS 0 message, and returns its topic.
     pub(crate) fn next_topic(&mut self) -> Result<String> {
         let packet = self.connection.receive()?.packet()?;
         let Packet::Publish(publish) = packet else { bail!(Error::unexpected(&packet)) };
         Ok(publish.topic.to_string())
     }
 
-    /// Takes the messages 0 to `count` of a session, in that order.
+    /// Receives a session's messages `0..count`, and checks their order.
     pub(crate) fn fetch(&mut self, count: usize, bytes: usize) -> Result<()> {
         for expected in 0..count as u64 {
             let packet = self.connection.receive()?.packet()?;
@@ -134,7 +133,7 @@ impl Client {
     pub(super) fn disconnect(mut self) -> Result<()> {
         self.connection.output().extend(request::DISCONNECT);
         self.connection.flush()?;
-        // Until the broker has closed the connection too: then the session is left.
+        // The session is offline only once the broker has closed its side too.
         let mut rest = Vec::new();
         let _ = self.connection.stream().read_to_end(&mut rest);
         ensure!(rest.is_empty(), "received {} unexpected bytes", rest.len());

@@ -16,7 +16,7 @@ use crate::process::usage;
 use broker::Broker;
 use client::Client;
 
-/// Sessions that are made at a time.
+/// Sessions created concurrently.
 const CONNECTING: usize = 32;
 
 /// How long the broker's files may take to become steady.
@@ -63,7 +63,7 @@ pub struct QueuedArgs {
     output: OutputArgs,
 }
 
-/// What the messages took.
+/// The benchmark's results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// Sessions.
@@ -72,34 +72,34 @@ pub struct Report {
     pub messages: usize,
     /// Payload size in bytes.
     pub size: usize,
-    /// Messages queued each second.
+    /// Messages queued per second.
     pub queued_per_second: f64,
     /// The broker's memory without sessions.
     pub resident_bytes_started: u64,
     /// The broker's memory with the sessions and without messages.
     pub resident_bytes_empty: u64,
-    /// The broker's memory with all of them.
+    /// The broker's memory with all messages queued.
     pub resident_bytes: u64,
-    /// The most it had meanwhile.
+    /// The broker's peak memory.
     pub resident_bytes_peak: u64,
     /// Bytes in its data directory.
     pub disk_bytes: u64,
-    /// Bytes in there that are queued messages which neither log nor snapshot are read for.
+    /// Bytes of queued messages in segment files.
     pub spilled_bytes: u64,
     /// Seconds from the start after a kill to the first CONNACK.
     pub restart_seconds: f64,
-    /// The broker's memory then.
+    /// The broker's memory after the restart.
     pub resident_bytes_restarted: u64,
     /// Messages fetched.
     pub drained: usize,
-    /// Messages fetched each second.
+    /// Messages fetched per second.
     pub drained_per_second: f64,
 }
 
 /// `mqtt-bench queued`.
 ///
 /// # Errors
-/// In words, with what to change; a message that was lost, came twice, or came out of its order.
+/// The benchmark cannot run, or a message is lost, duplicated or reordered.
 pub fn main(args: &QueuedArgs) -> Result<()> {
     let report = run(args)?;
     args.output.print(&report)?;
@@ -166,7 +166,7 @@ fn topic(number: usize) -> String {
     format!("queued/{number}")
 }
 
-/// Makes the sessions, and leaves them; gives the broker's memory then.
+/// Creates offline sessions, and returns the broker's memory usage.
 fn make_sessions(broker: &Broker, sessions: usize) -> Result<u64> {
     let address = broker.address;
     let make = |first: usize| {
@@ -186,7 +186,7 @@ fn make_sessions(broker: &Broker, sessions: usize) -> Result<u64> {
     Ok(usage(broker.id())?.resident_bytes)
 }
 
-/// Publishes all messages; gives the seconds it took, and the most memory that the broker had.
+/// Publishes all messages. Returns the elapsed seconds and the broker's peak memory.
 fn fill(broker: &Broker, args: &QueuedArgs, per_session: usize) -> Result<(f64, u64)> {
     let began = Instant::now();
     let mut publisher = Client::connect(broker.address, "queued-publisher", false)?;
@@ -203,7 +203,7 @@ fn fill(broker: &Broker, args: &QueuedArgs, per_session: usize) -> Result<(f64, 
     Ok((seconds, peak))
 }
 
-/// Fetches the messages of some sessions, from all over; gives how many they were.
+/// Drains a sample of the sessions, and returns the number of messages.
 fn drain(broker: &Broker, args: &QueuedArgs, per_session: usize) -> Result<usize> {
     let sessions = args.drain.min(args.sessions);
     for place in 0..sessions {

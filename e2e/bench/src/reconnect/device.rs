@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use mqtt_client::{Ack, Error, Frame, Packet, PacketId, ProtocolVersion, QoS, request};
 
-/// One return: CONNECT is under way, and these are still to come.
+/// The packets that a reconnecting device still expects after CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reconnect {
     version: ProtocolVersion,
@@ -14,7 +14,7 @@ pub(super) struct Reconnect {
 }
 
 impl Reconnect {
-    /// A device that subscribes to `filter` as soon as it is let in.
+    /// A device that subscribes to `filter` after CONNACK.
     pub(super) const fn new(
         version: ProtocolVersion,
         filter: String,
@@ -23,15 +23,15 @@ impl Reconnect {
         Self { version, filter, awaits_connack: true, awaits_suback: true, awaits_message }
     }
 
-    /// Whether nothing more is due.
+    /// Whether all expected packets have arrived.
     pub(super) const fn is_done(&self) -> bool {
         !self.awaits_connack && !self.awaits_suback && !self.awaits_message
     }
 
-    /// Takes a packet and answers it. The message that has waited may come before SUBACK or after it.
+    /// Handles a packet. The queued message may arrive before or after SUBACK.
     ///
     /// # Errors
-    /// A refusal, or a packet that is not due.
+    /// A rejection or an unexpected packet.
     pub(super) fn handle(&mut self, frame: Frame<'_>, out: &mut Vec<u8>) -> Result<()> {
         if self.awaits_connack {
             frame.connack()?;

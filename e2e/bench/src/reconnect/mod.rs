@@ -20,15 +20,15 @@ use crate::tally::median;
 use crate::target::{Target, TargetArgs};
 use device::Reconnect;
 
-/// How long a device waits for everything that is due to it.
+/// The timeout for one reconnect.
 const RETURNS_WITHIN: Duration = Duration::from_secs(20);
-/// How long the brokers are waited for until they have no work left.
+/// The longest wait for a broker to become idle.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Keep Alive of the devices, in seconds.
 const KEEP_ALIVE: u16 = 60;
-/// How long their sessions outlive the connection, in seconds; MQTT 3.1.1 has no such number.
+/// The devices' session expiry, which MQTT 3.1.1 does not support.
 const KEPT: Session = Session::Resumed { seconds: 3600 };
-/// Messages on their way to the broker at a time.
+/// Maximum in-flight messages.
 const WINDOW: usize = 100;
 
 /// Creates persistent sessions, reconnects their devices, and reports the cost per device.
@@ -55,17 +55,17 @@ pub struct ReturningArgs {
     output: OutputArgs,
 }
 
-/// Devices that come back at a time, by default.
+/// The default number of concurrent reconnects.
 pub(crate) const AT_ONCE: usize = 100;
 
-/// What devices that came back have cost.
+/// The cost of reconnecting devices.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Report {
-    /// How many they were.
+    /// The number of devices.
     pub devices: usize,
-    /// Devices that were in and had what was due, each second.
+    /// Completed reconnects per second.
     pub devices_per_second: f64,
-    /// CPU time of all brokers for each device, in microseconds, where their processes are known.
+    /// CPU-microseconds per device over all brokers, if their process IDs are known.
     pub cpu_micros_per_device: Option<f64>,
     /// The generator's own CPU time for each device, in microseconds.
     pub generator_cpu_micros_per_device: f64,
@@ -87,23 +87,23 @@ impl Report {
     }
 }
 
-/// Who comes back, and where.
+/// The benchmark's settings.
 #[derive(Clone)]
 pub struct Settings {
-    /// The brokers, at least one: a device comes back to the one after that which it left.
+    /// The brokers, at least one. Each reconnect moves a device to the next broker.
     pub targets: Vec<Target>,
-    /// Their process ids, when they run on this machine.
+    /// The brokers' process IDs, if they are local.
     pub pids: Vec<u32>,
     /// Number of devices.
     pub devices: usize,
-    /// Devices that come back at a time, at least 1.
+    /// Concurrent reconnects, at least 1.
     pub at_once: usize,
 }
 
 /// `mqtt-bench returning`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &ReturningArgs) -> Result<()> {
     let mut fleet = Fleet::new(Settings {
         targets: vec![args.target.target()?],
@@ -115,18 +115,18 @@ pub fn main(args: &ReturningArgs) -> Result<()> {
     args.output.print(&Report::median(&rounds))
 }
 
-/// Devices whose sessions wait for them.
+/// Devices with persistent sessions.
 pub struct Fleet {
     settings: Settings,
     runtime: Runtime,
-    /// Connections so far: a port that was used is not free again at once, so each has a number of its own.
+    /// Connections so far. Each gets a new number, because ports can't be reused immediately.
     connections: usize,
-    /// How often they have come.
+    /// Connection rounds so far.
     visits: usize,
 }
 
 impl Fleet {
-    /// Makes the sessions, and leaves them.
+    /// Creates the sessions and disconnects.
     ///
     /// # Errors
     /// The limit of open files is too low, or a broker refused a device.
@@ -139,10 +139,10 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Has every device come back once, after a message for every second one.
+    /// Queues a message for every second device, then reconnects each device once.
     ///
     /// # Errors
-    /// A broker refused a device, or a message that was due did not come.
+    /// A broker rejected a device, or a queued message did not arrive.
     pub fn come_back(&mut self) -> Result<Report> {
         let before = self.leave_messages()?;
         let generator = usage(std::process::id())?.cpu;
@@ -159,14 +159,14 @@ impl Fleet {
         })
     }
 
-    /// Publishes a message for every second device. Gives [`Self::brokers_cpu`] after that.
+    /// Publishes a message for every second device. Returns [`Self::brokers_cpu`] after that.
     pub(crate) fn leave_messages(&mut self) -> Result<Duration> {
         self.runtime.block_on(self.publish()).context("cannot publish to offline devices")?;
         self.connections += 1;
         self.brokers_cpu()
     }
 
-    /// What the brokers have used, once they have no work left.
+    /// The brokers' CPU time, once they are idle.
     fn brokers_cpu(&self) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for pid in &self.settings.pids {
@@ -175,7 +175,7 @@ impl Fleet {
         Ok(sum)
     }
 
-    /// Every device comes and goes; gives the time until the last one had everything.
+    /// Connects and disconnects every device. Returns the time until the last one completed.
     fn visit(&mut self, have_messages: bool) -> Result<Duration> {
         let began = Instant::now();
         self.runtime.block_on(
@@ -246,7 +246,7 @@ pub(crate) fn topic(device: usize) -> String {
     format!("bench/returning/{device}")
 }
 
-/// Whether a message waits for the device each time that it comes back.
+/// Whether the device has a queued message at each reconnect.
 const fn has_message(device: usize) -> bool {
     device.is_multiple_of(2)
 }

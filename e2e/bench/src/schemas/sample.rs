@@ -33,7 +33,7 @@ message Reading {
   repeated Past past = 6;
 }"#;
 
-/// Says whether a payload is valid.
+/// Returns whether a payload is valid.
 pub(crate) type Validator = Box<dyn Fn(&[u8]) -> bool + Send>;
 
 /// A reading of five fields. A large one also has a list of past values.
@@ -94,7 +94,7 @@ impl Sample {
         SchemaSpec { name, topics: vec![filter], versions: vec![version], ..SchemaSpec::default() }
     }
 
-    /// What a consumer would write, with the libraries that the broker uses.
+    /// A consumer-side validator that uses the same libraries as the broker.
     pub(crate) fn validator(self) -> Result<Validator> {
         if self.is_json {
             let validator = jsonschema::validator_for(&serde_json::from_str(JSON_SCHEMA)?)?;

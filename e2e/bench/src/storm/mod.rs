@@ -45,7 +45,7 @@ pub struct StormArgs {
 /// `mqtt-bench storm`.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The arguments are invalid, or the benchmark fails.
 pub fn main(args: &StormArgs) -> Result<()> {
     // The brokers inherit the limit, and Dunlin keeps 512 files for itself.
     allow_connections(args.devices as usize + 1_024)?;

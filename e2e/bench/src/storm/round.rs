@@ -14,10 +14,10 @@ use crate::process::{runtime, settled, usage};
 use crate::tally::Latency;
 use crate::target::{Connection, PER_SOURCE, Target};
 
-/// A device that fails tries again after this.
+/// The retry delay after a failed connection.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// How long the broker is waited for until it has no work left.
+/// The longest wait for a broker to become idle.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 
 /// The table's columns: two that name a row, and those of a [`Report`].
@@ -35,7 +35,7 @@ pub(super) const COLUMNS: [&str; 11] = [
     "max",
 ];
 
-/// Who comes, and where.
+/// The devices and the broker of one connection storm.
 pub(super) struct Round<'a> {
     /// From 1. Each round has source addresses of its own, as used ports are not free again at once.
     pub(super) number: usize,
@@ -45,7 +45,7 @@ pub(super) struct Round<'a> {
     pub(super) within: Duration,
 }
 
-/// What a storm came to. CPU times include CONNECT, and the messages of the other client.
+/// A storm's results. CPU times include CONNECT and the other client's messages.
 pub(super) struct Report {
     connected: usize,
     resumed: usize,
@@ -76,7 +76,7 @@ impl Round<'_> {
         })
     }
 
-    /// Those that are in when all are or the time is over, and how long that took.
+    /// Connects devices until the time limit. Returns the connections and the elapsed time.
     async fn connect_all(&self, failures: &Cell<u64>) -> (Vec<(Connection, bool)>, Duration) {
         let started = Instant::now();
         let mut coming: FuturesUnordered<_> =

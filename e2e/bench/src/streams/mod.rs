@@ -62,7 +62,7 @@ trait Store {
     fn pid(&self) -> Result<u32>;
     /// Appends messages, and waits for their acknowledgements.
     fn write(&self, messages: u32) -> Result<()>;
-    /// Reads so many messages from the first on.
+    /// Reads the first `messages` messages.
     fn replay(&self, messages: u32) -> Result<()>;
     /// How long it takes to connect and to get the first message from a time.
     fn first_from(&self, time: Timestamp) -> Result<Duration>;

@@ -10,7 +10,7 @@ use mqtt_client::{Ack, Packet, ProtocolVersion, ReasonCode};
 use mqtt_protocol::codec::packet::{ConnAck, Publish, ReasonCodes, SubAck, Subscribe};
 use mqtt_protocol::codec::{DecodeLimits, Decoded, UserProperties, decode};
 
-/// How it behaves.
+/// The mock broker's behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behaviour {
     Honest,
@@ -61,7 +61,7 @@ impl Broker {
         self.state.connects.load(Ordering::Relaxed)
     }
 
-    /// Messages that nobody has come for.
+    /// The number of messages waiting for a subscriber.
     pub(crate) fn kept(&self) -> usize {
         self.state.kept.lock().unwrap().len()
     }
@@ -72,7 +72,7 @@ impl Broker {
         messages - messages / 10
     }
 
-    /// Every filter that was subscribed to, as often as it was.
+    /// All subscribed filters, including duplicates.
     pub(crate) fn filters(&self) -> Vec<String> {
         let subscribers = self.state.subscribers.lock().unwrap();
         subscribers.iter().flat_map(|(filter, to)| to.iter().map(|_| filter.clone())).collect()

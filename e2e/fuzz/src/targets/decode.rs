@@ -88,7 +88,7 @@ fn check_wire(wire: &[u8], version: Option<ProtocolVersion>, limits: &DecodeLimi
     match decoded {
         Ok(Decoded::Packet { packet, consumed }) => {
             assert!(consumed <= wire.len() && consumed <= limits.packet_bytes_max);
-            // It knows no padded length.
+            // `packet_bytes` does not accept padded lengths.
             assert!(limits.as_mosquitto || packet_bytes(wire) == Ok(Some(consumed)));
             arrives_whole_or_not(wire, consumed, version, limits);
             round_trip(packet, consumed, version, limits);
@@ -105,7 +105,7 @@ fn check_wire(wire: &[u8], version: Option<ProtocolVersion>, limits: &DecodeLimi
     }
 }
 
-/// No part of a packet is taken for something else.
+/// Checks that a truncated packet is never decoded as something else.
 fn arrives_whole_or_not(
     wire: &[u8],
     consumed: usize,
@@ -122,7 +122,7 @@ fn arrives_whole_or_not(
     }
 }
 
-/// What is written of a packet is read as the same packet, and costs no more than it.
+/// Checks that a re-encoded packet decodes identically and does not grow.
 fn round_trip(
     packet: Packet<'_>,
     consumed: usize,
@@ -138,7 +138,7 @@ fn round_trip(
     if let Err(error) = encode(&packet, version, &mut again) {
         panic!("{shown} can't be written: {error}");
     }
-    // A reason code of 0 may be written that was left out, and the other way round.
+    // Re-encoding may add or omit a reason code of 0.
     assert!(again.len() <= consumed + 2, "{shown}: {consumed} bytes became {}", again.len());
     let limits = DecodeLimits { packet_bytes_max: usize::MAX, ..*limits };
     let version = (!connect).then_some(version);

@@ -10,16 +10,16 @@ mod session;
 mod stream_address;
 mod topic_filter;
 
-/// Something that takes bytes from outside.
+/// A fuzz target: code that processes untrusted input.
 #[derive(Debug)]
 pub struct Target {
     /// Its name on the command line.
     pub name: &'static str,
     /// Panics when a property does not hold.
     pub check: fn(&[u8]),
-    /// Inputs to begin with.
+    /// The seed corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// What the inputs are made of.
+    /// The mutation dictionary.
     pub words: &'static [&'static [u8]],
     /// Longest input.
     pub bytes_max: usize,
@@ -41,7 +41,7 @@ pub const TARGETS: &[Target] = &[
     extension::TARGET,
 ];
 
-/// What a client must not send.
+/// Malformed packets.
 const MALFORMED: &str = include_str!("../../../../broker/shared/mqtt/tests/vectors/malformed.txt");
 /// Well formed packets.
 const GOLDEN: &str = include_str!("../../../../broker/shared/mqtt/tests/vectors/golden.txt");

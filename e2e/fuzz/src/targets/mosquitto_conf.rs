@@ -168,8 +168,8 @@ fn configuration(main: &str, included: &str) {
     }
 }
 
-/// A fault names a file, and a line that the file has; but for values that are well by themselves
-/// and do not go together.
+/// Checks that an error has a valid file and line, unless it reports a conflict between
+/// individually valid values.
 fn placed(fault: &ConfError, main: &str, included: &str) {
     let shown = fault.to_string();
     let Some((file, rest)) = shown.split_once(':') else { panic!("{shown:?} names no file") };

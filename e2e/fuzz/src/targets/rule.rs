@@ -33,7 +33,7 @@ static YARDSTICK: LazyLock<Duration> = LazyLock::new(|| {
 });
 /// How many times slower than that loop a step may be.
 const SLOWDOWN_MAX: f64 = 3.0;
-/// The steps that the one parsing of a payload is worth, for each byte. No rule pays them.
+/// The cost of parsing a payload once, in steps per byte. It is not charged to any rule.
 const PARSING_STEPS: usize = 16;
 
 const LEAVES: [&str; 14] = [

@@ -68,7 +68,7 @@ const TOPICS: [&str; 6] = [
 struct Format {
     version: fn(String) -> SchemaVersion,
     definition: &'static str,
-    /// JSON, or hexadecimal. The first one fits.
+    /// JSON or hexadecimal. The first is valid.
     payloads: [&'static str; 4],
 }
 

@@ -74,7 +74,7 @@ fn naive_is_name(name: &str) -> bool {
     (1..=65_535).contains(&name.len()) && !name.contains(['+', '#', '\0']) && levels <= LEVELS_MAX
 }
 
-/// The share name and what is behind it, of a filter that is valid.
+/// Splits a valid filter into its share name and topic filter.
 fn naive_filter(text: &str) -> Option<(Option<&str>, &str)> {
     if text.len() > 65_535 || text.contains('\0') {
         return None;
@@ -98,7 +98,7 @@ fn naive_filter(text: &str) -> Option<(Option<&str>, &str)> {
     (is_filter && levels.len() <= LEVELS_MAX).then_some((share, filter))
 }
 
-/// As section 4.7 says it, level by level.
+/// A literal, level-by-level implementation of section 4.7.
 fn naive_matches(filter: &str, name: &str) -> bool {
     // [MQTT-4.7.2-1]
     if name.starts_with('$') && filter.starts_with(['+', '#']) {
@@ -115,7 +115,7 @@ fn naive_matches(filter: &str, name: &str) -> bool {
             _ => return false,
         }
     }
-    // "#" also stands for no level at all.
+    // "#" also matches the parent level.
     name.len() == filter.len()
 }
 
@@ -148,7 +148,7 @@ fn trie_agrees(filters: &[&str], name: &str) {
     assert!(trie.is_empty() && trie.filter_count() == 0);
 }
 
-/// Filters that are names too are the topics of the tree.
+/// Checks the topic tree, using the filters that are also valid topic names as its topics.
 fn tree_agrees(filters: &[&str], name: &str) {
     let mut topics: BTreeSet<&str> =
         filters.iter().copied().filter(|text| naive_is_name(text)).collect();

@@ -14,21 +14,20 @@ use crate::event::{Client, Event};
 use crate::node::Node;
 use crate::random::Random;
 
-/// Who it is. Its server knows at once when it has left: what it asked for before is then older than
-/// what it asks for next, wherever that is.
+/// The client ID. Its broker sees each disconnect immediately, so its requests are ordered even
+/// across brokers.
 pub(crate) const HASTY: &str = "hasty";
 
-/// Longest wait for the answer to what it gives up, in milliseconds: mostly the answer is under way
-/// by then.
+/// The longest wait before abandoning a CONNECT. The response is usually in flight by then.
 const PATIENCE_MILLIS_MAX: u64 = 60;
 
-/// By then the server has closed the connection, also one that was held up.
+/// The time for even a stalled broker to close the connection.
 const LEFT_WITHIN: Duration = Duration::from_millis(1200);
 
-/// Far longer than a proposal may take.
+/// Much longer than the proposal timeout.
 const SETTLED_MILLIS_MAX: u64 = 7_000;
 
-/// Its two ways to connect.
+/// A client that connects with either a clean or a durable session.
 pub(crate) struct RacingClient {
     clean: Identity,
     durable: Identity,
@@ -45,7 +44,7 @@ impl Default for RacingClient {
 }
 
 impl RacingClient {
-    /// Asks a broker for a session that ends with the connection, and leaves.
+    /// Requests a clean session, and abandons the connection.
     pub(crate) async fn give_up(
         &self,
         cluster: &Cluster,
@@ -58,7 +57,7 @@ impl RacingClient {
         drop(SimRuntime::timeout(patience, asked).await);
     }
 
-    /// Goes on with its durable session for a moment; false when there was none.
+    /// Briefly resumes the durable session. Returns false if it was missing.
     pub(crate) async fn visit(
         &self,
         cluster: &Cluster,
@@ -69,7 +68,7 @@ impl RacingClient {
     }
 }
 
-/// Comes and goes for as long as it is polled.
+/// Connects and disconnects repeatedly until cancelled.
 pub(crate) async fn hurry(cluster: Cluster, mut random: Random, numbers: Numbers) {
     let hasty = RacingClient::default();
     loop {

@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::random::Random;
 use crate::worker::FromClient;
 
-/// Pieces of bytes that wait for a client.
+/// The capacity of a client's receive queue, in chunks.
 const QUEUE_MAX: usize = 4096;
 
 /// How long a client waits for its CONNACK.
@@ -31,23 +31,23 @@ const CONNACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// A Session Expiry Interval longer than any simulation, in seconds.
 pub(crate) const FOREVER_SECONDS: u32 = 100_000;
 
-/// At one of so many looks a client closes its connection, for no reason.
+/// A client disconnects spontaneously once in this many polls.
 const BREAK_LOOKS: u64 = 150;
 
-/// So many connections of a hundred stay open at the server for a while after the client has left.
+/// The percentage of connections that stay half-open at the broker after the client leaves.
 const LINGER_PERCENT: u64 = 30;
 
-/// For how long, at most.
+/// The longest time that a connection stays half-open.
 const LINGER_MILLIS_MAX: u64 = 4_000;
 
 /// Numbers the connections of one simulation.
 pub(crate) type Numbers = Arc<AtomicU64>;
 
-/// Who connects, and how.
+/// A client's connection options.
 #[derive(Debug, Clone)]
 pub(super) struct Identity {
     pub(super) client: Client,
-    /// Session Expiry Interval; `None`: the session begins anew each time.
+    /// The Session Expiry Interval; `None` for a clean session.
     pub(super) expiry_seconds: Option<u32>,
 }
 
@@ -59,16 +59,15 @@ pub(super) struct Connection {
     to_worker: mpsc::Sender<FromClient>,
     bytes: mpsc::Receiver<Bytes>,
     input: Input,
-    /// When the last bytes arrive that are on their way.
+    /// The arrival time of the last bytes in flight.
     last: Option<SimInstant>,
     random: Random,
     is_open: bool,
-    /// Where it leads to.
+    /// The connected node.
     pub(super) node: NodeId,
     pub(super) session_present: bool,
 }
 
-/// A PUBLISH packet.
 pub(super) struct Outgoing<'a> {
     pub(super) topic: &'a str,
     pub(super) seq: u64,
@@ -79,7 +78,7 @@ pub(super) struct Outgoing<'a> {
 }
 
 impl Connection {
-    /// Connects to any node that lets clients in, as often as it takes.
+    /// Connects to any serving node, retrying until accepted.
     pub(super) async fn open(
         cluster: &Cluster,
         identity: &Identity,
@@ -98,7 +97,7 @@ impl Connection {
         }
     }
 
-    /// Connects to this node; `None` when it doesn't let the client in.
+    /// Connects to this node; `None` if it does not accept the client.
     pub(super) async fn open_at(
         cluster: &Cluster,
         node: &Node,
@@ -109,7 +108,7 @@ impl Connection {
         Self::open_with(cluster, node, identity, None, random, numbers).await
     }
 
-    /// The same with a will.
+    /// Connects to this node with a will.
     pub(super) async fn open_with(
         cluster: &Cluster,
         node: &Node,
@@ -166,7 +165,7 @@ impl Connection {
         let to_worker = self.to_worker.clone();
         spawn(async move {
             sleep_until(at).await;
-            // A node that has ended takes nothing.
+            // The node may have stopped.
             drop(to_worker.try_send(message));
         });
     }
@@ -186,7 +185,7 @@ impl Connection {
         self.send(|out| request::publish(V5, packet_id, message, out));
     }
 
-    /// Subscribes to all that begins with one of these.
+    /// Subscribes to all topics with these prefixes.
     pub(super) fn subscribe(&mut self, prefixes: &[&str], qos: QoS) {
         let filters: Vec<String> = prefixes.iter().map(|prefix| format!("{prefix}#")).collect();
         self.send(|out| request::subscribe(V5, PacketId::MIN, &filters, qos, out));
@@ -216,7 +215,7 @@ impl Connection {
         }
     }
 
-    /// Whether the client closes the connection at this look, for no reason.
+    /// Decides randomly whether to disconnect at this poll.
     pub(super) fn is_to_break(&mut self) -> bool {
         self.random.below(BREAK_LOOKS) == 0
     }
@@ -224,11 +223,11 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // At the simulation's end nothing runs that could take it.
+        // The runtime is gone once the simulation has ended.
         if SimInstant::try_now().is_none() {
             return;
         }
-        // The server of a client that has lost its network may know of it later than others do.
+        // After a network loss, the old broker may notice later than the other brokers.
         if &*self.client != HASTY && self.random.percent(LINGER_PERCENT) {
             self.last = Some(now() + self.random.millis(0, LINGER_MILLIS_MAX));
         }

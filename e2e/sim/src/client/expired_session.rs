@@ -12,11 +12,10 @@ use crate::random::Random;
 /// Its Session Expiry Interval in seconds.
 const EXPIRY_SECONDS: u32 = 2;
 
-/// From when it leaves to when the cluster knows: its server may notice after four seconds only, and
-/// be held up then.
+/// The longest time for the cluster to notice a disconnect: four seconds half-open, plus a stall.
 const NOTICED_WITHIN: Duration = Duration::from_secs(6);
 
-/// Leaves a session to the cluster, and looks for it when its time is over by every clock.
+/// Leaves a session offline, and checks it once it has expired on every clock.
 pub(crate) async fn leave(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     let client = Arc::from("leaver");
     let expiry_seconds = Some(EXPIRY_SECONDS);

@@ -13,10 +13,10 @@ use crate::environment::{elapsed, sleep};
 use crate::event::{Client, Event};
 use crate::random::Random;
 
-/// What it listens to.
+/// The subscribed topic prefix.
 const PREFIX: &str = "t/";
 
-/// Comes and goes for as long as it is polled.
+/// Connects and disconnects repeatedly until cancelled.
 pub(crate) async fn listen(cluster: Cluster, client: Client, mut random: Random, numbers: Numbers) {
     let identity = Identity { client, expiry_seconds: None };
     loop {
@@ -28,8 +28,8 @@ pub(crate) async fn listen(cluster: Cluster, client: Client, mut random: Random,
     }
 }
 
-/// Notes and acknowledges messages until this moment. With a `promised` prefix, a granted
-/// subscription is noted too, so that the invariants expect those messages.
+/// Records and acknowledges messages until the deadline. With a `promised` prefix, also records the
+/// granted subscription, so that the invariants expect its messages.
 pub(super) async fn stay(
     cluster: &Cluster,
     client: &Client,

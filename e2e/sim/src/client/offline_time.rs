@@ -8,18 +8,18 @@ use crate::cluster::Cluster;
 use crate::environment::elapsed;
 use crate::event::{Client, Event, ExpectedSession};
 
-/// What a client and its server may see at different times; in favour of the server.
+/// Tolerance, in the broker's favour, for the client and broker seeing events at different times.
 const MARGIN: Duration = Duration::from_secs(1);
 
-/// Where its broker has been well for so long when the client left, the others have not given that
-/// one up before, and with it the client's connection.
+/// If the broker was healthy for this long before the disconnect, its peers cannot have declared it
+/// and its connections dead earlier.
 const WELL: Duration = Duration::from_secs(5);
 
-/// How much earlier they may have done so where it was not: it sends its clients away when it has
-/// heard no leader for five seconds.
+/// How much earlier peers may have declared an unhealthy broker dead. It disconnects its clients
+/// after five seconds without a leader.
 const GIVEN_UP: Duration = Duration::from_secs(8);
 
-/// The time away of one client whose session expires.
+/// The offline period of a client whose session expires.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct OfflineTime {
     since: Duration,
@@ -27,15 +27,15 @@ pub(super) struct OfflineTime {
 }
 
 impl OfflineTime {
-    /// The client has lost its connection to this node just now.
+    /// Starts the period when the client loses its connection to `node`.
     pub(super) fn begin(cluster: &Cluster, node: NodeId) -> Self {
         Self { since: elapsed(), was_well: cluster.network.is_well(node, WELL) }
     }
 
-    /// It is back: notes it, and tells whether its session must have stayed.
+    /// Records the reconnect, and determines whether the session must still exist.
     ///
-    /// Who ends the session may have another clock than who saw the client leave, so that it may end
-    /// earlier or later by as much as clocks differ.
+    /// Different nodes may record the disconnect and expire the session, so expiry may be early or
+    /// late by the clock skew.
     pub(super) fn end(
         self,
         cluster: &Cluster,

@@ -6,7 +6,7 @@ use test_kit::stream_checker::StreamPosition;
 use super::message_of;
 use crate::event::MessageId;
 
-/// A packet.
+/// A packet received from the broker.
 #[derive(Debug, Clone)]
 pub(super) enum Incoming {
     ConnAck {
@@ -30,7 +30,7 @@ pub(super) enum Incoming {
     SubAck {
         is_granted: bool,
     },
-    /// Nothing that a client here waits for.
+    /// A packet that simulated clients ignore.
     Other,
 }
 

@@ -42,17 +42,17 @@ pub(crate) async fn start(cluster: &Cluster, mut random: Random, numbers: &Numbe
     }
 }
 
-/// Waits until the state holds no will; what is left when the time is up.
+/// Waits until the replicated state has no wills. On timeout, describes those that remain.
 pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
     let has_wills = |node: &Arc<Node>| node.meta.state().wills().totals() != (0, 0);
     let left = || cluster.nodes().iter().any(has_wills).then(|| "a will is still kept".to_owned());
     let left = within(PATIENCE, left).await;
-    // The last ones are on their way to the subscriber.
+    // The last wills are still in flight to the subscriber.
     sleep(Duration::from_secs(2)).await;
     left
 }
 
-/// An even device comes back under its name, and an odd one never does.
+/// Even-numbered devices reconnect with the same client ID. Odd-numbered ones never do.
 async fn come_and_go(cluster: Cluster, number: u64, mut random: Random, numbers: Numbers) {
     let (returns, qos) = (number.is_multiple_of(2), QoS::AtLeastOnce);
     for seq in (2..).step_by(2).take_while(|_| !cluster.is_ending()) {

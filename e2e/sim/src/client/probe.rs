@@ -15,16 +15,16 @@ use crate::event::{Event, MessageId};
 use crate::node::Node;
 use crate::random::Random;
 
-/// What it publishes to: durable sessions have subscribed to that.
+/// A topic that durable sessions subscribe to.
 const TOPIC: &str = "t/probe";
 
 /// How long the PUBACK may take.
 const PUBACK_MAX: Duration = Duration::from_secs(5);
 
-/// Publishes the message of this number at a node.
+/// Publishes the numbered message to a node.
 ///
 /// # Errors
-/// What the node did instead of acknowledging it.
+/// The node did not acknowledge it.
 pub(crate) async fn probe(
     cluster: &Cluster,
     node: &Node,
@@ -59,7 +59,7 @@ pub(crate) async fn probe(
     }
 }
 
-/// The PUBACK's Reason Code; `None` when the connection is gone before it.
+/// The PUBACK's Reason Code; `None` if the connection closes first.
 pub(super) async fn answer(connection: &mut Connection) -> Option<u8> {
     loop {
         if let Incoming::Ack(Ack { kind: AckKind::PubAck, reason, .. }) =

@@ -13,13 +13,13 @@ use crate::environment::{elapsed, sleep};
 use crate::event::{Client, Event, MessageId};
 use crate::random::Random;
 
-/// Silence of the server, with messages unacknowledged, after which the client connects anew.
+/// The client reconnects after this long without a response to unacknowledged messages.
 const SILENCE_MAX: Duration = Duration::from_secs(12);
 
-/// Packet Identifiers that a client takes in turn: few, so that they are used again.
+/// The number of Packet Identifiers, kept small to force reuse.
 const PACKET_IDS: u16 = 40;
 
-/// Longest time away of a client that leaves, in milliseconds.
+/// The longest offline period.
 const AWAY_MILLIS_MAX: u64 = 4_000;
 
 /// A topic of one publisher.
@@ -30,21 +30,20 @@ pub(crate) struct Topic {
     pub(crate) is_retained: bool,
 }
 
-/// Who publishes what.
+/// A publisher's workload.
 #[derive(Debug, Clone)]
 pub(crate) struct PublisherPlan {
     pub(crate) client: Client,
     pub(crate) topics: Vec<Topic>,
-    /// Most messages under way.
+    /// Maximum in-flight messages.
     pub(crate) window: usize,
     /// Milliseconds between two messages, at most.
     pub(crate) pause: u64,
-    /// In so many of a hundred cases it leaves as soon as it has sent a message, and comes again
-    /// after a while.
+    /// The chance of disconnecting right after a publish, and reconnecting later.
     pub(crate) leaves_percent: u64,
 }
 
-/// A message under way.
+/// An in-flight message.
 #[derive(Clone)]
 struct Unacknowledged {
     message: MessageId,
@@ -62,7 +61,7 @@ struct Publisher {
     had_session: bool,
 }
 
-/// Publishes until the cluster's end, and until then all is acknowledged.
+/// Publishes until the run ends and all messages are acknowledged.
 pub(crate) async fn publish(
     cluster: Cluster,
     plan: PublisherPlan,
@@ -94,7 +93,7 @@ impl Publisher {
         self.cluster.is_ending() && self.under_way.is_empty()
     }
 
-    /// One connection's time.
+    /// Publishes for the lifetime of one connection.
     async fn run(&mut self, mut connection: Connection) {
         if self.had_session && !connection.session_present {
             let client = Arc::clone(&self.plan.client);
@@ -133,7 +132,7 @@ impl Publisher {
         }
     }
 
-    /// What was not acknowledged is sent again, in order. [MQTT-4.4.0-1]
+    /// Resends unacknowledged messages in order. [MQTT-4.4.0-1]
     fn send_again(&self, connection: &mut Connection) {
         for sent in self.under_way.iter() {
             if let release @ Some(_) = sent.release() {

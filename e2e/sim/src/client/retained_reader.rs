@@ -15,14 +15,13 @@ use crate::policy::DENIED_PREFIX;
 use crate::random::Random;
 use crate::scenario::RETAINED_PREFIX;
 
-/// Quiet behind the SUBACK after which no more is expected.
+/// The silence after SUBACK that marks the end of the retained messages.
 const QUIET: Duration = Duration::from_millis(500);
 
-/// How long a SUBACK may take: a broker that has just come is waited for by those whose clients
-/// subscribe.
+/// The SUBACK timeout. A SUBACK may have to wait for a broker that has just joined.
 const SUBACK_MAX: Duration = Duration::from_secs(2);
 
-/// Reads what a node has retained; false when it doesn't let the client in, or not subscribe.
+/// Reads a node's retained messages. Returns false if connecting or subscribing fails.
 pub(crate) async fn read_retained(
     cluster: &Cluster,
     node: &Node,

@@ -12,7 +12,7 @@ use crate::event::{Client, Event};
 use crate::random::Random;
 use crate::scenario::RETAINED_PREFIX;
 
-/// Comes and goes for as long as it is polled.
+/// Connects and disconnects repeatedly until cancelled.
 pub(crate) async fn watch(cluster: Cluster, client: Client, mut random: Random, numbers: Numbers) {
     let identity = Identity { client, expiry_seconds: None };
     loop {

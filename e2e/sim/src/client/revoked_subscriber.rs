@@ -15,7 +15,7 @@ use crate::event::Event;
 use crate::policy::{SLEEPER, SLEEPER_PREFIX};
 use crate::random::Random;
 
-/// Subscribes once, stays away for a while, and from then on takes whatever comes.
+/// Subscribes once, stays offline for a while, and then receives all deliveries.
 pub(crate) async fn oversleep(cluster: Cluster, mut random: Random, numbers: Numbers) {
     let identity = Identity { client: Arc::from(SLEEPER), expiry_seconds: Some(FOREVER_SECONDS) };
     let mut away =

@@ -20,7 +20,7 @@ use crate::schemas::{Ledger, PREFIX};
 /// How long a device waits for a PUBACK.
 const PUBACK_MAX: Duration = Duration::from_secs(3);
 
-/// The name of each entry, the start of its topic, and its QoS. The state holds the last one.
+/// Each entry point's name, topic prefix and QoS. The last one goes through the replicated state.
 const ENTRIES: [(&str, &str, QoS); 4] = [
     ("a PUBLISH of QoS 0", "", QoS::AtMostOnce),
     ("a delayed message of QoS 0", "$delayed/1/", QoS::AtMostOnce),
@@ -28,7 +28,7 @@ const ENTRIES: [(&str, &str, QoS); 4] = [
     ("a delayed message of QoS 1", "$delayed/1/", QoS::AtLeastOnce),
 ];
 
-/// Connects with a will, publishes by each entry and vanishes, until the simulation ends.
+/// Repeatedly connects with a will, publishes through each entry point and drops the connection.
 pub(crate) async fn report(
     cluster: Cluster,
     ledger: Ledger,
@@ -78,7 +78,7 @@ async fn use_entries(mut connection: Connection, ledger: &Ledger, random: &mut R
     }
 }
 
-/// Notes everything that arrives on the schemas' topics, for as long as it is polled.
+/// Records all messages on the schemas' topics until cancelled.
 pub(crate) async fn inspect(
     cluster: Cluster,
     ledger: Ledger,

@@ -13,7 +13,7 @@ use crate::environment::{sleep, spawn};
 use crate::event::{Client, Event};
 use crate::random::Random;
 
-/// A member leaves so many of a hundred messages undone. It refuses half of them, and ignores the rest.
+/// The percentage of messages that a group member fails: it rejects half and ignores half.
 const UNDONE_PERCENT: u64 = 4;
 
 pub(crate) struct Replayer {
@@ -36,7 +36,7 @@ impl Replayer {
         Self { cluster, role, identity, reader, random, last_id: None, inbox: Inbox::default() }
     }
 
-    /// Reads from now on, at the broker in this place or at any.
+    /// Starts reading from the broker in slot `only`, or from any broker.
     pub(crate) fn start(self, only: Option<usize>, numbers: &Numbers) {
         self.cluster.history.note(Event::Reads { reader: self.reader.clone() });
         spawn(self.run(only, numbers.clone()));

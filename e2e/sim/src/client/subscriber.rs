@@ -14,24 +14,24 @@ use crate::environment::{elapsed, sleep};
 use crate::event::{Client, Event, ExpectedSession};
 use crate::random::Random;
 
-/// Between two looks of a client that is away for long.
+/// The polling interval during a long offline period.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// At one of so many looks a client whose session expires leaves.
+/// A client with an expiring session disconnects once in this many polls.
 const LEAVE_LOOKS: u64 = 30;
 
-/// So many absences of a hundred are long ones, of a client whose session expires.
+/// The percentage of long offline periods, for a client with an expiring session.
 const LONG_PERCENT: u64 = 30;
 
-/// Who subscribes to what.
+/// A subscriber's workload.
 #[derive(Debug, Clone)]
 pub(crate) struct SubscriberPlan {
     pub(crate) client: Client,
-    /// It subscribes to all that begins with one of these.
+    /// The subscribed topic prefixes.
     pub(crate) prefixes: &'static [&'static str],
     pub(crate) qos: QoS,
-    /// Session Expiry Interval. A client whose session expires leaves often, and stays away for
-    /// shorter or longer than that.
+    /// The Session Expiry Interval. Clients with expiring sessions disconnect often, for periods
+    /// both shorter and longer than this.
     pub(crate) expiry_seconds: u32,
 }
 
@@ -45,7 +45,7 @@ struct Subscriber {
     inbox: Inbox,
 }
 
-/// Takes messages for as long as it is polled.
+/// Receives messages until cancelled.
 pub(crate) async fn subscribe(
     cluster: Cluster,
     plan: SubscriberPlan,
@@ -68,7 +68,7 @@ pub(crate) async fn subscribe(
         let connection =
             Connection::open(&cluster, &identity, &mut subscriber.random, &numbers).await;
         subscriber.run(connection).await;
-        // Some of the messages find it away.
+        // Some messages must arrive while the client is offline.
         subscriber.stay_away().await;
     }
 }
@@ -114,8 +114,8 @@ impl Subscriber {
         self.plan.expiry_seconds < FOREVER_SECONDS
     }
 
-    /// A client that can't be sure of its session subscribes again: another connection of its own,
-    /// whose CONNACK it has not had, may have begun a new one.
+    /// Resubscribes if the session is uncertain: an earlier connection whose CONNACK was lost may
+    /// have started a new one.
     fn come_back(&mut self, session_present: bool) {
         let Some(absence) = self.absence.take().filter(|_| self.expires()) else { return };
         let (client, expiry) = (&self.plan.client, self.plan.expiry_seconds);

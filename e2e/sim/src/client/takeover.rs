@@ -9,7 +9,7 @@ use crate::environment::{elapsed, sleep};
 use crate::event::Client;
 use crate::random::Random;
 
-/// Comes and goes for as long as it is polled.
+/// Connects and disconnects repeatedly until cancelled.
 pub(crate) async fn wander(cluster: Cluster, client: Client, mut random: Random, numbers: Numbers) {
     let identity = Identity { client, expiry_seconds: None };
     loop {

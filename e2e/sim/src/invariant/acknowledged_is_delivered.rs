@@ -6,7 +6,7 @@ use broker_core::types::QoS;
 use super::Invariant;
 use crate::oracle::Oracle;
 
-/// Remembers nothing: the oracle does.
+/// Stateless: uses the oracle.
 #[derive(Debug)]
 pub(super) struct AcknowledgedIsDelivered;
 

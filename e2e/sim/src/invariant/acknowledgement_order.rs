@@ -8,7 +8,7 @@ use broker_core::types::QoS;
 use super::Invariant;
 use crate::event::{Client, Event, MessageId};
 
-/// What each client has sent and not heard of. What is sent again is sent in the same order.
+/// Tracks each client's unacknowledged messages. Retransmissions keep their order.
 #[derive(Debug, Default)]
 pub(super) struct AcknowledgementOrder {
     open: BTreeMap<(Client, bool), VecDeque<MessageId>>,

@@ -8,7 +8,7 @@ use crate::event::{Event, MessageId};
 
 #[derive(Debug, Default)]
 pub(super) struct AclRemoval {
-    /// What was sent since the removal; `None` before it.
+    /// Messages sent since the removal; `None` before it.
     later: Option<BTreeSet<MessageId>>,
 }
 

@@ -7,7 +7,7 @@ use super::Invariant;
 use crate::event::{Event, MessageId};
 use crate::policy::{DENIED_PREFIX, REVOKED_PREFIX, may_receive};
 
-/// What was sent while it was denied.
+/// Tracks the messages sent while publishing was denied.
 #[derive(Debug, Default)]
 pub(super) struct DeniedIsNotDelivered {
     is_revoked: bool,
@@ -25,7 +25,7 @@ impl Invariant for DeniedIsNotDelivered {
             Event::Revoked => self.is_revoked = true,
             Event::Granting => {
                 self.is_revoked = false;
-                // What was not answered may be sent again when it is allowed.
+                // Unacknowledged messages may be resent once publishing is allowed.
                 let refused = &self.refused;
                 self.denied.retain(|message| {
                     message.topic.starts_with(DENIED_PREFIX) || refused.contains(message)

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::event::Event;
 
-/// Remembers nothing: the clients know what they had.
+/// Stateless: clients report lost sessions.
 #[derive(Debug)]
 pub(super) struct DurableSessionStays;
 

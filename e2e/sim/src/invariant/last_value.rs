@@ -15,26 +15,26 @@ use crate::network::Network;
 use crate::oracle::Oracle;
 use crate::scenario::RETAINED_PREFIX;
 
-/// How long a value may take to a subscriber: from its acknowledgement, or from the SUBSCRIBE.
+/// The delivery deadline, from the value's acknowledgement or from the SUBSCRIBE.
 const WAY: Duration = Duration::from_secs(2);
 
-/// How long the subscriber's broker must have been well before.
+/// How long the subscriber's broker must have been healthy.
 const WELL: Duration = Duration::from_secs(5);
 
 /// A client that watches all topics.
 struct Watcher {
     node: NodeId,
     since: Duration,
-    /// The value that came last, by topic.
+    /// The last value received, by topic.
     last: BTreeMap<Arc<str>, u64>,
 }
 
-/// Who watches, and what the topics are known to hold.
+/// Tracks the watchers and the acknowledged retained values.
 pub(super) struct LastValue {
     network: Network,
     tally: Tally,
     watchers: BTreeMap<Client, Watcher>,
-    /// When each node became a member; `None`: it is none any more.
+    /// When each node joined; `None` if it has left.
     members: BTreeMap<NodeId, Option<Duration>>,
     /// The latest acknowledged value of each topic, and when it was acknowledged.
     values: BTreeMap<Arc<str>, (u64, Duration)>,
@@ -51,14 +51,14 @@ impl LastValue {
         }
     }
 
-    /// Whether the subscriber's broker knew the cluster's state when it came, and does so still.
+    /// Whether the watcher's broker has been up to date since it subscribed.
     fn is_up_to_date(&self, watcher: &Watcher) -> bool {
         let joined = self.members.get(&watcher.node).copied().unwrap_or(Some(Duration::ZERO));
         joined.is_some_and(|joined| watcher.since >= joined + WELL)
             && self.network.is_well(watcher.node, WAY + WELL)
     }
 
-    /// A value is about to change, or a watcher to leave: what it was is to have come by now.
+    /// Checks that the current value has arrived, before it changes or the watcher leaves.
     fn look(&self, watcher: &Watcher, topic: &Arc<str>) -> Result<(), String> {
         let Some((seq, acknowledged)) = self.values.get(topic) else { return Ok(()) };
         let due = watcher.since.max(*acknowledged) + WAY;

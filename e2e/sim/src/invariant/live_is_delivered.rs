@@ -13,14 +13,14 @@ use crate::event::{Client, Event, MessageId};
 use crate::network::Network;
 use crate::oracle::Oracle;
 
-/// How long a message may take from its acknowledgement on.
+/// The delivery deadline after acknowledgement.
 const WAY: Duration = Duration::from_secs(2);
 
-/// How long both brokers must have been well before it was sent: links that have come up have told
-/// all interest by then.
+/// How long both brokers must have been healthy before the publish, so that new links have
+/// exchanged all subscription interest.
 const WELL: Duration = Duration::from_secs(3);
 
-/// A client that listens.
+/// A connected subscriber.
 #[derive(Debug)]
 struct Listener {
     node: NodeId,
@@ -29,7 +29,7 @@ struct Listener {
     received: BTreeSet<MessageId>,
 }
 
-/// A message that is to have come by then.
+/// An expected delivery and its deadline.
 #[derive(Debug)]
 struct Due {
     at: Duration,
@@ -39,14 +39,14 @@ struct Due {
     message: MessageId,
 }
 
-/// Who listens, and what is due.
+/// Tracks connected subscribers and their expected deliveries.
 pub(super) struct LiveIsDelivered {
     network: Network,
     tally: Tally,
     /// Where each client is connected.
     nodes: BTreeMap<Client, NodeId>,
     listeners: BTreeMap<Client, Listener>,
-    /// When each message was sent, and where; those that are sent again are left out.
+    /// The time and node of each publish, excluding retransmitted messages.
     sent: BTreeMap<MessageId, (Duration, NodeId)>,
     due: Vec<Due>,
 }
@@ -78,7 +78,7 @@ impl LiveIsDelivered {
         }
     }
 
-    /// Looks at what should have come by now.
+    /// Checks the deliveries whose deadlines have passed.
     fn look(&mut self) -> Result<(), String> {
         let now = elapsed();
         for due in self.due.extract_if(.., |due| due.at <= now) {

@@ -22,36 +22,36 @@ use crate::event::Event;
 use crate::network::Network;
 use crate::oracle::Oracle;
 
-/// Something that must hold.
+/// A property that is checked against the simulation history.
 pub(crate) trait Invariant: Send {
-    /// The file's name, for the message.
+    /// The module name, used in violation reports.
     fn name(&self) -> &'static str;
 
-    /// Looks at what has just happened.
+    /// Checks an event.
     ///
     /// # Errors
-    /// It may not happen: why.
+    /// The event violates the invariant.
     fn observe(&mut self, event: &Event) -> Result<(), String> {
         let _ = event;
         Ok(())
     }
 
-    /// What is missing but may still be on its way. The cluster is not at rest before it has come.
+    /// Describes outstanding deliveries. The cluster is not quiescent until they arrive.
     fn awaited(&self) -> Option<String> {
         None
     }
 
-    /// Looks at the whole, when the cluster has healed and is quiet.
+    /// Runs the final check, once the cluster is healed and quiescent.
     ///
     /// # Errors
-    /// Something is missing.
+    /// An expected event is missing.
     fn end(&mut self, oracle: &Oracle) -> Result<(), String> {
         let _ = oracle;
         Ok(())
     }
 }
 
-/// All of them.
+/// Creates all invariants.
 pub(crate) fn all(network: &Network, tally: &Tally) -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(one_leader::OneLeader::default()),

@@ -11,11 +11,11 @@ use crate::event::{Client, Event};
 use crate::network::Network;
 use crate::oracle::Oracle;
 
-/// How long both nodes must have been well for two holders to be a fault: longer than a new arbiter
-/// takes to hear of all holders, and to have older ones closed.
+/// How long both nodes must have been healthy for two owners to be a violation: longer than a new
+/// arbiter needs to collect all claims and close the older connections.
 const WELL: Duration = Duration::from_secs(5);
 
-/// Who holds what.
+/// Tracks the owners of each client ID.
 pub(super) struct OneConnection {
     network: Network,
     holders: BTreeMap<Client, BTreeMap<(NodeId, u8), Claim>>,

@@ -7,7 +7,7 @@ use broker_core::types::NodeId;
 use super::Invariant;
 use crate::event::Event;
 
-/// Who leads in which term.
+/// Tracks the leader of each term.
 #[derive(Debug, Default)]
 pub(super) struct OneLeader {
     leaders: BTreeMap<u64, NodeId>,

@@ -21,22 +21,22 @@ struct Seen {
     all: BTreeSet<u64>,
 }
 
-/// What has come of each topic.
+/// Tracks the messages received on each topic.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     seen: BTreeMap<(Client, Arc<str>), Seen>,
-    /// What each client waits for an answer to; true: it has heard of a refusal since.
+    /// Each client's unacknowledged messages; true if the client has since seen a rejection.
     open: BTreeMap<Client, BTreeMap<MessageId, bool>>,
-    /// Sent again where the first may have been refused.
+    /// Retransmitted messages whose first copy may have been rejected.
     perhaps_refused: BTreeSet<MessageId>,
-    /// What was not acknowledged yet when a session had its SUBACK.
+    /// Messages that were unacknowledged when a session received its SUBACK.
     before_suback: BTreeSet<(Client, MessageId)>,
-    /// Who has had a SUBACK, and for what.
+    /// Confirmed subscriptions, by client and prefix.
     subscribed: BTreeSet<(Client, &'static str)>,
 }
 
 impl Order {
-    /// Learns which messages that are sent again may be new ones.
+    /// Tracks which retransmissions may count as new messages.
     fn note_answers(&mut self, event: &Event) {
         match event {
             Event::Sent { client, message, .. } => {

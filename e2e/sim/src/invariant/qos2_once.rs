@@ -9,7 +9,7 @@ use super::Invariant;
 use crate::event::{Client, Event, MessageId};
 use crate::oracle::Oracle;
 
-/// What has come where.
+/// Tracks the QoS 2 deliveries to each client.
 #[derive(Debug, Default)]
 pub(super) struct Qos2Once {
     received: BTreeSet<(Client, MessageId)>,

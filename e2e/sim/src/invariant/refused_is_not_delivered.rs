@@ -7,13 +7,13 @@ use crate::counters::{Count, Tally};
 use crate::event::{Event, MessageId};
 use crate::schemas::{CHANGING, STEADY, STEADY_DIVISOR};
 
-/// What came while a schema was against it.
+/// Tracks the messages that an active schema must reject.
 #[derive(Debug)]
 pub(super) struct RefusedIsNotDelivered {
     tally: Tally,
-    /// Of the changing schema, while every serving broker enforces it.
+    /// The changing schema's divisor, while every serving broker enforces it.
     divisor: Option<u64>,
-    /// With the entry of each.
+    /// Invalid messages and their entry points.
     refused: BTreeMap<MessageId, &'static str>,
 }
 
@@ -33,7 +33,7 @@ impl Invariant for RefusedIsNotDelivered {
             Event::SchemaEnforced { divisor } => self.divisor = *divisor,
             Event::SchemaChanging => {
                 self.divisor = None;
-                // A message that is still under way may be judged after the change.
+                // An in-flight message may be validated after the change.
                 self.refused.retain(|message, _| &*message.topic != CHANGING);
             }
             Event::Offered { entry, message } => {

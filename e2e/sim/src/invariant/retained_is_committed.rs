@@ -8,7 +8,7 @@ use super::Invariant;
 use crate::oracle::Oracle;
 use crate::scenario::RETAINED_PREFIX;
 
-/// Remembers nothing: the oracle does.
+/// Stateless: uses the oracle.
 #[derive(Debug)]
 pub(super) struct RetainedIsCommitted;
 

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::event::{Event, ExpectedSession};
 
-/// Remembers nothing: the clients know how long they were away.
+/// Stateless: clients report their offline time.
 #[derive(Debug)]
 pub(super) struct SessionExpiry;
 

@@ -13,7 +13,7 @@ use crate::streams::PREFIXES;
 
 pub(super) struct Streams {
     tally: Tally,
-    /// From the first reader on, which begins before any publisher.
+    /// Created with the first reader, which starts before any publisher.
     replays: Option<StreamChecker>,
     qos2: BTreeSet<MessageId>,
 }

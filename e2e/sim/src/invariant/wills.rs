@@ -9,7 +9,7 @@ use crate::counters::{Count, Tally};
 use crate::event::{Client, Event, MessageId};
 use crate::oracle::Oracle;
 
-/// What subscribers have seen of devices. Wills have odd numbers.
+/// Tracks the announcements and wills that subscribers receive. Wills have odd numbers.
 pub(super) struct Wills {
     tally: Tally,
     owed: BTreeSet<MessageId>,
@@ -32,7 +32,7 @@ impl Invariant for Wills {
     fn observe(&mut self, event: &Event) -> Result<(), String> {
         match event {
             Event::WillOwed { message } => _ = self.owed.insert(message.clone()),
-            // Its session sends again what was not acknowledged.
+            // A resumed session resends unacknowledged messages.
             Event::Connected { client, .. } => _ = self.newest.remove(client),
             Event::Presence { client, is_durable, message } => {
                 let topics = self.newest.entry(client.clone()).or_default();

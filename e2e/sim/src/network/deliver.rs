@@ -13,7 +13,7 @@ use super::{DELAY, Network, State};
 use crate::counters::Count;
 use crate::environment::{elapsed, now, spawn};
 
-/// Takes answers to the link that their requests came on.
+/// Routes responses to the link that carried their requests.
 struct Answers {
     network: Network,
     serial: u64,
@@ -27,7 +27,7 @@ impl ResponseSink for Answers {
 }
 
 impl State {
-    /// A frame has come through to a node.
+    /// Records a frame's arrival at a node.
     fn note_arrival(&mut self, node: NodeId, serial: u64, number: u64, frame: &Frame) {
         let latest = self.arrived.entry(node).or_default();
         if number < *latest {
@@ -84,7 +84,7 @@ impl Network {
         true
     }
 
-    /// A frame has come through, unless the direction is blocked.
+    /// Delivers a frame, unless the direction is blocked.
     fn arrive(&self, serial: u64, from: End, frame: Frame, number: u64) {
         let frame = self.with(|state| {
             let link = state.links.get_mut(&serial)?;
@@ -112,7 +112,7 @@ impl Network {
                     link.is_open(from.other()).then(|| link.calls.remove(&call))?
                 });
                 if let Some(waiting) = waiting {
-                    // Who asked may have given up.
+                    // The caller may have cancelled the request.
                     drop(waiting.send(answer));
                 }
             }
@@ -135,7 +135,7 @@ impl Network {
         }
     }
 
-    /// Sends on what partitions that are over have held up.
+    /// Delivers the frames delayed by partitions that have healed.
     pub(super) fn release(&self) {
         let released = self.with(|state| {
             let mut released = Vec::new();
@@ -154,7 +154,7 @@ impl Network {
         }
     }
 
-    /// One end closes; the other one hears of it, or finds out by silence.
+    /// Closes one end. The other end is notified or times out.
     pub(super) fn close(&self, serial: u64, end: End) {
         let closed = self.with(|state| {
             let link = state.links.get_mut(&serial)?;
@@ -196,7 +196,7 @@ impl Network {
         name.unwrap_or_default()
     }
 
-    /// Tells a node of a link.
+    /// Sends a link event to a node.
     pub(super) fn tell(&self, node: NodeId, event: &LinkEvent) {
         let handlers: Vec<Arc<dyn PeerHandler>> = self.with(|state| {
             let port = state.nodes.get(&node).filter(|port| !port.life.is_over());

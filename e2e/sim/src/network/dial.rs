@@ -10,18 +10,17 @@ use super::{DELAY_TROUBLE_MILLIS, Network, State};
 use crate::counters::Count;
 use crate::environment::{elapsed, sleep};
 
-/// How often the links are looked after.
+/// The link maintenance interval.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Looks at which a link is silent before it is given up: a little above two seconds, as in the
-/// product.
+/// Silent ticks before a link times out: just over two seconds, as in the real broker.
 const SILENT_LOOKS_MAX: u32 = 45;
 
-/// A node that could be dialled is, at a look, with this probability in percent.
+/// The chance per tick of dialling a reachable node.
 const DIAL_PERCENT: u64 = 30;
 
 impl Network {
-    /// Dials, gives up what is silent, and notes who is in trouble.
+    /// Dials peers, closes silent links, and records unhealthy nodes.
     pub(super) async fn tend(self) {
         loop {
             sleep(LOOK).await;
@@ -70,7 +69,7 @@ impl State {
         silent
     }
 
-    /// Who dials whom now.
+    /// The (dialler, acceptor) pairs to connect on this tick.
     fn dials(&mut self) -> Vec<(NodeId, NodeId)> {
         let mut dials = Vec::new();
         for (dialler, acceptor) in self.pairs() {
@@ -86,7 +85,7 @@ impl State {
         dials
     }
 
-    /// Nodes that run, two and two, each way.
+    /// All ordered pairs of running nodes.
     fn pairs(&self) -> Vec<(NodeId, NodeId)> {
         let open = |node: &NodeId| self.nodes.get(node).is_some_and(|port| port.is_open);
         let nodes: Vec<NodeId> = self.nodes.keys().copied().filter(open).collect();

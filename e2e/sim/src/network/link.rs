@@ -7,12 +7,11 @@ use bytes::Bytes;
 use openraft_rt_sim::SimInstant;
 use tokio::sync::oneshot;
 
-/// An end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The node that dialled: it asks.
+    /// The node that dialled, and sends requests.
     Dialler,
-    /// The node that accepted: it answers.
+    /// The node that accepted, and sends responses.
     Acceptor,
 }
 
@@ -25,12 +24,12 @@ impl End {
     }
 }
 
-/// What travels.
+/// A frame on a peer link.
 #[derive(Debug, Clone)]
 pub(super) enum Frame {
-    /// Of a kind; with the call's number, or 0 where no answer is waited for.
+    /// A request with its call ID, or 0 if no response is expected.
     Message { kind: u8, call: u64, body: Bytes },
-    /// To a call.
+    /// The response to a call.
     Answer { call: u64, answer: Result<Bytes, String> },
 }
 
@@ -38,9 +37,9 @@ pub(super) type Answer = Result<Bytes, String>;
 
 #[derive(Debug, Default)]
 pub(super) struct Lane {
-    /// When the last frame arrives that is on its way: none overtakes another.
+    /// The arrival time of the last frame in flight, which keeps frames in order.
     pub(super) last: Option<SimInstant>,
-    /// Frames that a partition holds up.
+    /// Frames delayed by a partition.
     pub(super) held: VecDeque<Frame>,
 }
 
@@ -50,12 +49,12 @@ pub(super) struct Link {
     pub(super) acceptor: NodeId,
     pub(super) is_dialler_open: bool,
     pub(super) is_acceptor_open: bool,
-    /// By the end that sends.
+    /// One lane per sending end.
     pub(super) from_dialler: Lane,
     pub(super) from_acceptor: Lane,
     pub(super) calls: BTreeMap<u64, oneshot::Sender<Answer>>,
     pub(super) last_call: u64,
-    /// Looks in a row at which a direction was blocked.
+    /// Consecutive ticks on which a direction was blocked.
     pub(super) silent_looks: u32,
 }
 
@@ -95,7 +94,7 @@ impl Link {
         }
     }
 
-    /// The end takes and sends nothing more; its calls fail.
+    /// Closes one end, and fails its pending calls.
     pub(super) fn shut(&mut self, end: End) {
         match end {
             End::Dialler => {
@@ -106,7 +105,7 @@ impl Link {
         }
     }
 
-    /// The lane of what this end sends.
+    /// This end's outgoing lane.
     pub(super) const fn lane(&mut self, from: End) -> &mut Lane {
         match from {
             End::Dialler => &mut self.from_dialler,
@@ -114,7 +113,7 @@ impl Link {
         }
     }
 
-    /// The direction of what this end sends.
+    /// The sender and receiver of this end's frames.
     pub(super) const fn direction(&self, from: End) -> (NodeId, NodeId) {
         (self.node(from), self.node(from.other()))
     }

@@ -12,8 +12,7 @@ use super::Network;
 use super::link::{Answer, End, Frame};
 use crate::process_state::ProcessState;
 
-/// The links of one process of a node. A clone has the same ones; when the process is over it has
-/// none.
+/// A shared handle to one process's links. They close when the process exits.
 #[derive(Clone)]
 pub(crate) struct SimLinks {
     pub(super) network: Network,
@@ -116,7 +115,7 @@ impl PeerLinks for SimLinks {
 }
 
 impl SimLinks {
-    /// The nodes at the other ends of open links of which this node has such an end, sorted.
+    /// The sorted peers of the open links on which this node is the `own` end.
     fn linked(&self, own: End) -> Vec<NodeId> {
         if self.life.is_over() {
             return Vec::new();

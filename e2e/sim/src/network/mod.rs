@@ -25,15 +25,15 @@ use crate::random::Random;
 use link::Link;
 pub(crate) use links::SimLinks;
 
-/// Time of a frame on its way in milliseconds, from and below.
+/// The half-open range of frame latency, in milliseconds.
 const DELAY: (u64, u64) = (1, 12);
 
-/// Delay from which a link counts as troubled.
+/// The latency at which a link counts as unhealthy.
 const DELAY_TROUBLE_MILLIS: u64 = 100;
 
 type Handlers = Vec<(RangeInclusive<u8>, Arc<dyn PeerHandler>)>;
 
-/// The network. A clone is the same one.
+/// A shared handle to the simulated network.
 #[derive(Clone)]
 pub(crate) struct Network(Arc<Mutex<State>>);
 
@@ -42,14 +42,14 @@ struct State {
     nodes: BTreeMap<NodeId, Port>,
     links: BTreeMap<u64, Link>,
     last_link: u64,
-    /// Directions in which nothing gets through.
+    /// Partitioned directions.
     blocked: BTreeSet<(NodeId, NodeId)>,
-    /// Milliseconds that frames take longer in this direction, at most.
+    /// The maximum added latency per direction, in milliseconds.
     slow: BTreeMap<(NodeId, NodeId), u64>,
-    /// When a node was last not linked, both ways and swiftly, with every other one that runs.
+    /// When each node last lacked a fast two-way link to a running peer.
     troubled: BTreeMap<NodeId, Duration>,
     tally: Tally,
-    /// Of all that has arrived.
+    /// A hash of all delivered frames.
     digest: Digest,
     /// Frames sent so far; each has its number.
     sent: u64,
@@ -57,7 +57,7 @@ struct State {
     arrived: BTreeMap<NodeId, u64>,
 }
 
-/// A node's place in the network.
+/// A node's network endpoint.
 struct Port {
     life: ProcessState,
     name: Arc<str>,
@@ -89,7 +89,7 @@ impl Network {
         act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A place for a process of a node; it has no links before [`Network::open`].
+    /// Registers a node's process. It has no links until [`Network::open`].
     pub(crate) fn join(&self, node: NodeId, name: &str, life: &ProcessState) -> SimLinks {
         let name: Arc<str> = name.into();
         self.with(|state| {
@@ -110,7 +110,7 @@ impl Network {
         });
     }
 
-    /// The node's process ends. Its peers are told, as by its kernel, or find out by silence.
+    /// Removes an exited process. Its peers are either notified, as by the kernel, or time out.
     pub(crate) fn leave(&self, node: NodeId, are_peers_told: bool) {
         let ends = self.with(|state| {
             state.nodes.remove(&node);
@@ -136,12 +136,12 @@ impl Network {
         }
     }
 
-    /// Lets nothing through from one node to another.
+    /// Blocks traffic from one node to another.
     pub(crate) fn block(&self, from: NodeId, to: NodeId) {
         self.with(|state| state.blocked.insert((from, to)));
     }
 
-    /// Makes frames take up to so many milliseconds longer.
+    /// Adds up to `millis` of latency.
     pub(crate) fn slow(&self, from: NodeId, to: NodeId, millis: u64) {
         self.with(|state| state.slow.insert((from, to), millis));
     }
@@ -155,7 +155,7 @@ impl Network {
         self.release();
     }
 
-    /// Ends what was done in these directions.
+    /// Removes partitions and delays in these directions.
     pub(crate) fn repair(&self, directions: &[(NodeId, NodeId)]) {
         self.with(|state| {
             for direction in directions {
@@ -166,13 +166,12 @@ impl Network {
         self.release();
     }
 
-    /// A hash over all that has arrived, with the time at which it has.
+    /// A hash of all delivered frames and their arrival times.
     pub(crate) fn digest(&self) -> Digest {
         self.with(|state| state.digest)
     }
 
-    /// Whether the node has been linked with every other one that runs, both ways and swiftly, for
-    /// so long.
+    /// Whether the node has had fast two-way links to all running peers for `time`.
     pub(crate) fn is_well(&self, node: NodeId, time: Duration) -> bool {
         let last = self.with(|state| state.troubled.get(&node).copied()).unwrap_or_default();
         elapsed().saturating_sub(last) >= time

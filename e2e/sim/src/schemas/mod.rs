@@ -29,10 +29,10 @@ use crate::policy::commit;
 use crate::random::Random;
 use validation::Schema;
 
-/// Begins the three topics below.
+/// The common prefix of the three topics below.
 pub(crate) const PREFIX: &str = "checked/";
 
-/// The topic of the schema that stays.
+/// The permanent schema's topic.
 pub(crate) const STEADY: &str = "checked/steady";
 
 /// That schema diverts the multiples of this number.
@@ -40,13 +40,13 @@ pub(crate) const STEADY_DIVISOR: u64 = 2;
 
 const DIVERTED: &str = "checked/diverted";
 
-/// The topic of the other schema.
+/// The changing schema's topic.
 pub(crate) const CHANGING: &str = "checked/changing";
 
 /// How long the cluster may take for its feature level, for a SUBACK, and for the last messages.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Numbers the messages, and knows which of them must still arrive. A clone is the same one.
+/// A shared handle that numbers messages and tracks outstanding deliveries.
 #[derive(Clone)]
 pub(crate) struct Ledger {
     history: History,
@@ -66,7 +66,7 @@ impl Ledger {
         act(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A new message for either schema, which is about to take this entry.
+    /// Creates a message for either schema, to be published through this entry point.
     pub(crate) fn offer(&self, entry: &'static str, random: &mut Random) -> MessageId {
         let seq = self.with(|state| {
             state.last += 1 + random.below(2);
@@ -78,7 +78,7 @@ impl Ledger {
         message
     }
 
-    /// The cluster has taken a message. Nothing refuses one for the steady schema later.
+    /// Records an acknowledgement. A message for the permanent schema must then be delivered.
     pub(crate) fn acknowledged(&self, message: &MessageId) {
         if &*message.topic == STEADY {
             self.with(|state| state.promised.insert(message.seq));
@@ -94,8 +94,8 @@ impl Ledger {
         self.history.note(Event::Arrived { message });
     }
 
-    /// Waits until all acknowledged messages have arrived, diverted or not, and none waits for a verdict.
-    /// Gives what is missing when the time is up.
+    /// Waits until all acknowledged messages have arrived, diverted or not, and none awaits
+    /// validation. On timeout, returns the unmet condition.
     pub(crate) async fn rest(&self, cluster: &Cluster) -> Option<String> {
         let missing = || {
             let lost = self.with(|state| state.promised.difference(&state.arrived).next().copied());
@@ -109,7 +109,7 @@ impl Ledger {
     }
 }
 
-/// The way of a process's rules and bridges into the cluster.
+/// The entry point through which a node's rules and bridges publish.
 pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
     let policy = node.meta.policy();
     let gates = Arc::new(move || {

@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Schema {
     pub(crate) name: String,
     pub(crate) topics: Vec<String>,
-    /// Multiples of it fail.
+    /// Multiples of this number are invalid.
     pub(crate) divisor: u64,
-    /// Where they go; `None` refuses them.
+    /// The topic for invalid messages; `None` rejects them.
     pub(crate) diversion: Option<String>,
 }
 
@@ -40,7 +40,7 @@ impl Kind for Schema {
 #[derive(Debug)]
 struct Schemas(Vec<Schema>);
 
-/// The gate of a policy's records; `None` without schemas.
+/// Builds the validator for a policy's schemas; `None` without schemas.
 pub(crate) fn gate_of(policy: &Policy) -> Option<Box<dyn Gate>> {
     let records = policy.records().of_kind(RecordKey::of::<Schema>(""));
     let schemas = records.filter_map(|record| match record {

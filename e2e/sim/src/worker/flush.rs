@@ -17,7 +17,7 @@ use crate::event::Event;
 use crate::random::Random;
 
 impl Worker {
-    /// Carries out what the engine asks for, and writes what it has to say.
+    /// Executes the engine's effects, and flushes its output.
     pub(super) fn end_pass(&mut self) {
         let (mut effects, mut touched) = (Vec::new(), Vec::new());
         loop {
@@ -51,7 +51,7 @@ impl Worker {
             let length = output.len();
             spawn(async move {
                 sleep_until(at).await;
-                // A client that has gone misses nothing.
+                // The client may have disconnected.
                 drop(bytes.try_send(output));
             });
             self.engine.output_written(now, id, length);
@@ -73,9 +73,9 @@ impl Worker {
             Effect::Authenticate { connection, request } => {
                 self.engine.authenticated(now, connection, authenticate(&request));
             }
-            // No client of the simulation begins one.
+            // Simulated clients don't use enhanced authentication.
             Effect::BeginExchange { .. } | Effect::ContinueExchange { .. } => {}
-            // For the log of a process.
+            // The real broker only logs these.
             Effect::Ask { .. }
             | Effect::Dropping { .. }
             | Effect::ReaderTrouble { .. }
@@ -142,7 +142,7 @@ impl Worker {
                     None => self.tell_hub(ToHub::Forward { destination, batch }),
                     Some(other) => {
                         if let Some(other) = self.parts.workers.get(usize::from(other.0)) {
-                            // A worker that has ended has ended with the process.
+                            // A worker stops only with its process.
                             drop(other.inbox.try_send(ToWorker::DeliverLocal { batch }));
                         }
                     }
@@ -151,7 +151,7 @@ impl Worker {
         }
     }
 
-    /// Notes whose sessions are here.
+    /// Records which sessions this worker owns.
     fn note_held(&mut self) {
         let held: BTreeMap<ClientId, Claim> =
             self.engine.claims().map(|(client, claim)| (client.clone(), claim)).collect();
@@ -173,12 +173,12 @@ impl Worker {
     }
 }
 
-/// When bytes arrive that leave now.
+/// The arrival time of bytes sent now.
 fn now_after(random: &mut Random) -> SimInstant {
     now() + random.millis(1, 10)
 }
 
-/// The simulated listener believes who clients say they are.
+/// Accepts the identity that the client claims.
 fn authenticate(request: &AuthRequest) -> AuthOutcome {
     let username = request.username.as_deref();
     let client_id = request.client_id.as_str();

@@ -24,22 +24,22 @@ use crate::process_state::ProcessState;
 use crate::random::Random;
 use crate::schemas::gate_of;
 
-/// Clients that a fenced or drained worker sends away at a time.
+/// Clients that a fenced or draining worker disconnects per batch.
 const DRAINED_AT_ONCE: usize = 4;
 
-/// Between two such times.
+/// The interval between those batches.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// In one of so many passes a worker is held up, as by a long list or a busy machine.
+/// A worker stalls once in this many iterations, as under heavy work or on a busy machine.
 const STALL_PASSES: u64 = 300;
 
-/// For how long, at most.
+/// The longest stall.
 const STALL_MILLIS_MAX: u64 = 500;
 
 /// Longest sleep of a worker that has nothing to do.
 const IDLE: Duration = Duration::from_secs(3600);
 
-/// More than the clients ever delay.
+/// Limits that the clients never reach.
 const DELAYED: DelayedLimits = DelayedLimits {
     messages_max: 1_000,
     bytes_max: 1 << 20,
@@ -47,18 +47,18 @@ const DELAYED: DelayedLimits = DelayedLimits {
     kept: DelayLimits { messages_max: 1_000, bytes_max: 1 << 20 },
 };
 
-/// From a client, by the number that it has given its connection.
+/// Input from a client, with its connection number.
 #[derive(Debug)]
 pub(crate) enum FromClient {
-    /// A connection; its bytes go there.
+    /// A new connection, with the channel for its output.
     Open { connection: u64, bytes: mpsc::Sender<Bytes> },
-    /// Bytes.
+    /// Data from the client.
     Bytes { connection: u64, bytes: Bytes },
-    /// The client has closed it.
+    /// The client closed the connection.
     Close { connection: u64 },
 }
 
-/// What a worker is made of.
+/// A worker's dependencies.
 pub(crate) struct WorkerParts {
     pub(crate) node: NodeId,
     pub(crate) worker: WorkerId,
@@ -69,7 +69,7 @@ pub(crate) struct WorkerParts {
     pub(crate) policy: Arc<Policy>,
     pub(crate) retained: Arc<dyn RetainedSource>,
     pub(crate) sessions: Arc<ReplicatedState>,
-    /// Whether the clients' sessions stay in the engine.
+    /// Whether sessions are in-memory instead of durable.
     pub(crate) is_in_memory: bool,
     pub(crate) hub: mpsc::Sender<ToHub>,
     pub(crate) workers: Arc<[WorkerHandle]>,
@@ -78,10 +78,10 @@ pub(crate) struct WorkerParts {
 }
 
 struct Socket {
-    /// The client's number for it.
+    /// The client's connection number.
     number: u64,
     bytes: mpsc::Sender<Bytes>,
-    /// When the last bytes arrive that are on their way.
+    /// The arrival time of the last bytes in flight.
     last: Option<SimInstant>,
     is_paused: bool,
     /// Bytes that came meanwhile.
@@ -94,10 +94,10 @@ struct Worker {
     engine: Engine,
     sockets: BTreeMap<ConnectionId, Socket>,
     by_number: BTreeMap<u64, ConnectionId>,
-    /// When clients are sent away next, while they are.
+    /// The time of the next batch of disconnects, while draining.
     drains_at: Option<SimInstant>,
     held: BTreeMap<ClientId, Claim>,
-    /// The latest update of the routing tables that the hub is to hear of.
+    /// The latest routing table update to confirm to the hub.
     applied: Option<InterestUpdateId>,
 }
 
@@ -141,7 +141,7 @@ impl Worker {
                 self.parts.history.count(Count::WorkersStalled);
                 sleep(self.parts.random.millis(20, STALL_MILLIS_MAX)).await;
             }
-            // A message of a client that came while the hub's waits may have its turn first.
+            // A client's message may overtake a pending hub message.
             if self.parts.random.percent(50)
                 && let Ok(message) = self.parts.clients.try_recv()
             {
@@ -169,7 +169,7 @@ impl Worker {
         }
     }
 
-    /// How long nothing is due.
+    /// The time until the next deadline.
     fn due(&self) -> Duration {
         let millis = |due: Millis| Duration::from_millis(due.0.saturating_sub(self.now().0));
         let due = self.engine.next_timeout().map_or(IDLE, millis).min(IDLE);
@@ -185,7 +185,7 @@ impl Worker {
         }
     }
 
-    /// A message of the hub, or of another worker.
+    /// Handles a message from the hub or another worker.
     fn take(&mut self, message: ToWorker) {
         let now = self.now();
         let worker = self.parts.worker;
@@ -197,7 +197,7 @@ impl Worker {
                     self.parts.history.count(Count::TakenOver);
                 }
                 let session = engine.hand_over(now, &client_id, claim, clean_start);
-                // Who asked may have given up.
+                // The caller may have cancelled the request.
                 drop(reply.send(session));
             }
             ToWorker::InterestUpdate { update, table, changes } => {

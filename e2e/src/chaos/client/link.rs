@@ -8,32 +8,32 @@ use anyhow::{Result, ensure};
 use mqtt_bench::target::Login;
 use mqtt_client::{BlockingConnection, Frame, Options, Packet, ProtocolVersion, Session, request};
 
-/// How long a connection may take to stand.
+/// The connect timeout.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(2);
-/// Silence after which a client asks whether the broker is there.
+/// The client sends PINGREQ after this much silence.
 const PING_AFTER: Duration = Duration::from_secs(1);
-/// Silence after which it gives the connection up.
+/// The client closes the connection after this much silence.
 const SILENT_MAX: Duration = Duration::from_secs(4);
 /// Sessions outlive every fault.
 const SESSION_SECONDS: u32 = 86_400;
 /// Keep Alive in seconds.
 const KEEP_ALIVE: u16 = 30;
 
-/// A connection that was let in.
+/// An established connection.
 #[derive(Debug)]
 pub(super) struct Link {
     connection: BlockingConnection<TcpStream>,
     heard_at: Instant,
-    /// When the pings were written that wait for their answers.
+    /// The send times of unanswered pings.
     pings: VecDeque<Instant>,
-    /// When the last ping was written that was answered; taken by who wants to know.
+    /// The send time of the last answered ping, until the caller takes it.
     pub(super) answered: Option<Instant>,
-    /// Whether the broker knew the session.
+    /// CONNACK's Session Present flag.
     pub(super) is_session_present: bool,
 }
 
 impl Link {
-    /// Connects to a session that goes on.
+    /// Connects with a persistent session.
     pub(super) fn open(address: SocketAddr, client_id: &str, login: &Login) -> Result<Self> {
         let session = Session::Resumed { seconds: SESSION_SECONDS };
         Self::open_with(address, Options::new(client_id).session(session), login)
@@ -65,7 +65,7 @@ impl Link {
         self.connection.output()
     }
 
-    /// Waits for one packet. Packets behind it are kept.
+    /// Waits for one packet. Later packets stay buffered.
     pub(super) fn answer(&mut self) -> Result<Frame<'_>> {
         self.connection.stream().set_read_timeout(Some(SILENT_MAX))?;
         let frame = self.connection.receive()?;
@@ -73,7 +73,7 @@ impl Link {
         Ok(frame)
     }
 
-    /// Handles what comes within `wait`, and writes the answers; asks whether the broker is there where nothing comes.
+    /// Handles the packets that arrive within `wait`, and writes the responses. Pings when idle.
     pub(super) fn poll(
         &mut self,
         wait: Duration,
@@ -99,7 +99,7 @@ impl Link {
         Ok(())
     }
 
-    /// Asks whether the broker is there.
+    /// Sends PINGREQ.
     pub(super) fn ping(&mut self) -> Result<()> {
         self.output().extend(request::PINGREQ);
         self.connection.flush()?;

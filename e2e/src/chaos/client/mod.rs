@@ -33,26 +33,26 @@ const MEMBERS: u32 = 3;
 const WANDERERS: u32 = 2;
 /// The shared subscription's name.
 const GROUP: &str = "crew";
-/// What everybody subscribes to; the rest of a topic is its flow.
+/// The filter of all subscribers. The last topic level identifies the flow.
 pub(super) const TOPICS: &str = "chaos/#";
-/// A will's topic is this and its device's number.
+/// The will topic prefix, followed by the device number.
 const WILLS: &str = "wills/";
-/// Pause before a broker that can't be reached is tried again.
+/// The delay between connection attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// What the clients of a run share.
+/// The state shared by a run's clients.
 pub(super) struct Shared {
     pub(super) history: History,
     pub(super) addresses: Vec<SocketAddr>,
     pub(super) login: Login,
-    /// Nothing new is published.
+    /// Set when publishers must stop sending new messages.
     pub(super) is_healed: AtomicBool,
-    /// Everybody goes.
+    /// Set when all clients must stop.
     pub(super) stop: AtomicBool,
 }
 
 impl Shared {
-    /// Waits, unless the run comes to its end.
+    /// Sleeps, but returns early if the run stops.
     fn pause(&self, time: Duration) {
         let until = Instant::now() + time;
         while Instant::now() < until && !self.is_stopped() && !self.is_healed() {
@@ -87,10 +87,10 @@ impl Drop for Clients {
 }
 
 impl Clients {
-    /// Starts the subscribers, waits until all are subscribed, then starts the others.
+    /// Starts the subscribers, waits for their SUBACKs, then starts the other clients.
     ///
     /// # Errors
-    /// A subscriber is not subscribed in time, or the system gives no thread.
+    /// A subscription times out, or a thread can't be spawned.
     pub(super) fn start(shared: &Arc<Shared>, seed: u64) -> Result<Self> {
         let mut clients = Self { shared: Arc::clone(shared), threads: Vec::new() };
         let (subscribed, subscriptions) = std::sync::mpsc::sync_channel(16);
@@ -143,13 +143,13 @@ fn purpose(seed: u64, purpose: u32) -> Random {
     Random::new(seed, purpose.into())
 }
 
-/// Who a client is, and where it was.
+/// A client's identity and its last broker.
 struct Identity<'a> {
     shared: &'a Shared,
     random: Random,
     client: String,
     connections: u64,
-    /// Where it was let in last.
+    /// The broker that last accepted the client.
     node: usize,
 }
 
@@ -158,7 +158,7 @@ impl<'a> Identity<'a> {
         Self { shared, random, client, connections: 0, node: 0 }
     }
 
-    /// Connects to any broker, until one lets it in; `None` when it is to go.
+    /// Tries brokers until one accepts the client; `None` if the run stops.
     fn connect(&mut self) -> Option<(Link, u64)> {
         let mut node = self.random.below(self.shared.addresses.len());
         while !self.shared.is_stopped() {

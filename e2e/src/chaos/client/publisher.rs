@@ -13,13 +13,12 @@ use super::{Identity, Shared};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
-/// Messages of one flow on their way at most.
+/// Maximum in-flight messages per flow.
 const WINDOW: usize = 20;
 /// Between two messages of one flow.
 const PACE: Duration = Duration::from_millis(20);
-/// How long a client waits for packets before it looks at the clock.
+/// The read timeout between timer checks.
 const TURN: Duration = Duration::from_millis(5);
-/// Bytes of a payload.
 const PAYLOAD_BYTES: usize = 128;
 
 /// A message. Its flow has one topic and one QoS.
@@ -51,7 +50,7 @@ struct Publisher<'a> {
     outbox: InFlightMessages<Numbered>,
 }
 
-/// A publisher, until all it has sent is answered and nothing new is wanted.
+/// Publishes until the run ends and all messages have a response.
 pub(super) fn run(shared: &Shared, random: Random, number: u32) {
     let identity = Identity::new(shared, random, format!("publisher-{number}"));
     let flows = [QoS::AtLeastOnce, QoS::ExactlyOnce].map(|qos| {
@@ -60,7 +59,7 @@ pub(super) fn run(shared: &Shared, random: Random, number: u32) {
     });
     let mut publisher = Publisher { identity, flows, outbox: InFlightMessages::default() };
     while let Some((mut link, _)) = publisher.identity.connect() {
-        // Whatever breaks the connection, the next one goes on.
+        // After any connection error, reconnect and resume.
         if publisher.serve(&mut link).is_ok() {
             return;
         }

@@ -13,9 +13,9 @@ use super::{Identity, RETRY_PAUSE, Shared};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
-/// How long a client waits for packets before it looks at the clock.
+/// The read timeout between timer checks.
 const TURN: Duration = Duration::from_millis(20);
-/// A member leaves one of so many messages undone and unacknowledged.
+/// A group member ignores one in this many messages, without acknowledging it.
 const IGNORES_ONE_IN: usize = 200;
 
 pub(super) struct Replayer<'a> {
@@ -35,7 +35,7 @@ impl<'a> Replayer<'a> {
         Self { identity, role, is_durable, reader, last_id: None, inbox: Inbox::default() }
     }
 
-    /// Reads until it is to go, at this broker or at any.
+    /// Reads from broker `only`, or from any broker, until the run stops.
     pub(super) fn run(mut self, only: Option<usize>) {
         let shared = self.identity.shared;
         for visit in (0..).take_while(|_| !shared.is_stopped()) {
@@ -51,7 +51,7 @@ impl<'a> Replayer<'a> {
         }
     }
 
-    /// `Ok` when it is time to move, or to go.
+    /// Returns `Ok` when it is time to switch brokers or stop.
     fn visit(&mut self, node: usize) -> Result<()> {
         let shared = self.identity.shared;
         let mut link = if self.is_durable {

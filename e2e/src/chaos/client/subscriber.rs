@@ -13,7 +13,7 @@ use super::{Identity, Shared, TOPICS, WILLS};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
-/// How long a client waits for packets before it looks at the clock.
+/// The read timeout between timer checks.
 const TURN: Duration = Duration::from_millis(20);
 /// The subscriber that also gets the wills.
 const REGISTRAR: &str = "subscriber-0";
@@ -26,7 +26,7 @@ struct Subscriber<'a> {
     inbox: Inbox,
 }
 
-/// A subscriber, until it is to go; tells when it is subscribed.
+/// Runs a subscriber until the run stops, and signals once it has subscribed.
 pub(super) fn run(
     shared: &Shared,
     random: Random,
@@ -48,14 +48,14 @@ pub(super) fn run(
             drop(link);
             shared.pause(subscriber.identity.random.millis(500..5_000));
         } else if may_move {
-            // The old connection stands until the new one does, and nothing more is read from it.
+            // The old connection stays open, unread, until the new one is established.
             next = subscriber.identity.connect().map(|(link, _)| link);
         }
     }
 }
 
 impl Subscriber<'_> {
-    /// `Ok` when it is time to move, or to go.
+    /// Returns `Ok` when it is time to switch brokers or stop.
     fn serve(&mut self, link: &mut Link, subscribed: &SyncSender<()>) -> Result<()> {
         if !self.is_subscribed {
             self.subscribe(link)?;

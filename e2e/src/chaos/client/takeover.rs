@@ -9,18 +9,18 @@ use crate::chaos::random::Random;
 
 /// Connections that are held at most.
 const CONNECTIONS_MAX: usize = 4;
-/// Between two looks at all connections.
+/// The interval for polling all connections.
 const TURN: Duration = Duration::from_millis(200);
-/// How long one connection is waited for at a look.
+/// The read timeout per connection.
 const GLANCE: Duration = Duration::from_millis(5);
 
-/// A wanderer, until it is to go.
+/// Repeatedly takes over its own client ID until the run stops.
 pub(super) fn run(shared: &Shared, random: Random, number: u32) {
     let mut identity = Identity::new(shared, random, format!("wanderer-{number}"));
     let mut links: Vec<(Link, u64)> = Vec::new();
     let mut next = Instant::now();
     while !shared.is_stopped() {
-        // When all is healed the newest one stays, and all others must go.
+        // After the last fault, the newest connection must survive and all others must close.
         if Instant::now() >= next && !shared.is_healed() && links.len() < CONNECTIONS_MAX {
             let node = identity.random.below(shared.addresses.len());
             links.extend(identity.try_connect(node));

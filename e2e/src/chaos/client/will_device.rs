@@ -8,7 +8,7 @@ use super::{RETRY_PAUSE, Shared, WILLS};
 use crate::chaos::history::Event;
 use crate::chaos::random::Random;
 
-/// Connects devices until nothing new is wanted.
+/// Connects devices until publishing stops.
 pub(super) fn run(shared: &Shared, mut random: Random) {
     for device in (0..).take_while(|_| !shared.is_healed() && !shared.is_stopped()) {
         let (id, topic) = (format!("mortal-{device}"), &*format!("{WILLS}{device}"));

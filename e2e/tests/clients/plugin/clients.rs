@@ -67,7 +67,7 @@ fn durable_sessions_are_listed_once_with_their_queues_connected_or_not() -> Resu
             clients.push(client);
         }
         ctl.says("disconnect kept-c", 0, &["from fleet-2"])?;
-        // Nobody drives the clients, so they acknowledge nothing.
+        // The clients are not polled, so they acknowledge nothing.
         for id in ["kept-b", "kept-c", "kept-c"] {
             ctl.says(&format!("publish -u pump-17 {} abc", telemetry(id)), 0, &[])?;
         }

@@ -64,7 +64,7 @@ impl Ctl {
         eventually(line, WITHIN, async || self.says(line, code, parts)).await
     }
 
-    /// Publishes without the right until the broker logs it: it logs only five denials a second.
+    /// Repeats a denied publish until the broker logs it. It logs only five denials per second.
     async fn logs_denial(&self, broker: &str, topic: &str) -> Result<()> {
         eventually("the denial is logged", WITHIN, async || {
             self.says(&format!("publish -u pump-17 --broker {broker} {topic} x"), 2, &[])?;

@@ -51,7 +51,7 @@ async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, IdleClien
     Ok((exchange, IdleClients::start(90, "localhost", &room, move || service.pick())?))
 }
 
-/// Waits until the operator has said so often that the load is even, and all clients are there.
+/// Waits until the operator has reported a balanced load `times` times, with all clients connected.
 async fn evens_out(up: &LocalUp, ctl: &Ctl, crowd: &IdleClients, times: usize) -> Result<()> {
     up.until("the operator evens the load", WITHIN * 3, async || {
         ensure!(

@@ -42,7 +42,7 @@ fn certificates_are_revoked_by_user_file_serial_spec_and_deletion_and_stay_so() 
     })
 }
 
-/// What the Secret of `control-room` holds now.
+/// The current credentials in the Secret of `control-room`.
 fn held(up: &LocalUp) -> Result<Credentials> {
     let entry = |key| secret_entry(up, "control-room-mqtt", key);
     Ok(Credentials {
@@ -76,7 +76,7 @@ async fn is_refused_everywhere(up: &LocalUp, credentials: &Credentials) -> Resul
     Ok(())
 }
 
-/// Waits until the Secret holds another key, and that one gets in.
+/// Waits until the Secret contains a new key that the broker accepts.
 async fn is_replaced(up: &LocalUp, old: &Credentials) -> Result<()> {
     let key = |credentials: &Credentials| credentials.certificate.clone().map(|pair| pair.1);
     up.until("a new certificate gets in", WITHIN, async || {
@@ -87,7 +87,7 @@ async fn is_replaced(up: &LocalUp, old: &Credentials) -> Result<()> {
     .await
 }
 
-/// Waits until `openssl verify -crl_check` says this of a certificate.
+/// Waits until the output of `openssl verify -crl_check` contains `part`.
 async fn openssl_says(ctl: &Ctl, up: &LocalUp, with: &Credentials, part: &str) -> Result<()> {
     if !test_kit::has(&["openssl"]) {
         return Ok(());
@@ -169,7 +169,7 @@ async fn by_file(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     is_replaced(up, &lost).await
 }
 
-/// The serial number in the status of `control-room`, once it is no revoked one.
+/// Waits for an unrevoked serial number in the status of `control-room`.
 async fn present_serial(ctl: &Ctl, up: &LocalUp) -> Result<String> {
     let revoked = ctl.json("revoke --list")?.to_string();
     let mut serial = String::new();

@@ -148,7 +148,7 @@ fn a_schema_is_learnt_from_live_messages_tried_on_them_and_then_enforced() -> Re
         ctl.says("schema asyncapi", 0, &["asyncapi: ", name])?;
         std::fs::remove_file(&file)?;
         ctl.soon_says("schema list", 0, &["no schema"]).await?;
-        // Sparkplug's births need a right of their own.
+        // Sparkplug birth certificates need a separate permission.
         ctl.says("can control-room subscribe $sparkplug/certificates/#", 1, &[]).map(drop)
     })
 }

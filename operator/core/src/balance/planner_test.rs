@@ -7,18 +7,18 @@ use proptest::test_runner::RngSeed;
 use super::planner::next_step;
 use super::{Outcome, Pace, Step, is_even};
 
-/// What a client does that was disconnected.
+/// How a disconnected client reconnects.
 #[derive(Clone, Copy, Debug)]
 enum Habit {
-    /// A Service picks a broker at random, after so many seconds.
+    /// A Service picks a random broker after this many seconds.
     Random(i64),
-    /// The same at once, but the Service leaves the last broker out until this second.
+    /// The same without delay, but the Service omits the last broker until this second.
     LateService(i64),
     Returns,
     StaysAway,
-    /// So many in a hundred return to their broker, and the others go anywhere.
+    /// This percentage returns to the same broker; the rest pick one at random.
     Mixed(u64),
-    /// So many in a hundred stay away, and the others go anywhere.
+    /// This percentage stays offline; the rest pick a broker at random.
     Loses(u64),
 }
 
@@ -62,7 +62,8 @@ fn the_default_pace_evens_out_a_million_clients_within_minutes() {
     assert!(run.outcome == Outcome::Even && run.seconds < 900, "{} s", run.seconds);
 }
 
-/// Asks the planner each second until it ends. Up to `churn` clients come and go at each broker meanwhile.
+/// Runs the planner every second until it finishes. Meanwhile up to `churn` clients connect and
+/// disconnect at each broker.
 fn run(start: &[u64], habit: Habit, rate: u32, churn: u64, mut seed: u64) -> Run {
     let (mut clients, brokers) = (start.to_vec(), start.len() as u64);
     let (mut ledger, mut away, mut moved) = (None, Vec::new(), 0);

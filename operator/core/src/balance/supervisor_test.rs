@@ -8,7 +8,7 @@ use crate::cluster::fixture::validated;
 use crate::membership::simulated::SimulatedCluster;
 use crate::rollout::{Instance, Observed, Readiness};
 
-/// Brokers whose clients always return to them. Nothing but their note lasts from one pass to the next.
+/// Brokers whose clients always return to them. Only their note persists between reconciles.
 struct Brokers {
     observed: Vec<Observed>,
     rollout: &'static str,
@@ -56,7 +56,7 @@ impl Brokers {
         decision
     }
 
-    /// The clients that ten minutes move, and the reasons of their news.
+    /// Runs for ten minutes. Returns the number of moved clients and the reported reasons.
     fn run(&mut self) -> (u64, Vec<String>) {
         let decisions: Vec<_> = (0..60).map(|_| self.pass()).collect();
         let requests = decisions.iter().flat_map(|decision| &decision.requests);

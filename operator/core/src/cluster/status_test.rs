@@ -204,7 +204,7 @@ fn ready_names_what_is_missing() {
     assert_eq!((policy.status.as_str(), policy.reason.as_str()), ("False", "BrokerSilent"));
     assert!(policy.message.contains("no response from fleet-0"), "{}", policy.message);
 
-    // It says that it is ready before the platform has seen so: no Service leads clients to it.
+    // The broker is ready before the platform observes it, so no Service routes to it yet.
     let mut not_seen = well();
     not_seen.brokers[0].instance.as_mut().unwrap().readiness = Readiness::Unready(now());
     assert_eq!(not_seen.ready_reason(), "BrokersNotServing");

@@ -406,7 +406,7 @@ mod tests {
         assert_eq!(validated.broker_host(2), "fleet-2.fleet-brokers.iot.svc");
     }
 
-    /// The CRD shows its defaults, so they stand there too.
+    /// The CRD repeats the defaults in order to display them.
     #[test]
     fn the_defaults_of_the_resource_are_those_of_the_broker() {
         let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();

@@ -15,7 +15,7 @@ use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
 use crate::user::SecretData;
 
-/// The order that an extension with these fields gives.
+/// The module request of an extension with these fields.
 fn order(fields: &str) -> Result<ModuleRequest, Problem> {
     let text = format!("{{metadata: {{name: a}}, spec: {{clusterRef: {{name: c}}, {fields}}}}}");
     let object: MqttExtension = serde_yaml::from_str(&text).unwrap();

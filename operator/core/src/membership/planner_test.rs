@@ -219,7 +219,7 @@ fn scaled(cluster: &SimulatedCluster, count: usize) -> Desired {
     Desired { brokers: cluster.names()[..count].to_vec(), voters, ..desired(cluster, true) }
 }
 
-/// What is done, step by step, until nothing is left to do.
+/// Runs the planner to completion, and returns its steps.
 fn run(cluster: &mut SimulatedCluster, wanted: &Desired) -> Vec<String> {
     let mut steps = Vec::new();
     for _ in 0..40 {
@@ -356,7 +356,7 @@ fn a_cluster_that_awaits_a_backup_is_not_founded_anew() {
     cluster.brokers[0].is_up = true;
     let next = next_step(&wanted, &cluster.observe());
     assert_eq!(wait_reason(&next), WaitReason::BackupAwaited);
-    // Somebody has restored one into it.
+    // A backup has been restored into it.
     let (id, name) = (cluster.brokers[0].node_id, cluster.brokers[0].name.clone());
     cluster.brokers[0].has_state = true;
     cluster.set_member(id, &name, true);

@@ -16,9 +16,9 @@ enum Event {
     Replicate,
     Plan,
     ForgetRecord,
-    /// So many brokers, and so many of them voters.
+    /// The desired numbers of brokers and voters.
     Want(usize, u16),
-    /// Time in which nothing happens, in seconds.
+    /// Idle time, in seconds.
     Pass(i64),
 }
 
@@ -81,8 +81,8 @@ impl Run {
             }
             Event::Replicate => self.cluster.replicate(),
             Event::Plan => drop(self.plan()),
-            // An operator that crashed between founding and recording it: only while the founder
-            // is the only member, since nothing else is done before the record.
+            // The operator crashes between bootstrapping and recording it. The cluster then has one
+            // member, because nothing else happens before the record is written.
             Event::ForgetRecord => {
                 if self.cluster.members.len() == 1 && self.cluster.has_quorum() {
                     self.desired.is_bootstrapped = false;
@@ -115,8 +115,7 @@ impl Run {
         self.cluster.members.iter().any(|member| member.voter && member.node_id == id)
     }
 
-    /// Steps until nothing is left to do, while nothing fails any more. Every membership on the
-    /// way is another one.
+    /// Runs to completion without further faults. No membership may repeat.
     fn calm_down(&mut self) -> Step {
         let mut last = Step::Aligned;
         let mut seen = vec![self.membership()];
@@ -169,7 +168,7 @@ impl Run {
     }
 }
 
-/// While one broker is away for good, votes move to those that are there and stay.
+/// With one broker permanently down, votes move to live brokers that will remain.
 #[test]
 fn a_vote_is_replaced_once_where_there_is_a_broker_for_it() {
     for count in SIZES {

@@ -27,7 +27,7 @@ const MANIFESTS: &str = "
   rules: [{effect: Allow, actions: [Publish], topics: [floor]}]}}
 ";
 
-/// Objects that said `Enforced` of their generation when they were last written.
+/// Objects whose last status was `Enforced` at their current generation.
 fn objects() -> Objects {
     let mut objects = Objects::from_yaml(MANIFESTS);
     let enforced = Finding::new("Enforced", true, "Enforced", "");
@@ -73,7 +73,7 @@ fn waiting(objects: &Objects, compiled: &CompiledPolicy, progress: &Progress) ->
     users.chain(acls.map(|acl| name(&acl.metadata.name))).collect()
 }
 
-/// Who waits for the brokers after an edit that is not through, of objects that were.
+/// The previously enforced objects that are pending while an edit propagates.
 fn waiting_after(edit: impl FnOnce(&mut Objects)) -> Vec<String> {
     let mut objects = objects();
     let mut enforced = EnforcedRecords::default();
@@ -141,7 +141,7 @@ fn after_a_start_what_the_brokers_lack_waits_though_its_generation_was_enforced(
     enforced.note(&compiled.records, false);
     enforced.note_differing(&[RecordKey::client("pump-1")].into());
     assert_eq!(waiting(&objects, &compiled, &progress(&enforced)), ["pump-1", "pumps"]);
-    // More that is known is not taken back.
+    // Progress that was already recorded is not lost.
     enforced.note(&compiled.records, true);
     enforced.note_differing(&[RecordKey::client("pump-1")].into());
     assert!(waiting(&objects, &compiled, &progress(&enforced)).is_empty());

@@ -66,7 +66,7 @@ fn rule(with_names: bool) -> impl Strategy<Value = AclRule> {
     (subsequence(actions.to_vec(), 1..5), topics, details).prop_map(
         move |(mut actions, topics, (allow, literal, priority))| {
             let mut match_ = TopicMatch::Pattern;
-            // Literals with wildcards beside patterns with names are decided on the safe side.
+            // Wildcard literals combined with name patterns are decided conservatively.
             if literal && !with_names {
                 actions.retain(|a| matches!(a, RuleAction::Subscribe | RuleAction::Unsubscribe));
                 match_ = TopicMatch::Literal;
@@ -163,7 +163,7 @@ fn question() -> impl Strategy<Value = Question> {
     })
 }
 
-/// What the resources say, straight from their description.
+/// A reference evaluator that follows the resources' documentation directly.
 fn naive(objects: &Objects, who: Option<&str>, action: RuleAction, topic: &str) -> bool {
     let anonymous = objects.settings.anonymous.as_str();
     if who.is_none() && anonymous == "Deny" {

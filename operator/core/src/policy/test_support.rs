@@ -67,7 +67,7 @@ impl Objects {
     }
 }
 
-/// What is said of the objects, line by line.
+/// The facts reported about the objects, one per line.
 pub(super) fn facts(compiled: &CompiledPolicy) -> String {
     let mut lines: Vec<String> =
         compiled.problems.iter().map(|problem| format!("cluster: {problem}")).collect();

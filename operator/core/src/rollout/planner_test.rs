@@ -218,7 +218,7 @@ fn a_drain_ends_when_its_broker_is_not_to_be_restarted_any_more() {
     roll.settings.is_paused = false;
     roll.want_version("0.1.0");
     assert_eq!(roll.next_step(), end);
-    // A roll that has stopped needs nobody to make way.
+    // A halted rollout needs no broker to be drained.
     roll.want_version("0.2.0");
     roll.brokers[1].version = "0.2.0".to_owned();
     roll.crashes(1, "CrashLoopBackOff");
@@ -241,7 +241,7 @@ fn a_single_broker_keeps_its_clients_until_it_stops() {
 
 #[test]
 fn a_broker_that_leaves_counts_while_it_votes() {
-    // Of three voters the third leads, is not wanted any more, and lives.
+    // The third of three voters is the leader: still running, but no longer desired.
     let mut roll = Roll::settled(3);
     roll.wanted.brokers = 2;
     roll.wanted.is_membership_aligned = false;

@@ -64,8 +64,8 @@ fn happens(roll: &mut Roll, event: Event) {
     roll.cluster.elect();
 }
 
-/// A stall of a broker that is out of date goes on: restarting it is the planner's task. One that
-/// is up to date halts the roll for as long as it lasts.
+/// An outdated broker stays stalled, because the planner must restart it. A stalled up-to-date
+/// broker would halt the rollout.
 fn end_faults(roll: &mut Roll) {
     for (at, observed) in roll.observe().iter().enumerate() {
         let stalls_the_roll = observed.outdated(&roll.wanted).is_none()

@@ -203,7 +203,7 @@ fn clients_that_stay_away_or_fail_everywhere_revert_nothing() {
     }
 }
 
-/// The verdict on an edit of a cluster that runs `from`.
+/// The check result for an edit of a cluster that runs `from`.
 fn checked(history: &mut History, from: &str, spec: &str) -> String {
     let mut edited = cluster(spec);
     let version = Some(from.to_owned());

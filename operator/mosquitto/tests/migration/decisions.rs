@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::{WITH_FILES, WITH_PLUGIN, imported, passwords, policy};
 
 const USERS: [&str; 3] = ["a", "b", "C/d"];
-/// Topics that every kind of rule can say.
+/// Topics that every kind of rule can express.
 const PLAIN: &[&str] = &["#", "a", "a/#", "a/b", "a/+", "+/b", "b/#", "+", "$x/#"];
 const NAMED: &[&str] = &["%u/#", "a/%u", "%c/b", "x-%u/#", "x-%c/b", "$SYS/#", "$share/g/a"];
 const TOPICS: &[&str] = &[

@@ -184,7 +184,7 @@ fn wrong_and_missing_files_end_the_import() {
 
 #[test]
 fn the_backup_has_the_policy_of_the_manifests_and_the_sessions_of_its_users() {
-    // Version 5 names no user: a session goes to the user with its name.
+    // Version 5 stores no username, so a session is assigned to the user of the same name.
     let old =
         [&DATABASE[..22], b"\x05\0\0\0\x06\0\0\0\x11\0\0\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\x01u"]
             .concat();

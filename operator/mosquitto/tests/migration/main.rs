@@ -69,7 +69,7 @@ fn policy(manifests: &Manifests) -> Policy {
     manifests.compile().records.into()
 }
 
-/// The API server would take the first objects of each kind.
+/// Asserts that the API server would admit the first objects of each kind.
 fn assert_admitted(manifests: &Manifests) {
     let (users, acls) = (Admission::of::<MqttUser>(), Admission::of::<MqttAcl>());
     for user in manifests.users.iter().take(20) {

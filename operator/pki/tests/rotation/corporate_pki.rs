@@ -12,7 +12,7 @@ pub(crate) struct Ca {
     pub(crate) pem: String,
 }
 
-/// Sets from when until when a certificate is valid.
+/// Sets a certificate's validity period.
 pub(crate) fn valid(params: &mut CertificateParams, from: Timestamp, until: Timestamp) {
     let time = |at: Timestamp| rcgen::date_time_ymd(1970, 1, 1) + at.as_duration().unsigned_abs();
     (params.not_before, params.not_after) = (time(from), time(until));

@@ -5,7 +5,7 @@ use operator_pki::{CaStage, Phase, Purpose, have_one_source};
 use super::corporate_pki::{Ca, put, valid};
 use super::world::{DAY, World, count, start, text};
 
-/// Gives the device the new bundle, and says so.
+/// Gives the device the new bundle, and confirms its distribution.
 fn hand_out_next_root(world: &mut World) {
     let held = world.settle();
     let next = world.ids(CaStage::Next).remove(0);

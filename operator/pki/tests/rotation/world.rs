@@ -35,14 +35,14 @@ pub(crate) fn count(pem: &str) -> usize {
     pem.matches("BEGIN CERTIFICATE").count()
 }
 
-/// The end of a pass that has written something.
+/// Aborts a reconcile after a write.
 struct Killed;
 
 #[derive(Clone)]
 pub(crate) struct World {
     pub(crate) now: Timestamp,
     pub(crate) given: Option<SecretData>,
-    /// The names that the authority is told of.
+    /// The server names passed to the CA.
     pub(crate) server_names: Vec<String>,
     pub(crate) counters: Counters,
     pub(crate) trusted_root: Option<String>,
@@ -53,12 +53,12 @@ pub(crate) struct World {
     pub(crate) loaded: Vec<Secrets>,
     /// A broker that neither loads nor answers.
     pub(crate) silent: Option<usize>,
-    /// What a device was given, and has never updated. `None`: it is not looked after.
+    /// A device's credentials, which it never updates itself. `None` if not tracked.
     pub(crate) device: Option<SecretData>,
     pub(crate) problem: Option<String>,
     pub(crate) phases: Vec<Phase>,
     pub(crate) authority: Option<Authority>,
-    /// Decides who acts next.
+    /// Selects the next actor.
     pub(crate) seed: u64,
 }
 
@@ -100,7 +100,7 @@ impl World {
         self.authority.as_ref().unwrap()
     }
 
-    /// The ids of the CAs that have this part.
+    /// The IDs of the CAs in this stage.
     pub(crate) fn ids(&self, standing: CaStage) -> Vec<String> {
         let listed = self.authority().listed().into_iter();
         listed.filter(|ca| ca.standing == standing).map(|ca| ca.id).collect()
@@ -120,7 +120,7 @@ impl World {
         self.check();
     }
 
-    /// Goes on until nobody has anything left to do.
+    /// Runs until the operator and all brokers are idle.
     pub(crate) fn settle(&mut self) -> Progress {
         for _ in 0..1_000 {
             let mut answering =
@@ -136,7 +136,7 @@ impl World {
         panic!("the rotation does not come to rest");
     }
 
-    /// Time passes, in which leaves are renewed and the device gets a new certificate.
+    /// Advances time, renewing the leaf certificates and the device's certificate.
     pub(crate) fn wait(&mut self, days: i32) -> Progress {
         self.device = None;
         self.now += DAY * days;
@@ -185,7 +185,7 @@ impl World {
         keep_authority(CaSecrets { own, in_effect, admin }, &wish, self.now)
     }
 
-    /// What a platform does, up to its first write.
+    /// Runs a reconcile up to its first write.
     fn pass(&mut self) -> Result<Progress, Killed> {
         let kept = self.keep().unwrap();
         self.problem = kept.problem.map(|problem| problem.to_string());
@@ -246,7 +246,7 @@ impl World {
         Broker { name: format!("fleet-{at}"), seen: (self.silent != Some(at)).then_some(seen) }
     }
 
-    /// Everybody accepts everybody, with what they have loaded and with what a restart would load.
+    /// Checks mutual trust, with both the loaded files and those that a restart would load.
     fn check(&self) {
         let running = self.loaded.iter().enumerate();
         let brokers: Vec<_> = running.chain((0..3).map(|at| (at, &self.secrets))).collect();

@@ -59,7 +59,7 @@ impl Fixture {
         reading
     }
 
-    /// Reads now and once more when a deletion is believed.
+    /// Reads now, and again after the deletion grace period.
     pub(super) fn read_patiently(&mut self) -> LoadResult {
         self.read();
         self.now += 1_000;

@@ -204,7 +204,7 @@ impl BrokerAdmin for FakeBrokers {
 
         diagnosis(report: DiagnosisReport) -> IgnoredAny {
             state.diagnoses.push(report.clone());
-            // They answer as brokers of 0.1.0 do, which must be no fault.
+            // Respond like 0.1.0 brokers, which the operator must tolerate.
             Err(ErrorBody::new(Reason::NotFound, "no such path"))
         }
 

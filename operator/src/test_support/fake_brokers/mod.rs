@@ -101,22 +101,22 @@ impl FakeBrokers {
         self.lock().brokers.keys().map(endpoint).collect()
     }
 
-    /// Gives all brokers the identity of a cluster, as their configuration does.
+    /// Sets the cluster ID of all brokers, as their configuration does.
     pub fn set_cluster_id(&self, cluster_id: &str) {
         cluster_id.clone_into(&mut self.lock().cluster_id);
     }
 
-    /// Says what the cluster has agreed to write: 1 at first.
+    /// Sets the cluster's feature level, which is initially 1.
     pub fn set_feature_level(&self, level: u32) {
         self.lock().feature_level = level;
     }
 
-    /// Changes what each broker reports of each integration. At first they run and are connected.
+    /// Edits the status reported for every integration: initially running and connected.
     pub fn report_integrations(&self, change: impl FnOnce(&mut IntegrationStatus)) {
         change(&mut self.lock().integration);
     }
 
-    /// Lets a broker crash or come back.
+    /// Crashes or restarts a broker.
     pub fn set_up(&self, name: &str, is_up: bool) {
         let mut state = self.lock();
         let policy = state.policy.clone();
@@ -132,7 +132,7 @@ impl FakeBrokers {
         state.elect();
     }
 
-    /// Lets a broker lose its disk: it comes back empty under another identity.
+    /// Wipes a broker's disk, so that it restarts empty with a new identity.
     pub fn lose_disk(&self, name: &str) {
         let mut state = self.lock();
         let fresh = NodeId(state.log_index + 1_000);
@@ -144,32 +144,32 @@ impl FakeBrokers {
         state.elect();
     }
 
-    /// So many clients are connected to a broker, until they are moved or it is restarted.
+    /// Sets a broker's connection count, until clients are moved or it restarts.
     pub fn set_connections(&self, name: &str, connections: u64) {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             broker.connections = connections;
         }
     }
 
-    /// From now on moved clients go to all brokers alike, as behind a Service.
+    /// Spreads moved clients evenly across brokers from now on, as a Service does.
     pub fn spread_moved_clients(&self) {
         self.lock().spreads_clients = true;
     }
 
-    /// How many clients were moved to even the load.
+    /// The number of clients moved by rebalancing.
     #[must_use]
     pub fn moved(&self) -> u64 {
         self.lock().brokers.values().map(|broker| broker.moves.moved).sum()
     }
 
-    /// What a broker reports that it serves and trusts.
+    /// Sets a broker's reported certificate status.
     pub fn set_certificates(&self, name: &str, certificates: broker_admin_api::CertificateStatus) {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             broker.certificates = certificates;
         }
     }
 
-    /// Founds the cluster from a backup, as a person does.
+    /// Bootstraps the cluster from a backup, as a manual restore does.
     pub fn restore(&self, name: &str) {
         let mut state = self.lock();
         if let Some(node_id) = state.brokers.get(name).map(|broker| broker.node_id) {
@@ -178,7 +178,7 @@ impl FakeBrokers {
         }
     }
 
-    /// Starts a broker anew, in a version.
+    /// Restarts a broker with this version.
     pub fn set_version(&self, name: &str, version: &str) {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             version.clone_into(&mut broker.version);
@@ -187,8 +187,8 @@ impl FakeBrokers {
         }
     }
 
-    /// Lets a broker enforce changes only after its status was asked for this many times more; of
-    /// the change that it is behind with, too, where that is sooner.
+    /// Delays a broker's enforcement of changes by this many status calls. Also caps the delay of a
+    /// pending change.
     pub fn set_lag(&self, name: &str, status_calls: usize) {
         if let Some(broker) = self.lock().brokers.get_mut(name) {
             broker.lag_after_change = status_calls;
@@ -196,18 +196,18 @@ impl FakeBrokers {
         }
     }
 
-    /// Lets the brokers refuse changes of the policy as wrong in themselves, or take them again.
+    /// Sets whether the brokers reject policy changes as invalid.
     pub fn refuse_policy(&self, is_refused: bool) {
         self.lock().is_policy_refused = is_refused;
     }
 
-    /// Puts a policy into force behind everyone's back.
+    /// Applies a policy out of band.
     pub fn set_policy(&self, records: &RecordSet) {
         let mut state = self.lock();
         state.commit(records.clone());
     }
 
-    /// Says which keys dynamic security owns.
+    /// Sets the keys that dynamic security owns.
     pub fn set_foreign(&self, keys: &[RecordKey]) {
         self.lock().foreign = keys.to_vec();
     }

@@ -49,7 +49,7 @@ impl RevokedList {
 }
 
 impl FakeBrokers {
-    /// Revokes certificates, as `kubectl mqtt revoke` did long ago. Returns whether the brokers took them.
+    /// Simulates an earlier `kubectl mqtt revoke`. Returns whether the brokers accepted it.
     pub fn revoke_by_hand(&self, certificates: &[Revocation]) -> bool {
         self.lock().revoked.revoke(certificates, 0).is_ok()
     }
@@ -59,7 +59,7 @@ impl FakeBrokers {
         self.lock().revoked = RevokedList::default();
     }
 
-    /// Lets revocations fail, or succeed again.
+    /// Sets whether revocations fail.
     pub fn fail_revocations(&self, fail: bool) {
         self.lock().revoked.is_unavailable = fail;
     }

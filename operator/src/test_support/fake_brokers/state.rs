@@ -24,10 +24,10 @@ pub(super) struct State {
     pub(super) changes: Vec<String>,
     pub(super) diagnoses: Vec<broker_admin_api::DiagnosisReport>,
     pub(super) is_policy_refused: bool,
-    /// Whether moved clients go to all brokers alike. Otherwise they return to their own.
+    /// Whether moved clients spread evenly. Otherwise they return to the same broker.
     pub(super) spreads_clients: bool,
     pub(super) feature_level: u32,
-    /// What each broker reports of each integration.
+    /// The status that every broker reports for every integration.
     pub(super) integration: IntegrationStatus,
 }
 

@@ -32,7 +32,7 @@ const SHARED: &str = "$share/g/a";
 
 type Frames = Arc<Mutex<VecDeque<(NodeId, NodeId, u8, Vec<u8>)>>>;
 
-/// Puts frames where the test takes them from.
+/// Queues sent frames for the test to deliver.
 struct Wire {
     from: NodeId,
     frames: Frames,
@@ -76,7 +76,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// Linked, led by A.
+    /// Two linked nodes, with A as leader.
     fn new() -> Self {
         let frames = Frames::default();
         let carried = Arc::new(Mutex::new(SendOutcome::Queued));
@@ -120,7 +120,7 @@ impl Pair {
         &mut found.unwrap().1
     }
 
-    /// Carries all frames that are under way.
+    /// Delivers all frames in flight.
     fn carry(&mut self) {
         loop {
             let Some((from, to, kind, body)) = self.frames.lock().unwrap().pop_front() else {
@@ -268,7 +268,7 @@ async fn a_peer_that_is_behind_loses_messages_that_nobody_acknowledges_and_no_ot
 }
 
 impl Pair {
-    /// Has a worker of A so many connected members of the group.
+    /// Sets the number of connected group members on a worker of A.
     fn share(&mut self, worker: u8, seq: u64, connected: u32) {
         let members = SharedMembers { connected, offline: 0, ..SharedMembers::NONE };
         let changes = vec![InterestChange::Shared { filter: Arc::from(SHARED), members }];
@@ -298,7 +298,7 @@ async fn messages_for_a_group_go_to_the_worker_of_the_member_that_is_meant() {
     pair.handle_worker(B, ToHub::Forward { destination, batch });
     assert_eq!(pair.delivered(A, 0), [shared_batch([0, 1])]);
     assert_eq!(pair.delivered(A, 1), [shared_batch([0, 0])]);
-    // With nobody left, a worker is to pass it on.
+    // With no member left, a worker must redispatch the message.
     pair.share(0, 2, 0);
     pair.share(1, 2, 0);
     pair.handle_worker(B, ToHub::Forward { destination, batch: shared_batch([1]) });
@@ -361,7 +361,7 @@ async fn a_leader_that_no_quorum_follows_grants_nothing() {
     }
     lock(&pair.node(A).core).set_leadership(leadership, true);
     pair.carry();
-    // B has asked before; A, which leads, asks itself once it may.
+    // B sent its request earlier; the leader A submits its own as soon as it can.
     pair.granted(B, 0);
     let Some(ToWorker::TakeOver { reply, .. }) = pair.received(B, 0) else {
         panic!("the older connection is not told")

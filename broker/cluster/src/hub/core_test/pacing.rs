@@ -12,7 +12,7 @@ fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
     let added = |number| InterestChange::Added(format!("{number:060000}").into());
     let (worker, changes) = (WorkerId(0), (0..20).map(added).collect());
     pair.handle_worker(A, ToHub::Interest { worker, seq: InterestSeq(1), changes });
-    // B starts again, and A's link has room for one frame at a time.
+    // B restarts, and A's link accepts one frame at a time.
     pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.carried);
     lock(&pair.node(B).core).link_up(A);
     pair.carry();

@@ -33,7 +33,7 @@ fn entries() -> Vec<Entry> {
     ]
 }
 
-/// The bytes are what they were when the form was fixed, and mean what they meant.
+/// Asserts that the value encodes to, and decodes from, the frozen bytes.
 #[track_caller]
 fn fixed<T: Layout + Debug>(value: &T, expected: &str) {
     let bytes = encode(value).unwrap();

@@ -6,7 +6,7 @@ use broker_process::sync::lock;
 
 use super::*;
 
-/// A message of about so many bytes that says a number.
+/// A numbered message of roughly this size.
 fn message(number: u64, bytes: usize) -> Arc<Message> {
     let payload = format!("{number:0bytes$}");
     let publish = broker_core::codec::packet::Publish {
@@ -31,7 +31,6 @@ fn files(directory: &Path) -> usize {
     fs::read_dir(directory).unwrap().count()
 }
 
-/// Waits until something is so.
 fn wait_for(what: impl Fn() -> bool) {
     let until = Instant::now() + Duration::from_secs(30);
     while !what() {

@@ -9,11 +9,11 @@ use crate::types::{ConnectionId, NodeId, QoS};
 
 pub(super) struct Bus {
     pub(super) rigs: Vec<Rig>,
-    /// Interest changes under way, with who makes them.
+    /// Interest changes in flight, with their source engine.
     interest: VecDeque<(usize, InterestSeq, Vec<InterestChange>)>,
 }
 
-/// Numbers that are no worker's.
+/// A destination number that no worker uses.
 fn destination(engine: usize) -> Destination {
     Destination::new(32 + engine as u8).unwrap()
 }
@@ -43,12 +43,12 @@ impl Bus {
         bus
     }
 
-    /// Carries everything until there is nothing to carry.
+    /// Delivers everything until the bus is idle.
     pub(super) fn carry(&mut self) {
         while self.carry_interest() | self.carry_messages() | self.carry_ready() {}
     }
 
-    /// Tells engines of what the operations of others made ready.
+    /// Notifies engines of sessions that other engines' operations made ready.
     fn carry_ready(&mut self) -> bool {
         let states = self.rigs.iter_mut().filter_map(|rig| rig.state.as_mut());
         let ready: Vec<_> = states.flat_map(|state| std::mem::take(&mut state.elsewhere)).collect();
@@ -60,7 +60,7 @@ impl Bus {
         !ready.is_empty()
     }
 
-    /// Tells all others of one interest change.
+    /// Broadcasts one interest change to the other engines.
     pub(super) fn carry_interest(&mut self) -> bool {
         self.collect();
         let Some((from, seq, changes)) = self.interest.pop_front() else { return false };
@@ -113,7 +113,7 @@ impl Bus {
         assert_eq!(self.rigs[engine].received(at), expected);
     }
 
-    /// Subscribes and tells the others; messages under way stay there.
+    /// Subscribes and propagates the interest, without delivering messages in flight.
     pub(super) fn subscribe_first(&mut self, engine: usize, at: ConnectionId, filter: &str) {
         self.rigs[engine].send(at, &subscribe(1, filter, AtLeastOnce));
         while self.carry_interest() {}

@@ -337,7 +337,7 @@ fn what_a_connection_and_a_session_cost_at_rest() {
     assert!(connection <= 256 && session <= 400, "{connection} + {session} bytes");
 }
 
-/// Nothing tells such a client of another Keep Alive.
+/// Before MQTT 5.0, the server cannot override a client's Keep Alive.
 #[test]
 fn mosquittos_profile_refuses_a_keep_alive_above_the_limit_before_5_0() {
     for (profile, version, asked, answer) in [

@@ -71,7 +71,7 @@ fn a_retained_message_is_retained_when_its_time_has_come_and_an_expiry_counts_fr
     assert_eq!(retained, ["kept"], "what has expired is not retained either");
 }
 
-/// A policy that lets its user do everything, and clients without a name.
+/// A policy that allows everything to its user and to anonymous clients.
 fn with_user(username: &str, disabled: bool) -> Policy {
     let mut role = Role::new("role");
     role.acls = [AclType::PublishClientSend, AclType::PublishClientReceive]

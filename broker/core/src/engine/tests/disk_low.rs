@@ -6,7 +6,7 @@ use crate::engine::*;
 use crate::state::DelayLimits;
 use crate::types::{ConnectionId, ProtocolVersion, QoS};
 
-/// A durable subscriber that is away, one that is not durable, and a publisher.
+/// An offline durable subscriber, a non-durable one, and a publisher.
 fn rig() -> (Rig, ConnectionId, ConnectionId) {
     let kept = DelayLimits { messages_max: 9, bytes_max: 10_000 };
     let delayed = DelayedLimits { messages_max: 9, bytes_max: 10_000, seconds_max: 60, kept };

@@ -124,7 +124,7 @@ fn what_is_not_committed_is_not_acknowledged() {
         rig.send(publisher, &publish_packet("t", qos, 1, "x"));
         rig.answer_held(&outcome);
         assert_eq!(rig.received(publisher), expected, "{outcome:?}");
-        // Nobody knows what became of it: the client is to ask again, with the same identifier.
+        // The outcome is unknown: the client must retry with the same identifier.
         assert_eq!(rig.is_closed(publisher), expected.is_empty());
         assert!(rig.received(subscriber).is_empty());
     }
@@ -256,7 +256,7 @@ fn another_node_goes_on_with_the_same_identifiers_and_dup() {
     a.send(subscriber, &Packet::PubRec(ack(2)));
     assert_eq!(a.received(subscriber), ["PUBREL #2"]);
     a.send(subscriber, &Packet::PubAck(ack(1)));
-    // Node `a` is gone without a word; the client comes to `b`.
+    // Node `a` fails silently, and the client reconnects to `b`.
     let again = b.connect_returning("s");
     assert_eq!(
         b.received(again),
@@ -272,7 +272,7 @@ fn another_node_goes_on_with_the_same_identifiers_and_dup() {
     b.send(again, &Packet::PubRec(ack(3)));
     b.send(again, &Packet::PubComp(ack(3)));
     assert_eq!(b.store().totals().messages, 0);
-    // What the first node still hears of the client counts no more.
+    // Late packets from the client to the first node have no effect.
     a.send(subscriber, &Packet::PubAck(ack(4)));
     a.send(subscriber, &Packet::PubRec(ack(3)));
     assert!(a.is_closed(subscriber));
@@ -390,7 +390,7 @@ fn a_will_reaches_those_in_the_state_and_all_others_once() {
     rig.lose(leaving);
     assert_eq!(rig.received(durable), ["PUBLISH will q1 #1 \"gone\""]);
     assert_eq!(rig.received(other), ["PUBLISH will q1 #1 \"gone\""]);
-    // One of a session that is not durable.
+    // The will of a non-durable session.
     let leaving = rig.connect(Connect { will: Some(will), ..connect("leaving too") });
     rig.lose(leaving);
     assert_eq!(rig.received(durable), ["PUBLISH will q1 #2 \"gone\""]);

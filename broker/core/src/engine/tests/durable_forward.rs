@@ -14,7 +14,7 @@ fn pair() -> (Rig, Rig) {
     (left, right)
 }
 
-/// Publishes at the left; says whether that is forwarded, and carries it.
+/// Publishes on `left`, delivers any forwarded copy, and returns whether there was one.
 fn is_forwarded(left: &mut Rig, right: &mut Rig, publisher: ConnectionId, qos: QoS) -> bool {
     let id = if qos == AtMostOnce { 0 } else { 1 };
     left.send(publisher, &Packet::Publish(publish("t", qos, id, "x")));
@@ -34,7 +34,7 @@ fn a_message_that_durable_sessions_alone_want_is_not_forwarded_to_their_node() {
     assert_eq!(right.received(durable), ["PUBLISH t q1 #1 \"x\""]);
     assert!(is_forwarded(&mut left, &mut right, publisher, AtMostOnce));
     assert_eq!(right.received(durable), ["PUBLISH t q0 \"x\""]);
-    // Somebody who is not durable.
+    // A non-durable subscriber.
     let live = right.client("l");
     subscribe_at(&mut right, &mut left, live, "t");
     assert!(is_forwarded(&mut left, &mut right, publisher, AtLeastOnce));
@@ -56,7 +56,7 @@ fn what_a_durable_session_gets_as_qos_0_is_forwarded() {
     assert_eq!(right.received(durable), ["SUBACK #1 0x00"]);
     assert!(is_forwarded(&mut left, &mut right, publisher, AtLeastOnce));
     assert_eq!(right.received(durable), ["PUBLISH t q0 \"x\""]);
-    // From now on as QoS 1: by the log alone.
+    // From now on it has QoS 1, so delivery is only through the Raft log.
     subscribe_at(&mut right, &mut left, durable, "t");
     assert!(!is_forwarded(&mut left, &mut right, publisher, AtLeastOnce));
     assert_eq!(right.received(durable), ["PUBLISH t q1 #1 \"x\""]);

@@ -51,7 +51,7 @@ fn a_session_expires_when_the_broker_says_though_its_client_asked_for_longer() {
     rig.now = rig.now.plus(1);
     rig.expire();
     assert!(!rig.store().sessions().contains("s"));
-    // Also when its broker is gone without a word.
+    // Also when its broker fails silently.
     rig.connect_returning("s");
     let gone = Operation::NodeGone { node: NodeId(1), start: 1 };
     rig.commit(&gone);
@@ -149,7 +149,7 @@ fn a_message_carries_the_identifiers_of_all_subscriptions_that_it_matches_and_co
     let publisher = rig.client("p");
     send(&mut rig, publisher, "a/b", ExactlyOnce);
     assert_eq!(rig.received(subscriber), [r#"PUBLISH a/b q2 #1 sub=1 sub=2 "x""#]);
-    // Another identifier takes the place of the first.
+    // A new identifier replaces the first.
     let options = SubscriptionOptions { qos: AtLeastOnce, ..QOS_2 };
     subscribe_as(&mut rig, subscriber, "a/b", options, Some(3));
     rig.lose(subscriber);
@@ -169,7 +169,7 @@ fn a_client_that_said_no_local_does_not_hear_itself_and_others_do() {
     }
     send(&mut rig, a, "t", AtLeastOnce);
     assert_eq!(rig.received(b), [r#"PUBLISH t q1 #1 "x""#]);
-    // One of its Subscriptions lets it: that one counts.
+    // One subscription that permits delivery is enough.
     subscribe_as(&mut rig, a, "#", QOS_2, None);
     rig.send(a, &Packet::Publish(publish("t", AtLeastOnce, 2, "y")));
     assert_eq!(rig.received(a), ["PUBACK #2", r#"PUBLISH t q1 #1 "y""#]);
@@ -253,7 +253,7 @@ fn what_one_session_has_no_room_for_is_counted_once_by_the_node_of_the_publisher
     assert_eq!(right.received(keeping).len(), 2);
     let counts = [&left, &right].map(|rig| rig.engine.counters().dropped.queue_full);
     assert_eq!(counts, [1, 0]);
-    // When no session could keep it, it is refused: counted once as well.
+    // A message that no session can queue is rejected, and also counted once.
     right.lose(keeping);
     left.send(publisher, &Packet::Publish(publish("t", AtLeastOnce, 3, "x")));
     assert_eq!(left.received(publisher), ["PUBACK #3 0x97"]);

@@ -17,7 +17,7 @@ fn retained_payload(rig: &Rig, topic: &str) -> Option<Vec<u8>> {
     messages.get(topic).map(|message| message.publish().unwrap().payload.to_vec())
 }
 
-/// All in one read.
+/// Delivers the packets in a single read.
 fn send_together(rig: &mut Rig, from: ConnectionId, packets: &[Packet<'_>]) {
     let mut bytes = Vec::new();
     packets.iter().for_each(|packet| encode(packet, V5, &mut bytes).unwrap());
@@ -39,7 +39,7 @@ fn a_retained_message_that_is_lost_on_its_way_to_a_new_subscription_is_looked_fo
         assert_eq!(rig.received(subscriber), ["SUBACK #1 0x01"]);
         rig.answer_held(&outcome);
         assert!(!rig.has_held(), "not at once: nothing says that it would be taken");
-        // What the topic has by then is what the subscriber gets.
+        // The subscriber receives the value that is retained by then.
         rig.send(publisher, &retained("t/1", AtMostOnce, 0, "new"));
         assert_eq!(rig.received(subscriber), [r#"PUBLISH t/1 q0 "new""#]);
         rig.wait(SECOND);
@@ -125,7 +125,7 @@ fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole()
     rig.send(v311, &retained("t/2", AtLeastOnce, 2, &payload));
     assert_eq!(rig.received(v311), ["PUBACK #2"], "3.1.1 has no word for it");
     assert_eq!(retained_payload(&rig, "t/2"), None);
-    // One for which there is room, and one that nobody waits for, are none of it.
+    // Messages that fit the queue, or have no subscriber, are unaffected.
     rig.send(v5, &retained("t/3", AtLeastOnce, 3, "x"));
     rig.send(v5, &retained("other", AtLeastOnce, 4, &payload));
     assert_eq!(rig.received(v5), ["PUBACK #3", "PUBACK #4 0x10"]);

@@ -17,7 +17,7 @@ fn a_connection_whose_session_has_gone_elsewhere_is_closed_though_its_client_is_
     a.hear_from(&mut b);
     assert_eq!(a.received(first), ["DISCONNECT 0x8e"]);
     assert!(a.is_closed(first));
-    // What the one that was closed proposes last does not touch the session.
+    // The closed connection's last proposal does not affect the session.
     assert_eq!(b.received(second), ["CONNACK 0x00 present"]);
     b.subscribe(second, "t", AtLeastOnce);
 }
@@ -72,7 +72,7 @@ fn a_new_session_that_nobody_was_told_of_is_not_found_by_who_comes_next() {
 
 #[test]
 fn what_an_older_connection_asked_for_comes_too_late_for_the_session_of_a_newer_one() {
-    // It was to discard the session, or to have a new one, or to go on with it.
+    // The client may discard, replace or resume the session.
     let clean = |session_expiry_seconds| Connect {
         clean_start: true,
         properties: ConnectProperties { session_expiry_seconds, ..Default::default() },
@@ -100,7 +100,7 @@ fn what_an_older_connection_asked_for_comes_too_late_for_the_session_of_a_newer_
     }
 }
 
-/// A client that comes back and has a will, and one that hears of it.
+/// A persistent client with a will, and a subscriber to that will.
 fn with_will(rig: &mut Rig) -> (ConnectionId, ConnectionId) {
     let watcher = rig.client("watcher");
     rig.subscribe(watcher, "will", AtMostOnce);
@@ -201,7 +201,7 @@ fn a_client_that_is_in_again_stays_in_when_its_lost_beginning_is_looked_for() {
     rig.answers.sessions = false;
     rig.connect_returning("s");
     rig.commit_held_unheard();
-    // What is to find out is on its way when the client comes again, and is answered first.
+    // The probe is in flight when the client reconnects, and completes first.
     rig.wait(SECOND);
     let look = std::mem::take(&mut rig.effects);
     let again = rig.connect_returning("s");
@@ -284,13 +284,13 @@ fn a_connection_that_is_closed_for_a_newer_claim_leaves_the_durable_session_to_i
     let mut rig = Rig::durable();
     let first = rig.connect(returning("s"));
     rig.subscribe(first, "t", AtLeastOnce);
-    // So a node is told that it could not be reached when the newer claim was granted.
+    // This is how a node learns of a newer claim granted while it was unreachable.
     let left = rig.engine.take_over(rig.now, &ClientId::new("s"), true);
     rig.settle();
     assert!(left.is_none() && rig.is_closed(first));
     let second = rig.connect_returning("s");
     assert_eq!(rig.received(second), ["CONNACK 0x00 present"]);
-    // A newer connection that wants nothing of the session says so itself.
+    // A newer connection with Clean Start discards the session itself.
     let third = rig.connect(Connect { clean_start: true, ..returning("s") });
     rig.send(third, &unsubscribe(1, "t"));
     assert_eq!(rig.received(third), ["UNSUBACK #1 0x11"]);
@@ -394,7 +394,7 @@ fn a_device_that_subscribes_to_what_it_has_needs_no_entry_of_the_log() {
     rig.send(second, &subscribe(7, "t", AtLeastOnce));
     assert_eq!(rig.received(second), ["SUBACK #7 0x01"]);
     assert!(!rig.has_held());
-    // Once something may change, all of it is asked of the state.
+    // Once a change is possible, every request goes to the replicated state.
     rig.send(second, &unsubscribe(8, "t"));
     rig.send(second, &subscribe(9, "t", AtLeastOnce));
     assert!(rig.received(second).is_empty());
@@ -420,7 +420,7 @@ fn among_several_brokers_each_subscribe_waits_until_all_of_them_know() {
     assert!(rig.has_held());
 }
 
-/// How far the batches have to come that the engine has proposed.
+/// The commit level of each batch that the engine has proposed.
 fn reaches(rig: &Rig) -> Vec<CommitLevel> {
     let reach = |effect: &Effect| match effect {
         Effect::ProposeSessions { reach, .. } => Some(*reach),

@@ -35,7 +35,7 @@ fn mixed(strategy: Strategy) -> (Bus, [(usize, ConnectionId); 4]) {
     (bus, members)
 }
 
-/// Publishes with QoS 1; gives how many messages each member was sent.
+/// Publishes with QoS 1, and returns the message count per member.
 fn spread(
     bus: &mut Bus,
     members: &[(usize, ConnectionId); 4],
@@ -248,7 +248,7 @@ fn a_member_that_unsubscribes_keeps_what_it_was_sent_and_others_get_the_rest() {
     rig.commit_held();
     assert_eq!(rig.received(leaving), ["UNSUBACK #7 0x00"]);
     assert_eq!(rig.received(live), [r#"PUBLISH t q1 #1 "2""#, r#"PUBLISH t q1 #2 "3""#]);
-    // It goes on with what is its own.
+    // It still receives messages for its own subscriptions.
     rig.subscribe(leaving, "own", AtLeastOnce);
     rig.send(publisher, &Packet::Publish(publish("own", AtLeastOnce, 9, "x")));
     assert_eq!(rig.received(leaving), [r#"PUBLISH own q1 #4 "x""#]);
@@ -263,7 +263,7 @@ fn what_waits_for_a_session_that_ends_goes_to_a_live_member() {
     send(&mut rig, publisher, 2);
     let live = member(&mut rig, connect("b"));
     assert!(rig.received(live).is_empty());
-    // It begins anew, and is no member any more.
+    // A clean start ends its membership.
     rig.connect(Connect { clean_start: true, ..returning("a") });
     assert_eq!(rig.received(live), [r#"PUBLISH t q1 #1 "1""#, r#"PUBLISH t q1 #2 "2""#]);
 }

@@ -52,7 +52,7 @@ fn refused() -> ExchangeOutcome {
     ExchangeOutcome::Refused { reason_code: ReasonCode::NotAuthorized }
 }
 
-/// A client that has come in as `pump`.
+/// A client authenticated as `pump`.
 fn come_in(rig: &mut Rig) -> ConnectionId {
     let id = begin(rig, exchanging("a"));
     answer(rig, id, go_on());
@@ -139,7 +139,7 @@ fn a_client_that_is_in_proves_itself_again_and_stays() {
         rig.send(id, &auth(ReasonCode::ReAuthenticate, b"first"));
         let [Effect::BeginExchange { request, .. }] = &rig.effects[..] else { panic!() };
         assert_eq!(request.username.as_deref(), Some("pump"));
-        // Other packets go on meanwhile.
+        // Other packets are still processed.
         rig.send(id, &Packet::PingReq);
         answer(&mut rig, id, go_on());
         rig.send(id, &auth(ReasonCode::ContinueAuthentication, b"proof"));

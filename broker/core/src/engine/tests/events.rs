@@ -21,7 +21,7 @@ fn declare(rig: &mut Rig, serial: u64, filter: &str) {
     rig.commit(&Operation::Feed(FeedOperation::Declare { serial, feeds }));
 }
 
-/// Sessions have room for one message.
+/// Session queues are limited to one message.
 fn watching(filter: &str) -> Rig {
     let config = EngineConfig::default().with(|it| {
         it.sessions.inflight_max = 1;

@@ -10,7 +10,7 @@ use crate::types::{ConnectionId, QoS};
 
 const NOTHING: [&str; 0] = [];
 
-/// Connects `ann`, whose will may go to `gone`. Her CONNACK and what follows it stay to be received.
+/// Connects `ann`, who may have a will on `gone`. Leaves the CONNACK and later packets unread.
 pub(super) fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     let ann = ExternalUser { source: "web".into(), is_asked: true, ..ExternalUser::default() };
     let id = rig.open();
@@ -33,7 +33,7 @@ fn subscribed(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     ann
 }
 
-/// Answers the only open question, which must be this one, a millisecond later.
+/// Checks the only pending request, and responds a millisecond later.
 #[track_caller]
 pub(super) fn answer(
     rig: &mut Rig,

@@ -8,7 +8,7 @@ use crate::types::{ClientId, ConnectionId};
 
 const CLAIM: Claim = Claim { term: 1, seq: 9 };
 
-/// An engine whose interest and rests the test carries itself.
+/// An engine whose interest changes and handover backlogs the test delivers.
 fn engine(seed: u64) -> Rig {
     let mut rig = Rig::with(EngineConfig { seed, ..EngineConfig::default() }, open_policy());
     rig.answers.rest = false;
@@ -37,7 +37,7 @@ fn take_effect<T>(rig: &mut Rig, pick: impl Fn(&Effect) -> Option<T>) -> T {
     found
 }
 
-/// The client `a` has a session in `left` and connects to `right`; gives its new connection.
+/// Moves the session of `a` from `left` to `right`, and returns the new connection.
 pub(super) fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
     right.answers.claim = false;
     right.answers.interest = false;
@@ -52,7 +52,7 @@ pub(super) fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
     a
 }
 
-/// Everybody learns what `right` wants; it then asks for the rest.
+/// Propagates the interest of `right`, which then requests the backlog.
 pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
     let (seq, changes) = take_effect(right, |effect| match effect {
         Effect::Interest { seq, changes } => Some((*seq, changes.clone())),
@@ -114,7 +114,7 @@ fn a_session_that_moves_on_before_its_rest_has_come_takes_it_along() {
     announce(&mut left, &mut right);
     publish_one(&mut left, p, 2, AtLeastOnce);
     carry_messages(&mut left, &mut right);
-    // It comes back to where it was first, while what was left there is still there.
+    // The session returns to its first engine, which still holds its backlog.
     let claim = Claim { seq: CLAIM.seq + 1, ..CLAIM };
     let state = right.engine.hand_over(right.now, &ClientId::new("a"), claim, false);
     right.settle();

@@ -12,7 +12,7 @@ use crate::hooks::*;
 use crate::types::{ConnectionId, QoS};
 use crate::validation::{HookReason, Memory};
 
-/// It sees the topics below `in/` as they enter, and those below `out/` as they leave.
+/// Hooks for publishes under `in/` and deliveries under `out/`.
 #[derive(Debug, Clone, Default)]
 struct Open(Arc<Mutex<Vec<Ticket>>>);
 
@@ -47,7 +47,7 @@ impl Open {
         std::mem::take(&mut self.0.lock().unwrap())
     }
 
-    /// Answers the one question that is open.
+    /// Completes the only pending hook call.
     fn rule(&self, rig: &mut Rig, hook_result: HookResult) {
         let [ticket] = self.tickets()[..] else { panic!("not exactly one question is open") };
         rule(rig, ticket, hook_result);
@@ -77,7 +77,7 @@ fn send(rig: &mut Rig, from: ConnectionId, topic: &str, qos: QoS, id: u16) {
     rig.send(from, &Packet::Publish(publish(topic, qos, id, "x")));
 }
 
-/// The topics of what a client has got.
+/// The topics of the messages that a client has received.
 fn topics(rig: &mut Rig, to: ConnectionId) -> String {
     let packets = rig.received(to);
     let words = packets.iter().flat_map(|packet| packet.split(' '));

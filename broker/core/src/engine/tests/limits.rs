@@ -34,7 +34,7 @@ fn client_of(rig: &mut Rig, listener: u8, client_id: &str) -> ConnectionId {
     id
 }
 
-/// How many of ten messages have come through.
+/// Returns how many of ten messages are delivered.
 fn ten_of(rig: &mut Rig, id: ConnectionId, watch: ConnectionId) -> usize {
     for _ in 0..10 {
         rig.send(id, &Packet::Publish(publish("t", AtMostOnce, 0, "x")));
@@ -68,7 +68,7 @@ fn all_clients_of_a_listener_together_publish_no_faster_than_it_says() {
     rig.subscribe(watch, "t", AtMostOnce);
     let ids: Vec<_> = (0..4).map(|n| client_of(&mut rig, 1, &format!("{n}"))).collect();
     let at_once: usize = ids.iter().map(|&id| ten_of(&mut rig, id, watch)).sum();
-    // One each may be on its way when the quota is used up.
+    // Each client may have one message in flight when the quota runs out.
     assert!((5..=9).contains(&at_once), "{at_once}");
     let free = rig.client("free");
     assert_eq!(ten_of(&mut rig, free, watch), 10, "another listener's clients are free");
@@ -186,7 +186,7 @@ fn what_is_granted_less_than_asked_for_is_counted() {
     assert_eq!((limits.session_expiry, limits.keep_alive), (1, 1));
 }
 
-/// Seconds that a message asked for, or none, and what a 5.0 receiver is told.
+/// Publishes with an optional expiry interval, and returns what a 5.0 subscriber sees.
 fn told(rig: &mut Rig, from: ConnectionId, to: ConnectionId, asked: Option<u32>) -> String {
     let mut message = publish("t", AtLeastOnce, 1, "x");
     message.properties.message_expiry_seconds = asked;
@@ -214,7 +214,7 @@ fn a_message_expires_no_later_than_the_configuration_says_and_receivers_are_told
             assert_eq!(expiries, expected);
             let counted = rig.engine.counters().limits.message_expiry;
             assert_eq!(counted, if max == 60 { 2 } else { 0 });
-            // So does a message that waits, and a will.
+            // The same applies to queued messages and wills.
             rig.lose(to);
             let leaves = Some(Will { qos: AtLeastOnce, ..will("w", 0) });
             let gone = rig.connect(Connect { will: leaves, ..connect("gone") });
@@ -293,18 +293,18 @@ fn all_durable_sessions_together_queue_no_more_messages_than_they_may() {
     assert_eq!(rig.received(v311), ["PUBACK #1"]);
     assert_eq!(rig.store().totals().messages, 2);
     assert_eq!(rig.engine.counters().dropped.queue_full, 2);
-    // So is a retained one, as a whole; one that nobody waits for is none of it.
+    // A retained message is rejected as a whole; one without subscribers is unaffected.
     let retained = Publish { retain: true, ..publish("t", AtLeastOnce, 1, "kept") };
     for (topic, expected) in [("t", "PUBACK #1 0x97"), ("other", "PUBACK #1 0x10")] {
         rig.send(v5, &Packet::Publish(Publish { topic, ..retained }));
         assert!(rig.received(v5)[0].starts_with(expected), "{topic}");
         assert_eq!(rig.retained.0.lock().unwrap().contains_key(topic), topic == "other");
     }
-    // QoS 2 of a durable publisher ends as it must.
+    // A durable publisher's QoS 2 exchange completes correctly.
     let durable = rig.connect(returning("durable"));
     rig.send(durable, &Packet::Publish(publish("t", ExactlyOnce, 1, "x")));
     assert!(rig.received(durable)[0].starts_with("PUBREC #1 0x97"));
-    // There is room again.
+    // The queue has capacity again.
     let back = rig.connect_returning("to");
     assert_eq!(rig.received(back).len(), 3);
     for id in [1, 2] {

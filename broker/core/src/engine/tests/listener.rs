@@ -7,7 +7,7 @@ use crate::codec::packet::*;
 use crate::engine::*;
 use crate::types::ProtocolVersion;
 
-/// The clients of listener 0 see all topics, those of 1 and 2 what is below `m/` and `n/`.
+/// Listener 0 has no mount point; listeners 1 and 2 are mounted at `m/` and `n/`.
 fn mounted() -> EngineConfig {
     let listener = |mount: Option<&str>| ListenerMqtt {
         mount_point: mount.map(Into::into),
@@ -65,7 +65,7 @@ fn a_will_a_retained_message_and_an_alias_are_mounted_too() {
     assert_eq!(rig.received(all), expected);
     let retained: Vec<String> = rig.retained.0.lock().unwrap().keys().cloned().collect();
     assert_eq!(retained, ["m/gone"]);
-    // The topic that is sent, and so the one that has the alias, is the one that the client sees.
+    // The alias maps to the topic as the client sees it.
     let properties =
         ConnectProperties { topic_alias_maximum: Some(5), ..ConnectProperties::default() };
     let m = rig.connect_by(1, Connect { properties, ..connect("m") });
@@ -179,7 +179,7 @@ fn a_qos_above_the_listeners_ends_the_connection_and_a_subscription_is_granted_l
     let will = Some(Will { qos: ExactlyOnce, ..will("w", 0) });
     rig.send(b, &Packet::Connect(Connect { will, ..connect("b") }));
     assert!(rig.received(b)[0].starts_with("CONNACK 0x9b"));
-    // No return code of 3.1.1 says it.
+    // MQTT 3.1.1 has no return code for this.
     let old = rig.open();
     rig.send(old, &Packet::Connect(Connect { version: V311, will, ..connect("old") }));
     assert!(rig.is_closed(old) && rig.received(old).is_empty());

@@ -10,7 +10,6 @@ use crate::types::ProtocolVersion;
 
 const TABLE: &str = include_str!("../../../../shared/mqtt/tests/vectors/malformed.txt");
 
-/// What may be wrong with a packet.
 const MALFORMATIONS: [&str; 16] = [
     "truncated",
     "overlong",
@@ -66,7 +65,7 @@ fn rig() -> Rig {
     Rig::with(config, open_policy())
 }
 
-/// What a client gets, as the table's answers are written.
+/// The broker's response, in the table's notation.
 fn answer(rig: &mut Rig, row: &Row<'_>) -> String {
     let id = if row.is_new {
         rig.open()
@@ -99,7 +98,7 @@ fn every_malformed_packet_gets_the_answer_of_the_specification_and_harms_nobody_
         if answer != row.answer {
             wrong.push(format!("{}\n    {answer}", row.line));
         }
-        // Only who was connected has left a will.
+        // Only a client that was connected has a will.
         let wills = if row.is_new { vec![] } else { vec![r#"PUBLISH will q0 "gone""#.to_owned()] };
         assert_eq!(rig.received(watch), wills, "{}", row.line);
     }

@@ -37,7 +37,7 @@ fn rig(config: EngineConfig, is_durable: bool) -> Rig {
     rig
 }
 
-/// Each client's name says what is special about it.
+/// The client's name selects its options.
 fn login(name: &str) -> Connect<'_> {
     let mut connect = returning(name);
     connect.user_name = name.starts_with("denied").then_some("limited");
@@ -61,13 +61,13 @@ fn fates(rig: &mut Rig, publish: &Publish<'_>) -> BTreeMap<String, DeliveryOutco
     fates
 }
 
-/// The messages that have come, with their Packet Identifiers.
+/// The Packet Identifiers of the received messages.
 fn arrivals(rig: &mut Rig, at: ConnectionId) -> Vec<Option<u16>> {
     let messages = rig.received(at).into_iter().filter(|line| line.starts_with("PUBLISH"));
     messages.map(|line| line.split_once('#')?.1.split(' ').next()?.parse().ok()).collect()
 }
 
-/// Acknowledges messages until none comes any more, and counts those that came.
+/// Acknowledges messages until no more arrive, and returns their count.
 fn drain(rig: &mut Rig, at: ConnectionId) -> usize {
     let ids = arrivals(rig, at);
     ids.iter().flatten().for_each(|id| rig.send(at, &Packet::PubAck(ack(*id))));

@@ -268,7 +268,7 @@ fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
         let mut rig = Rig::durable_with(config);
         rig.engine.set_policy(rig.now, Arc::new(policy(&["u", "v"], &[])));
         rig.state.as_mut().unwrap().policy = policy(&["u", "v"], &[]);
-        // Each of these takes another way into the store.
+        // Each of these reaches the store by a different path.
         let waiting = rig.connect(Connect { user_name: Some("v"), ..returning("waiting") });
         rig.subscribe(waiting, "t/queued", AtLeastOnce);
         let last = |topic| Some(Will { retain: true, ..will(topic, 0) });

@@ -9,7 +9,7 @@ use crate::codec::packet::*;
 use crate::engine::*;
 use crate::types::ConnectionId;
 
-/// More than two portions.
+/// More than two batches.
 const COUNT: usize = 1_200;
 
 struct Fleet {
@@ -22,7 +22,7 @@ fn as_user<'a>(client_id: &'a str, username: &'a str) -> Connect<'a> {
     Connect { user_name: Some(username), ..connect(client_id) }
 }
 
-/// Devices that have subscribed to this filter, and somebody who publishes.
+/// Devices subscribed to this filter, and a publisher.
 fn fleet(filter: &str) -> Fleet {
     let mut rig = Rig::with(EngineConfig::default(), policy(&["u", "v"], &[]));
     let devices = (0..COUNT).map(|number| {
@@ -41,7 +41,7 @@ impl Fleet {
         Arc::new(policy.apply(&policy.change(upserts, removals).unwrap()).unwrap())
     }
 
-    /// Begins a policy that forbids these, and nothing else.
+    /// Starts applying a policy that denies only these.
     fn forbid(&mut self, acls: &[(AclType, &str)]) {
         let mut role = Role::new("role");
         let acl = |&(acl_type, topic): &(AclType, &str)| Acl {
@@ -55,7 +55,7 @@ impl Fleet {
         self.rig.engine.begin_policy(self.rig.now, policy);
     }
 
-    /// How many devices get what is published to a topic now.
+    /// Publishes to a topic, and returns how many devices receive the message.
     fn heard(&mut self, topic: &str) -> usize {
         self.rig.send(self.publisher, &Packet::Publish(publish(topic, AtMostOnce, 0, "x")));
         let rig = &mut self.rig;
@@ -66,7 +66,7 @@ impl Fleet {
         self.rig.engine.counters().subscriptions as usize
     }
 
-    /// Looks at all that are left; gives in how many portions.
+    /// Rechecks the remaining clients, and returns the number of batches.
     fn finish(&mut self) -> usize {
         let mut portions = 1;
         while self.rig.engine.continue_policy(self.rig.now) {

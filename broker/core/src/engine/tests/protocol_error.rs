@@ -5,7 +5,7 @@ use crate::codec::packet::*;
 use crate::engine::EngineConfig;
 use crate::types::ProtocolVersion;
 
-/// What is sent by a connected client, and the reason code of the DISCONNECT.
+/// A connected client's input, and the expected DISCONNECT reason code.
 struct Case {
     statement: &'static str,
     bytes: &'static [u8],
@@ -41,7 +41,7 @@ fn check(version: ProtocolVersion, cases: &[Case]) {
     }
 }
 
-/// A CONNECT, which is one too many.
+/// A second CONNECT.
 const CONNECT: &[u8] = &[0x10, 14, 0, 4, b'M', b'Q', b'T', b'T', 5, 2, 0, 60, 0, 0, 1, b'a'];
 /// The first bytes of a PUBLISH of 200 bytes.
 const TOO_LARGE: &[u8] = &[0x30, 200, 1];

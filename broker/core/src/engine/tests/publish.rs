@@ -23,10 +23,10 @@ fn a_message_reaches_subscribers_and_nobody_else() {
     assert_eq!(rig.received(a), [r#"PUBLISH t/1 q0 "x""#]);
     assert_eq!(rig.received(b), [r#"PUBLISH t/1 q0 "x""#]);
     assert_eq!(rig.received(c), [""; 0]);
-    // Again, by the remembered route.
+    // Again, using the cached route.
     rig.send(c, &Packet::Publish(publish("t/1", AtMostOnce, 0, "y")));
     assert_eq!(rig.received(b), [r#"PUBLISH t/1 q0 "y""#]);
-    // The route is forgotten with the Subscription.
+    // Unsubscribing invalidates the cached route.
     rig.send(b, &unsubscribe(2, "t/1"));
     rig.received(b);
     rig.send(c, &Packet::Publish(publish("t/1", AtMostOnce, 0, "z")));

@@ -11,7 +11,7 @@ use crate::codec::packet::*;
 use crate::codec::{DecodeLimits, Decoded, Sender, decode};
 use crate::types::{ConnectionId, PacketId, QoS};
 
-/// What a client learns from a packet.
+/// A received packet, as the client model sees it.
 #[derive(Debug, Clone, PartialEq)]
 enum Heard {
     Publish(QoS, Option<PacketId>, u32),
@@ -141,7 +141,7 @@ impl Subscriber {
         Self { connection, unreleased: BTreeSet::new(), received: vec![] }
     }
 
-    /// Hears one packet; `answers` says whether the answer still gets through.
+    /// Receives one packet. `answers` is whether the acknowledgement reaches the broker.
     fn listen(&mut self, rig: &mut Rig, answers: bool) -> bool {
         let Some(heard) = rig.hear(self.connection) else { return false };
         let answer = match heard {
@@ -180,7 +180,7 @@ enum Step {
     Publish(QoS),
     PublisherListens,
     SubscriberListens,
-    /// The subscriber hears a packet, but its answer is lost with the connection.
+    /// The subscriber receives a packet, but disconnects before acknowledging it.
     SubscriberBreaksBeforeAnswer(u16),
     SubscriberBreaks(u16),
     PublisherBreaks,
@@ -203,7 +203,7 @@ fn of_qos(messages: &[(QoS, u32)], wanted: QoS) -> Vec<u32> {
     messages.iter().filter(|(qos, _)| *qos == wanted).map(|(_, number)| *number).collect()
 }
 
-/// Each number where it came first.
+/// The first occurrence of each number.
 fn first_times(numbers: &[u32]) -> Vec<u32> {
     let mut seen = BTreeSet::new();
     numbers.iter().copied().filter(|number| seen.insert(*number)).collect()

@@ -39,7 +39,7 @@ pub(super) fn refusals(rig: &mut Rig, at: ConnectionId) -> Vec<(String, u8, Opti
     all
 }
 
-/// A client that is refused something in each way, last a packet that is too large.
+/// Provokes each kind of rejection, ending with an oversized packet.
 fn refused(config: EngineConfig, properties: ConnectProperties<'_>) -> Vec<(String, u8, String)> {
     let acls = [
         (AclType::PublishClientSend, "secret", false),

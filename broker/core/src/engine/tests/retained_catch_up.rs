@@ -8,7 +8,7 @@ use crate::engine::*;
 use crate::retained::{RetainedChange, RetainedMessage};
 use crate::types::{ConnectionId, Millis};
 
-/// Longest time that a message may be under way, and more.
+/// Longer than any message can be in flight.
 const LONG: u64 = 10_000;
 
 fn rig() -> Rig {
@@ -64,7 +64,7 @@ fn who_found_the_old_value_gets_the_one_that_replaces_it() {
     commit(&mut rig);
     let expected = [r#"PUBLISH t q0 retain "old""#, r#"PUBLISH t q0 retain "new""#];
     assert_eq!(messages(&mut rig, a), expected);
-    // Taking it away is a change too.
+    // Deletion also counts as a change.
     retain(&mut rig, p, "");
     rig.send(a, &unsubscribe(2, "t"));
     subscribe_now(&mut rig, a, "t", AtMostOnce);

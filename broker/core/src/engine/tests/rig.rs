@@ -26,7 +26,7 @@ use crate::types::*;
 pub(super) use crate::types::ProtocolVersion::{V5, V311};
 pub(super) use crate::types::QoS::{AtLeastOnce, AtMostOnce, ExactlyOnce};
 
-/// Retained messages that tests put in themselves.
+/// Retained messages that tests insert directly.
 #[derive(Default)]
 pub(super) struct TestRetained(
     pub(super) Mutex<BTreeMap<String, RetainedMessage>>,
@@ -101,11 +101,11 @@ pub(super) struct Rig {
     pub(super) retained: Arc<TestRetained>,
     pub(super) table: Arc<FilterTable>,
     versions: HashMap<ConnectionId, ProtocolVersion>,
-    /// Those that have the same state have the same arbiter.
+    /// Rigs that share a replicated state also share the arbiter.
     pub(super) claims: Arc<AtomicU64>,
-    /// Which effects the rig answers by itself.
+    /// The effects that the rig handles automatically.
     pub(super) answers: Answers,
-    /// Effects that it did not answer, as text.
+    /// Unhandled effects.
     pub(super) effects: Vec<Effect>,
     pub(super) closed: Vec<ConnectionId>,
     pub(super) resumed: Vec<ConnectionId>,
@@ -128,7 +128,7 @@ impl Rig {
         Self::with(EngineConfig::default(), open_policy())
     }
 
-    /// Tells the engine what others want, as the hub does.
+    /// Applies remote subscription interest, as the hub does.
     pub(super) fn learn(&mut self, changes: impl IntoIterator<Item = RemoteInterest>) {
         let changes: Vec<_> = changes.into_iter().collect();
         self.table.apply(&changes);
@@ -164,7 +164,7 @@ impl Rig {
         self.open_by(0)
     }
 
-    /// As [`Self::connect`], by a listener.
+    /// Like [`Self::connect`], on the given listener.
     pub(super) fn connect_by(&mut self, listener: u8, connect: Connect<'_>) -> ConnectionId {
         let id = self.open_by(listener);
         self.send(id, &Packet::Connect(connect));
@@ -183,7 +183,7 @@ impl Rig {
         self.versions.contains_key(&at)
     }
 
-    /// Lets time pass in steps of the engine's own choice.
+    /// Advances time from one engine deadline to the next.
     pub(super) fn wait(&mut self, millis: u64) {
         let end = self.now.plus(millis);
         while let Some(at) = self.engine.next_timeout().filter(|&at| at <= end) {
@@ -208,12 +208,12 @@ impl Rig {
         self.settle();
     }
 
-    /// Whether the engine has asked for nothing but a line in the log.
+    /// Whether the only pending effects are log lines.
     pub(super) fn asks_nothing(&self) -> bool {
         self.effects.iter().all(|effect| matches!(effect, Effect::Refused { .. }))
     }
 
-    /// Answers effects until there are none.
+    /// Handles effects until none remain.
     pub(super) fn settle(&mut self) {
         let mut effects = Vec::new();
         loop {
@@ -227,7 +227,7 @@ impl Rig {
         }
     }
 
-    /// Gives the readers of streams one pass; false if they want none.
+    /// Runs one iteration of the stream readers. Returns false if they are idle.
     pub(super) fn read_streams(&mut self) -> bool {
         let is_ready = self.engine.poll_streams(&Context::from_waker(Waker::noop())).is_ready();
         if is_ready {
@@ -311,7 +311,7 @@ impl Rig {
         self.connect_by(0, connect)
     }
 
-    /// Connects a client that comes back to its session; what waits for it stays to be received.
+    /// Connects a client with a persistent session, leaving queued messages unread.
     pub(super) fn connect_returning(&mut self, client_id: &str) -> ConnectionId {
         let id = self.open();
         self.send(id, &Packet::Connect(returning(client_id)));
@@ -329,7 +329,7 @@ impl Rig {
         assert_eq!(self.received(at), expected);
     }
 
-    /// The connection breaks.
+    /// Drops the connection without a DISCONNECT.
     pub(super) fn lose(&mut self, connection: ConnectionId) {
         self.engine.connection_closed(self.now, connection);
         self.settle();
@@ -340,13 +340,12 @@ impl Rig {
     }
 }
 
-/// A policy that lets everybody do everything, without names too.
+/// A policy that allows everything, including anonymous access.
 pub(super) fn open_policy() -> Policy {
     policy(&[], &[])
 }
 
-/// A policy of these clients, each with a role of its own with these ACLs; what no ACL says is
-/// allowed.
+/// A policy that gives each client its own role with these ACLs, and allows by default.
 pub(super) fn policy(clients: &[&str], acls: &[(AclType, &str, bool)]) -> Policy {
     let default_access = DefaultAccess {
         publish_client_send: true,
@@ -386,7 +385,7 @@ pub(super) fn connect(client_id: &str) -> Connect<'_> {
     }
 }
 
-/// A 5.0 client that comes back to its session within an hour.
+/// A 5.0 client with a Session Expiry Interval of one hour.
 pub(super) fn returning(client_id: &str) -> Connect<'_> {
     let properties =
         ConnectProperties { session_expiry_seconds: Some(3600), ..ConnectProperties::default() };

@@ -20,7 +20,7 @@ enum Step {
     Disconnect(usize),
     Read(usize),
     Lose(usize),
-    /// Answers the oldest effect that waits, or lets it fail.
+    /// Completes or fails the oldest pending effect.
     Answer(bool),
     Forwarded(Vec<u8>),
     Wait(u64),
@@ -211,7 +211,7 @@ impl World {
         self.rig.settle();
     }
 
-    /// Everybody leaves, every question is answered, every session expires.
+    /// Disconnects all clients, completes all requests and expires all sessions.
     fn end(&mut self) {
         for _ in 0..3 {
             self.connections.clone().into_iter().for_each(|id| self.rig.lose(id));

@@ -33,7 +33,7 @@ fn with_window(client_id: &str, receive_maximum: u16) -> Connect<'_> {
     Connect { properties, ..connect(client_id) }
 }
 
-/// A returning client with a window of one message.
+/// A persistent client with a Receive Maximum of 1.
 fn narrow_returning(client_id: &str) -> Connect<'_> {
     let properties = ConnectProperties {
         session_expiry_seconds: Some(3600),

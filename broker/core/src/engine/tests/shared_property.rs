@@ -14,7 +14,7 @@ use crate::types::{ConnectionId, PacketId, QoS};
 
 const FILTER: &str = "$share/g/t";
 const ENGINES: usize = 2;
-/// Of each engine. The first one's session never ends, so that there always is a group.
+/// Members per engine. The first one's session never ends, so the group always exists.
 const MEMBERS: usize = 3;
 
 #[derive(Debug, Clone)]
@@ -23,7 +23,7 @@ enum Step {
     Connect(usize, usize, bool),
     Lose(usize, usize),
     Unsubscribe(usize, usize),
-    /// Hears all it was sent, and answers so many of them.
+    /// Receives all messages, and acknowledges the given number.
     Listen(usize, usize, usize),
     CarryInterest,
     CarryMessages,
@@ -43,11 +43,11 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What became of a message.
+/// A message's delivery history.
 #[derive(Debug, Default)]
 struct Fate {
     qos: QoS,
-    /// Times that a member was sent it, and that one has acknowledged it.
+    /// How often it was sent, and how often acknowledged.
     sent: usize,
     acknowledged: usize,
     /// Members that were sent it, with their sessions' numbers.
@@ -58,7 +58,7 @@ struct Fate {
 struct Member {
     connection: Option<ConnectionId>,
     is_persistent: bool,
-    /// Tells its sessions apart.
+    /// Distinguishes its successive sessions.
     session: usize,
 }
 
@@ -120,7 +120,7 @@ impl World {
         let at = rig.open();
         rig.send(at, &Packet::Connect(connect));
         (member.connection, member.is_persistent) = (Some(at), is_persistent);
-        // CONNACK waits until others know that the member is back.
+        // CONNACK waits until the other engines learn that the member has reconnected.
         while self.bus.carry_interest() {}
         self.bus.rigs[engine].send(at, &subscribe(9, FILTER, ExactlyOnce));
     }
@@ -138,7 +138,7 @@ impl World {
         }
     }
 
-    /// Gives whether there was anything to hear.
+    /// Returns whether anything was received.
     fn listen(&mut self, engine: usize, number: usize, mut answers: usize) -> bool {
         let member = self.members[engine][number];
         let Some(at) = member.connection else { return false };
@@ -177,12 +177,12 @@ impl World {
         !bytes.is_empty()
     }
 
-    /// All come back and hear everything.
+    /// Reconnects all members and drains their messages.
     fn settle(&mut self) {
         self.bus.carry();
         for engine in 0..ENGINES {
             for number in 0..MEMBERS {
-                // What was sent and not answered is sent again on the next connection only.
+                // Unacknowledged messages are resent only on the next connection.
                 self.lose(engine, number);
                 let is_persistent = self.members[engine][number].is_persistent;
                 if is_persistent {
@@ -242,7 +242,7 @@ proptest! {
             match fate.qos {
                 AtMostOnce => prop_assert!(fate.sent <= 1, "{number}: {fate:?}"),
                 AtLeastOnce => prop_assert_eq!(fate.acknowledged, 1, "{}: {:?}", number, fate),
-                // Nobody else gets it, also when the one who was sent it never comes back.
+                // No other member receives it, even if its recipient never reconnects.
                 ExactlyOnce => {
                     prop_assert!(fate.receivers.len() <= 1, "{number}: {fate:?}");
                 }

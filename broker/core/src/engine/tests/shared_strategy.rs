@@ -24,7 +24,7 @@ fn cluster(strategy: Strategy) -> (Bus, Vec<(usize, ConnectionId)>) {
     (bus, members)
 }
 
-/// Publishes on an engine; gives the members, by their numbers, that were sent something.
+/// Publishes on an engine, and returns the indices of the receiving members.
 fn publish_on(
     bus: &mut Bus,
     members: &[(usize, ConnectionId)],

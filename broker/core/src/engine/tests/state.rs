@@ -14,7 +14,7 @@ use crate::state::{
 };
 use crate::types::*;
 
-/// A node's part in the state.
+/// A node's handle on the replicated state.
 pub(super) struct StateRig {
     pub(super) store: Arc<ReplicatedState>,
     pub(super) node: NodeId,
@@ -22,12 +22,12 @@ pub(super) struct StateRig {
     log: Arc<Mutex<u64>>,
     seq: u64,
     pub(super) policy: Policy,
-    /// Sessions that other nodes' workers are to be told of.
+    /// Pending session notifications for other nodes' workers.
     pub(super) elsewhere: Vec<Ready>,
 }
 
 impl Rig {
-    /// An engine whose durable sessions the state keeps.
+    /// An engine with durable sessions.
     pub(super) fn durable() -> Self {
         Self::durable_with(EngineConfig::default())
     }
@@ -65,7 +65,7 @@ impl Rig {
         self.state = Some(StateRig { store, node, limits, log, seq, policy, elsewhere });
     }
 
-    /// The state commits operations: the engine hears of it, and its sessions of new messages.
+    /// Commits operations, then notifies the engine and the sessions with new messages.
     pub(super) fn commit_sessions(&mut self, proposal: ProposalId, operations: Vec<u8>) {
         let applied = self.apply(operations);
         let (now, node) = (self.now, self.state.as_ref().map(|state| state.node));
@@ -81,7 +81,7 @@ impl Rig {
         }
     }
 
-    /// The state commits operations; the engine is not told.
+    /// Commits operations without notifying the engine.
     pub(super) fn apply_sessions(&mut self, operations: Vec<u8>) -> Vec<OperationOutcome> {
         self.apply(operations).outcomes
     }
@@ -111,7 +111,7 @@ impl Rig {
         state.store.apply(&batch, context)
     }
 
-    /// The state looks what is due, as the leader has it do.
+    /// Runs expiry on the replicated state, as the leader does.
     pub(super) fn expire(&mut self) {
         self.commit(&Operation::Expire { sessions_max: 1000 });
     }
@@ -124,7 +124,7 @@ impl Rig {
         self.settle();
     }
 
-    /// Commits what was held back, in order.
+    /// Commits the held proposals in order.
     pub(super) fn commit_held(&mut self) {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
@@ -137,7 +137,7 @@ impl Rig {
         self.settle();
     }
 
-    /// Answers what was held back with this outcome, uncommitted.
+    /// Completes the held proposals with this outcome, without committing them.
     pub(super) fn answer_held(&mut self, outcome: &SessionsOutcome) {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
@@ -150,7 +150,7 @@ impl Rig {
         self.settle();
     }
 
-    /// What was held back is committed in order, and the engine does not hear of it.
+    /// Commits the held proposals in order, without notifying the engine.
     pub(super) fn commit_held_unheard(&mut self) {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
@@ -165,7 +165,7 @@ impl Rig {
         self.settle();
     }
 
-    /// Tells this node's engine of what other nodes' operations made ready.
+    /// Notifies this engine of sessions that other nodes' operations made ready.
     pub(super) fn hear_from(&mut self, other: &mut Self) {
         let ready = std::mem::take(&mut other.state.as_mut().unwrap().elsewhere);
         let node = self.state.as_ref().unwrap().node;

@@ -12,7 +12,7 @@ pub(super) fn other() -> Destination {
     Destination::new(5).unwrap()
 }
 
-/// Carries interest and messages both ways until there is nothing to carry.
+/// Delivers interest changes and messages in both directions until idle.
 pub(super) fn carry(left: &mut Rig, right: &mut Rig) {
     for _ in 0..3 {
         carry_one_way(left, right);
@@ -105,7 +105,7 @@ fn a_peer_that_is_gone_wants_nothing() {
     assert_eq!(rig.engine.pending_forwards(), 1 << other().get());
     assert!(!rig.engine.take_forward(other()).is_empty());
     assert!(rig.engine.take_forward(other()).is_empty());
-    // The hub sweeps the table without a word, and then says that the peer is gone.
+    // The hub clears the table without notifications, then reports the lost peer.
     rig.table.apply(&filters.map(|filter| RemoteInterest::Removed(other(), filter)));
     rig.learn([RemoteInterest::Cleared(other())]);
     rig.send(a, &Packet::Publish(publish("t", AtMostOnce, 0, "x")));

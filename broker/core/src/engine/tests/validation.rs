@@ -21,7 +21,7 @@ use crate::validation::*;
 
 const NOTHING: [&str; 0] = [];
 
-/// It checks the topics below `t/`, and wants two messages of each connection.
+/// Validates topics under `t/`, and requires two messages per connection.
 #[derive(Debug)]
 struct ByPayload;
 
@@ -78,7 +78,7 @@ fn config() -> EngineConfig {
     EngineConfig { delayed, ..EngineConfig::default() }
 }
 
-/// Adds the gate, a subscriber to everything, and a publisher.
+/// Adds message validation, a subscriber to everything, and a publisher.
 fn gated(mut rig: Rig) -> (Rig, ConnectionId, ConnectionId) {
     rig.engine.set_gate(Some(Box::new(ByPayload)));
     let (to, from) = (rig.client("to"), rig.client("from"));

@@ -131,7 +131,7 @@ fn a_retained_will_is_proposed_and_its_expiry_starts_when_it_is_published() {
     assert_eq!(store["will/a"].expires_at(), rig.now.plus(3000));
 }
 
-/// Spec: MQTT 5.0 section 3.2.2.2; what could never be published is refused, not found out later.
+/// Spec: MQTT 5.0 section 3.2.2.2.
 #[test]
 fn a_will_that_could_never_be_published_is_refused_with_its_connection() {
     let listener = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };

@@ -8,7 +8,7 @@ use crate::types::{Claim, NodeId, QoS};
 
 const GONE: Operation<'_> = Operation::NodeGone { node: NodeId(7), start: 1 };
 
-/// A fleet, and an absent session that keeps all wills.
+/// A fleet, and an offline session that queues all wills.
 fn watched(devices: usize) -> Machine {
     let mut machine = Machine::fleet(devices);
     let watcher = session("watcher", machine.attach("watcher"));
@@ -17,7 +17,7 @@ fn watched(devices: usize) -> Machine {
     machine
 }
 
-/// Devices of the last shard, which a sweep reaches last.
+/// Devices in the last shard, which a scan reaches last.
 fn last_devices() -> Vec<String> {
     (0..300).map(|number| format!("d{number:04}")).filter(|id| shard_of(id) == SHARDS - 1).collect()
 }

@@ -43,7 +43,7 @@ fn an_older_connection_neither_ends_nor_takes_the_session_of_a_newer_one() {
         }
     }
     assert!(machine.store.sessions().is_held("a", attachment));
-    // All that has changed is what the state remembers of who has proposed.
+    // Only the record of proposers has changed.
     assert_eq!(machine.encoded().len(), before.len());
 }
 
@@ -87,7 +87,7 @@ fn what_is_proposed_without_a_claim_counts_as_new() {
     assert_eq!(machine.one(Operation::Discard { client_id: "a" }), OperationOutcome::Done);
 }
 
-/// As the version before wrote it: the number of the form, then its fields.
+/// The previous version's encoding: the variant number, then its fields.
 #[test]
 fn the_forms_without_a_claim_are_the_bytes_that_they_always_were() {
     let mut bytes = Vec::new();

@@ -20,7 +20,7 @@ fn a_group_gives_each_message_to_one_member_and_a_leaving_ones_to_others() {
     assert_eq!(machine.payloads("a"), ["1", "3"]);
     assert_eq!(machine.payloads("b"), ["2", "4"]);
     assert!(machine.payloads("c").is_empty(), "others are connected");
-    // `a` goes: what it has not acknowledged goes to who is there, sent or not.
+    // `a` leaves: its unacknowledged messages, sent or not, go to the connected members.
     machine.one(detach(session("a", a), 1));
     assert!(machine.payloads("a").is_empty());
     assert_eq!(machine.payloads("b"), ["2", "4", "1", "3"]);

@@ -9,7 +9,7 @@ use crate::types::{Millis, QoS};
 
 const WINDOW: u64 = SPAN_MAX as u64;
 
-/// A connected backend, and the outcome of the last of so many messages for it.
+/// A connected backend, and the outcome of the last message published to it.
 fn backend(level: u16, messages: u64) -> (Machine, SessionRef<'static>, OperationOutcome) {
     let mut machine = Machine::new();
     machine.store.set_feature_level(level);
@@ -39,7 +39,7 @@ fn a_long_queue_is_sent_as_packet_identifiers_become_free() {
     let applied = machine.run(&[Operation::Acknowledge { session, seqs: vec![1] }]);
     assert_eq!((applied.ready.len(), sendable(&machine)), (1, vec![0, 1, 2]));
 
-    // A take-over sets DUP only on what may have been sent.
+    // A takeover sets DUP only on messages that may have been sent.
     let attachment = machine.attach("backend");
     assert_eq!(machine.store.sessions().view("backend", attachment).unwrap().sent_to, WINDOW + 2);
 }

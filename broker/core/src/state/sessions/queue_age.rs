@@ -116,7 +116,7 @@ impl History {
 mod tests {
     use super::*;
 
-    /// Samples one session once a minute. Gives the minutes of `connected` and `away`.
+    /// Samples one session every minute. Returns the `connected` and `away` ages in minutes.
     fn ages(samples: impl IntoIterator<Item = (bool, Range<u64>)>) -> Vec<(u64, u64)> {
         let mut history = History::new(0, SessionKey::from("pump"));
         let sample = |(minute, (is_connected, seqs))| {

@@ -102,7 +102,7 @@ mod tests {
         machine.restore();
         let mut bytes = Vec::new();
         machine.store.snapshot().write_earlier(&mut Sink::new(&mut bytes)).unwrap();
-        // As before there were levels: the number of messages and the first one, behind the control
+        // The format before feature levels: the message count and first message follow the control
         // part.
         let behind = 4 + u32::from_le_bytes(bytes[..4].try_into().unwrap()) as usize;
         assert_eq!(bytes[behind..behind + 8], 2u64.to_le_bytes());

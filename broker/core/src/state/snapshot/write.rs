@@ -99,7 +99,7 @@ mod tests {
     use crate::state::testing::{Machine, session};
     use crate::types::QoS;
 
-    /// Two sessions with messages, one of them for both, that lie in a file.
+    /// Two sessions with messages stored in a file, one of them shared.
     fn machine() -> Machine {
         let mut machine = Machine::new();
         for client in ["a", "b"] {
@@ -119,7 +119,7 @@ mod tests {
         let machine = machine();
         let written = machine.encoded();
         let count = written.windows(4).filter(|bytes| bytes == b"both").count();
-        // Topic and payload, and what both sessions have subscribed to.
+        // The topic, the payload, and both sessions' filters.
         assert_eq!(count, 2 + 2);
     }
 }

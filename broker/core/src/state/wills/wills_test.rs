@@ -42,7 +42,7 @@ fn orphans_are_published_once_and_in_slices_also_across_a_snapshot() {
     assert_eq!(machine.store.processes(), [(NodeId(7), 1)]);
     assert_eq!(machine.run(&[GONE]).live, []);
     assert_eq!(machine.store.processes(), []);
-    // The process was only out of reach, and its new wills stay.
+    // The process was only unreachable, so its new wills remain.
     machine.keep_many("a", STEP_LOOKS_MAX);
     let mut slices = Vec::new();
     while machine.store.wills().has_orphans() && slices.len() < 4 {

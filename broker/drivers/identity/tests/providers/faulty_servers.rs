@@ -41,7 +41,7 @@ async fn garbage_makes_a_source_unavailable() {
         [b"", b"SSH-2.0-x\r\n", b"\x01\0\0\0\x0a", b"\x30\0", b"\x30\x05\x02\x01\x01\x64\0"];
     for (kind, tls) in KINDS.into_iter().flat_map(|kind| [(kind, "disable"), (kind, "require")]) {
         for reply in replies {
-            // Only its time-out ends a StartTLS that the server has left.
+            // Only the timeout ends a StartTLS that the server has abandoned.
             let timeout = ((kind, tls) == ("ldap", "require")).then_some(2_000);
             let (driver, listener) = pair(kind, tls, timeout).await;
             let serve = async {

@@ -154,7 +154,7 @@ async fn namesakes_in_two_domains_of_a_forest_are_two_users() {
     for (base, attribute, login, name) in [
         ("dc=example,dc=org", None, "ann@corp", "ann []"),
         ("dc=example,dc=org", None, "ann@emea", "ann@emea []"),
-        // His name does not wait for a namesake to come.
+        // The name is qualified even if no other user shares it.
         ("dc=example,dc=org", None, "bob", "bob@emea []"),
         ("DC=Emea,dc=example,dc=org", None, "ann", "ann []"),
         ("dc=example,dc=org", Some("sAMAccountName"), "bob", "bob []"),

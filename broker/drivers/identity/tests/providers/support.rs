@@ -45,7 +45,7 @@ pub(crate) async fn ask(
     tokio::time::timeout(DEADLINE, driver.ask(&question, now)).await.unwrap()
 }
 
-/// `name [group|group]` for a user that gets in, and otherwise the answer.
+/// Returns `name [group|group]` for an accepted user, and otherwise the response.
 pub(crate) async fn login_at(driver: &Driver, user: &str, password: &str, now: u64) -> String {
     match ask(driver, user, Some(password), now).await {
         ProviderResponse::Hash(hash, _) if !hash.verify(password.as_bytes()) => {

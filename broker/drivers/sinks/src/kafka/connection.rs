@@ -255,7 +255,7 @@ mod tests {
         let plain = b"\x7f\xff\xff\xff\0\0";
         assert_eq!(Capped(Bytes::from_static(plain)).try_get_i32(), Ok(3));
         assert!(read(plain, 8).is_err());
-        // No topics, and a pause that is greater than the answer's length.
+        // No topics, and a throttle time greater than the response length.
         assert_eq!(read(b"\0\0\0\0\0\0\x01\0", 8).unwrap().throttle_time_ms, 256);
     }
 }

@@ -132,7 +132,7 @@ async fn commands_follow_their_keys_through_a_cluster() {
     expect(&alone, &[command("RPUSH a 1")], &["Unavailable…set cluster to true"]).await;
 }
 
-/// The keys `a` and `d` are on the second node, which the sink is told of. `b` is on the first.
+/// `a` and `d` are on the second node, the sink's configured address. `b` is on the first.
 #[tokio::test]
 async fn commands_wait_for_a_node_that_refuses_what_the_others_allow() {
     let Some(redis) = RedisCluster::start() else { return };

@@ -15,7 +15,7 @@ pub(crate) fn patient() -> SinkSpec {
     SinkSpec { timeout_milliseconds: 60_000, ..SinkSpec::default() }
 }
 
-/// Writes `requests` with the identifiers from 1. It goes on behind one that is in doubt.
+/// Writes `requests`, numbered from 1. Continues after one whose outcome is unknown.
 pub(crate) async fn write(sink: &Sink, requests: &[Request], ordered: bool) -> Vec<Outcome> {
     let items: Vec<_> = requests
         .iter()

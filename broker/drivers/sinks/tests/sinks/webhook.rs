@@ -14,7 +14,7 @@ use crate::support::*;
 /// Each request, and the thread of its connection.
 type Seen = Arc<Mutex<Vec<(test_servers::Request, ThreadId)>>>;
 
-/// The service takes a body that is a number for its status, and refuses one with `bad`.
+/// The service returns a numeric body as its status, and rejects a body containing `bad`.
 fn start(config: HttpSink) -> (Web, Seen, Sink) {
     let seen = Seen::default();
     let shared = seen.clone();

@@ -144,7 +144,7 @@ fn connack() {
     packet = ConnAck::refusal(ReasonCode::NotAuthorized);
     from_server(V311, Packet::ConnAck(packet), "20 02 00 05");
     from_server(V5, Packet::ConnAck(packet), "20 03 00 87 00");
-    // 3.1 has no Session Present: the byte is reserved, whatever stands in it.
+    // 3.1 has no Session Present: the byte is reserved and ignored.
     let limits = DecodeLimits { sender: Sender::Server, ..DecodeLimits::default() };
     let expected = Decoded::Packet { packet: Packet::ConnAck(ConnAck::default()), consumed: 4 };
     assert_eq!(decode(&bytes("20 02 01 00"), Some(V31), &limits), Ok(expected));

@@ -11,7 +11,7 @@ const LENIENT: DecodeLimits = DecodeLimits {
     sender: mqtt_protocol::codec::Sender::Client,
 };
 
-/// The packet, and that it is all of `wire`.
+/// Decodes a packet, and asserts that it consumes all of `wire`.
 #[track_caller]
 fn whole<'a>(
     wire: &'a [u8],
@@ -82,7 +82,7 @@ fn flags_that_mqtt_31_leaves_unused_mean_nothing_there() {
     for first in 0x11..=0x1f {
         assert_slip(None, &old_connect(first, 0x02, b""), &meant);
     }
-    // The lowest flag, and those of a will that there is none of.
+    // The reserved flag, and will flags without a will.
     for flags in [0x03, 0x0a, 0x12, 0x22, 0x2b] {
         assert_slip(None, &old_connect(0x10, flags, b""), &meant);
     }
@@ -124,7 +124,7 @@ fn a_bridge_says_so_by_the_highest_bit_of_the_protocol_level() {
         encode(&packet, version, &mut again).unwrap();
         assert_eq!(again, wire);
     }
-    // MQTT 5.0 has options for what the bit asks for.
+    // MQTT 5.0 has options that replace this bit.
     for wire in [
         &b"\x10\x0e\0\x04MQTT\x85\x00\0\x3c\0\0\x01b"[..],
         b"\x10\x0d\0\x04MQTT\x83\x00\0\x3c\0\x01b",

@@ -16,7 +16,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 
-/// Packets borrow; what a test case generates may live until the process ends.
+/// Packets borrow their data, so generated values are leaked.
 fn leak<T: ?Sized>(value: Box<T>) -> &'static T {
     Box::leak(value)
 }
@@ -297,7 +297,7 @@ fn auth() -> impl Strategy<Value = Packet<'static>> {
     )
 }
 
-/// A packet of 5.0 and who sends it.
+/// A 5.0 packet and its sender.
 fn any_packet() -> impl Strategy<Value = (Sender, Packet<'static>)> {
     let by = |sender: Sender| move |packet| (sender, packet);
     let (client, server) = (by(Sender::Client), by(Sender::Server));
@@ -331,7 +331,7 @@ fn decode_from<'a>(
     decode(wire, version, &DecodeLimits { sender, ..DecodeLimits::default() })
 }
 
-/// Every way of looking at these bytes, with every lazy view walked to its end.
+/// Decodes the bytes in every mode, and exhausts every lazy iterator.
 fn decode_all_ways(wire: &[u8]) {
     for sender in [Sender::Client, Sender::Server] {
         for version in [None, Some(ProtocolVersion::V311), Some(ProtocolVersion::V5)] {

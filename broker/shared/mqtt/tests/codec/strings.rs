@@ -3,7 +3,7 @@
 use mqtt_protocol::codec::{DecodeLimits, Decoded, Packet, ReasonCode, decode};
 use mqtt_protocol::types::ProtocolVersion::{V5, V311};
 
-/// A string with its length before it.
+/// A length-prefixed string.
 fn text(bytes: &[u8]) -> Vec<u8> {
     [&u16::try_from(bytes.len()).unwrap().to_be_bytes()[..], bytes].concat()
 }
@@ -23,7 +23,7 @@ fn publish(property: &[u8]) -> Vec<u8> {
     packet(0x30, &[&text(b"t"), &[u8::try_from(property.len()).unwrap()], property])
 }
 
-/// A packet with this string, in every field that is one.
+/// One packet per string field, with this string in that field.
 fn everywhere(string: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let s = &text(string)[..];
     let empty = &text(b"")[..];

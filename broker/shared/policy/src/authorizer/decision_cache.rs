@@ -146,8 +146,8 @@ mod tests {
         check_all(&mut cache, &policy(&[]));
     }
 
-    /// How many decisions are kept on one question of twenty clients, and whether they tell the
-    /// clients apart.
+    /// Makes the same request for twenty clients. Returns whether each cached decision is
+    /// client-specific.
     fn kept(topics: &[(&str, bool)]) -> Vec<bool> {
         let (mut cache, policy) = (DecisionCache::default(), policy(topics));
         for number in 0..20 {
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn clients_share_a_decision_where_no_rule_names_them() {
         assert_eq!(kept(&[("t/#", true)]), [false]);
-        // Two of them may meet in one slot; all twenty don't.
+        // Two may collide in one slot, but not all twenty.
         let named = kept(&[("t/%u", true)]);
         assert!(named.len() > 1 && named.iter().all(|is_named| *is_named), "{named:?}");
     }

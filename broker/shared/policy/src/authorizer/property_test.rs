@@ -47,7 +47,7 @@ fn topic() -> impl Strategy<Value = String> {
     })
 }
 
-/// One in three is behind `$share/GROUP/`.
+/// One in three has the prefix `$share/GROUP/`.
 fn often_shared(topic: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
     (select(&["", "", "$share/a/"][..]), topic).prop_map(|(group, topic)| format!("{group}{topic}"))
 }
@@ -112,7 +112,7 @@ fn settings() -> impl Strategy<Value = Record> {
     })
 }
 
-/// A policy with one client of each name that may be one.
+/// A policy with one client for each valid name.
 fn records() -> impl Strategy<Value = Vec<Record>> {
     let clients = NAMES[..11].iter().filter(|name| !name.is_empty()).map(|name| client(name));
     let clients: Vec<_> = clients.collect();

@@ -125,13 +125,13 @@ fn a_user_who_is_not_there_is_asked_like_most_who_are() {
     let cost = mixed.scram_cost();
     assert_eq!(cost, ScramCost { iterations: 5_000, salt_bytes: 40 });
     assert_eq!(ScramCredential::nobody(b"secret", "eve", cost).cost(), cost);
-    // A change of the records is a change of what most of them are.
+    // Changing the records changes which parameters are most common.
     let removals = [1, 2].map(|n| crate::RecordKey::client(&format!("user-{n}"))).to_vec();
     let change = mixed.change(vec![], removals).unwrap();
     assert_eq!(mixed.apply(&change).unwrap().scram_cost(), few.cost());
 }
 
-/// RFC 4013 section 3, and what else is left of a text.
+/// The examples of RFC 4013 section 3, and further cases.
 #[test]
 fn names_and_passwords_are_prepared_as_the_examples_of_the_specification_are() {
     for (text, prepared) in [

@@ -18,7 +18,7 @@ use broker_sql::{Context, Message};
 const GOOD: &str = r#"{"t":20}"#;
 const HOT: &str = r#"{"t":250}"#;
 const TOO_HOT: &str = "t is above the maximum of 200";
-/// A version that `GOOD` fits, and `HOT` doesn't.
+/// A version that accepts `GOOD` and rejects `HOT`.
 const UP_TO_200: &str =
     "versions = [{ version = 1, json_schema.source = 'properties: {t: {maximum: 200}}' }]";
 /// Protobuf, in which the bytes 8 and 21 are `{"t": 21}`.

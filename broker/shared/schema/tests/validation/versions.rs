@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Each version takes the numbers up to its maximum.
+/// Each version accepts numbers up to its maximum.
 fn versioned(compatibility: &str, versions: &[(u32, u32)]) -> Schema {
     let tables = versions.iter().map(|(number, maximum)| {
         let source = format!("{{type: number, maximum: {maximum}}}");

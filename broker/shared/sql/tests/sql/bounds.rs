@@ -49,7 +49,7 @@ fn results_cannot_grow_without_bound() {
     );
 }
 
-/// The outcome for one of so many rules.
+/// The outcome for one of `readers` rules.
 fn among(readers: usize, sql: &str, payload: &str) -> String {
     let (reading, message) =
         (Arc::new(SharedInput::new(payload.len(), readers)), message(payload.as_bytes()));

@@ -20,7 +20,7 @@ use test_kit::guest::hook;
 
 use crate::load;
 
-/// A world whose clock only a test moves. It has no randomness for 13 bytes.
+/// A host with a manual clock. Requests for 13 random bytes fail.
 #[derive(Default)]
 struct World {
     now_ms: AtomicU64,
@@ -51,7 +51,7 @@ impl HostEnv for World {
     fn log(&self, _: &str, _: &ExtensionLine) {}
 }
 
-/// One guest, and what is around it.
+/// A guest and its environment.
 struct Bench {
     guest: Guest,
     setup: Arc<Setup>,
@@ -112,12 +112,12 @@ fn event(which: Hook) -> Box<Event> {
     event
 }
 
-/// The answer of a hook with this body.
+/// The output of a hook with this body.
 fn answer(which: Hook, body: &str, keys: &str) -> Result<HookOutput, String> {
     Bench::with(which, body, keys).call(&mut event(which)).answer.map_err(|why| why.reveal().into())
 }
 
-/// A body that runs this text, and tells its last value and the field RESULT. [`told`] reads that.
+/// A body that runs this code, and reports its last value and the RESULT field for [`told`].
 fn telling(text: &str) -> String {
     format!(
         "{text} (local.set $j)
@@ -135,12 +135,12 @@ fn served(text: &str, keys: &str) -> String {
     told(Bench::with(Hook::Publish, &telling(text), keys).call(&mut event(Hook::Publish)))
 }
 
-/// The pointer and the length of so many bytes.
+/// The pointer and length of a buffer of this size.
 fn zeros(bytes: usize) -> String {
     format!("(call $allocate {bytes}) {bytes}")
 }
 
-/// Runs a text that leaves no value so many times, and counts in `$i` from 0.
+/// Repeats code that leaves no value, counting in `$i` from 0.
 fn repeated(times: u32, text: &str) -> String {
     format!(
         "(loop $again {text}

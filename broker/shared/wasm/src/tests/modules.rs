@@ -18,7 +18,7 @@ fn module(items: &[&str]) -> Vec<u8> {
     wasm(&format!("(module {})", items.concat()))
 }
 
-/// The least module, behind these items.
+/// A minimal module, preceded by these items.
 fn with(items: &str) -> Vec<u8> {
     module(&[items, MEMORY, VERSION, HOOK])
 }

@@ -22,7 +22,7 @@ fn response(status: u16, location: &str) -> Response {
     response
 }
 
-/// What the guest is told, and its requests in words. Behind the given responses, each has 200.
+/// Returns the guest's result and its requests as text. After `responses`, every status is 200.
 fn exchange(text: &str, responses: &[(u16, &str)]) -> (String, Vec<String>) {
     let (mut requests, mut responses) = (Vec::new(), responses.iter().copied());
     let mut fetch = |it: &Request| {

@@ -6,7 +6,7 @@ use test_kit::guest::Module;
 
 use super::{Bench, assert_has, event, repeated, telling, told};
 
-/// `$print` writes a text to a file, and gives the error number. It stores the count at 8.
+/// `$print` writes text to a file, and returns the errno. It stores the count at 8.
 const ITEMS: &str = r#"
     (import "wasi_snapshot_preview1" "fd_close" (func $fd_close (param i32) (result i32)))
     (func $print (param $file i32) (param $at i32) (param $n i32) (result i32)
@@ -57,7 +57,7 @@ fn printed_lines_go_to_the_log_if_that_is_granted_and_a_flood_is_only_counted() 
 
 #[test]
 fn the_last_words_of_a_runtime_are_in_the_failure_even_without_a_log() {
-    // A string of AssemblyScript is UTF-16, behind its length.
+    // An AssemblyScript string is length-prefixed UTF-16.
     let abort = r"(call $abort (i32.add (drop '\04\00\00\00n\00o\00') 4)
         (i32.add (drop '\02\00\00\00f\00') 4) 12 3) PASS";
     for (body, said) in [

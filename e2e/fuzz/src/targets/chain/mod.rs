@@ -29,14 +29,14 @@ pub(super) const TARGET: Target = Target {
 };
 
 const BETWEEN: &[u8] = b"\n\n\n";
-/// What one verification may allocate, in bytes: for each certificate, for each byte, and for the
-/// signatures. A search that ran in circles would pass it.
+/// The allocation budget of one verification in bytes: per certificate, per byte, and for
+/// signatures. A cyclic path search would exceed it.
 const BYTES_MAX: (usize, usize, usize) = (16 << 10, 256, 4 << 20);
 
 /// A certificate that `make.sh` has made.
 struct Fixture {
     name: &'static str,
-    /// The intermediates of a good one.
+    /// The intermediates that a valid certificate requires.
     needs: Option<Vec<&'static str>>,
     der: CertificateDer<'static>,
 }
@@ -116,14 +116,14 @@ fn check(input: &[u8]) {
         assert!(taken.allocated <= each * chain.len() + per_byte * input.len() + signatures);
         match verdict {
             Ok(()) => assert!(good.is_some(), "{} is accepted", name::name_of(own)),
-            // More certificates than were made may use up the search.
+            // Longer chains may exhaust the path search budget.
             Err(fault) if chain.len() <= 4 && chain.iter().all(is_unchanged) => {
                 assert!(good.is_none(), "{} {fault}", name::name_of(own));
             }
             Err(fault) => assert!(!fault.to_string().contains(char::is_control)),
         }
     }
-    // A listener logs these of a certificate that it has refused.
+    // A listener logs these fields of a rejected certificate.
     assert!(!name::name_of(own).contains(char::is_control));
     drop((name::common_name(own), name::subject_name(own), hosts::all_names(own)));
 }

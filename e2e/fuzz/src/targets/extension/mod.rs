@@ -57,9 +57,9 @@ const SERVER: &str = "listed.test";
 const SCRIPT_FUEL: u32 = 1_000_000;
 /// A module may loop, so it gets less.
 const MODULE_FUEL: u32 = 50_000;
-/// Most calls stop and go on.
+/// Small enough that most calls are suspended and resumed.
 const SLICE_FUEL: u64 = 5_000;
-/// What an instance and its calls may hold at one time.
+/// The peak memory limit of an instance and its calls.
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 /// It counts the lines of the log, and the retained messages that were read without their grant.
@@ -195,7 +195,7 @@ impl Harness {
         event
     }
 
-    /// `None`: a start has taken more fuel than a hook has. It may, and it is given up.
+    /// Returns `None` if a start uses more fuel than a hook may. That is legal, but ends the run.
     fn call(
         &self,
         guest: &mut Guest,
@@ -268,7 +268,7 @@ impl Harness {
         }
     }
 
-    /// A client could have sent the message at QoS 0. Gives its topic.
+    /// Checks that a client could have sent the message at QoS 0. Returns its topic.
     fn check_message(&self, message: &Event) -> String {
         assert!(message.qos().is_some(), "{message:?}");
         let (version, limits, mut frame) = (ProtocolVersion::V5, &self.setup.limits, Vec::new());

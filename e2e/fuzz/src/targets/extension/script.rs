@@ -48,7 +48,7 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// Every input is a script. An unknown name stands for some known one.
+    /// Accepts any input. Unknown names map to known ones.
     pub(super) fn parse(input: &[u8], allow: ExtensionGrants) -> Self {
         let mut memory = input.to_vec();
         memory.resize(LETTERS_AT, 0);

@@ -107,7 +107,7 @@ fn config() -> EngineConfig {
     })
 }
 
-/// Everybody may do everything, but for what `variant` denies.
+/// Allows everything except the actions that `variant` denies.
 fn policy(variant: usize) -> Option<Policy> {
     let default_access = DefaultAccess {
         publish_client_send: variant & 1 == 0,
@@ -141,7 +141,7 @@ pub(super) struct Driver {
     now: Millis,
     retained: Arc<Retained>,
     clients: [Option<ConnectionId>; super::CLIENTS],
-    /// What was sent to each connection until its CONNECT was whole, and the version.
+    /// Each connection's input until its CONNECT is complete, and its protocol version.
     versions: HashMap<ConnectionId, (Vec<u8>, Option<ProtocolVersion>)>,
     effects: Vec<Effect>,
     claims: u64,
@@ -234,7 +234,7 @@ impl Driver {
         }
     }
 
-    /// Takes what is written to a client: whole packets of a server, in the client's version.
+    /// Checks that a client's output consists of complete server packets of its protocol version.
     pub(super) fn read(&mut self, id: ConnectionId) {
         let output = self.engine.output(id).to_vec();
         self.engine.output_written(self.now, id, output.len());
@@ -246,7 +246,7 @@ impl Driver {
         };
         let mut rest = &output[..];
         while !rest.is_empty() {
-            // A version that is refused is answered in one that the client may know.
+            // An unsupported version is rejected in a version that the client may understand.
             let versions = match version {
                 Some(version) => [version, version],
                 None => [ProtocolVersion::V311, ProtocolVersion::V5],
@@ -269,7 +269,7 @@ impl Driver {
     }
 
     pub(super) fn wait(&mut self, millis: u64) {
-        /// Wake-ups in one wait: each must have been for something.
+        /// The limit of wake-ups per wait, to detect busy loops.
         const STEPS_MAX: u32 = 100_000;
         let end = self.now.plus(millis);
         let mut steps = 0;
@@ -313,7 +313,7 @@ impl Driver {
         }
         let mut touched = Vec::new();
         self.engine.take_touched(&mut touched);
-        // Nobody else listens: what is for others must not pile up.
+        // There are no peers, so discard forwarded messages.
         while let Some(number) = Some(self.engine.pending_forwards()).filter(|&all| all != 0) {
             let number = number.trailing_zeros() as u8;
             let Some(destination) = Destination::new(number) else { break };
@@ -377,7 +377,7 @@ impl Driver {
                 return self.lose(connection);
             }
             Effect::FetchRest { claim } => engine.rest_fetched(now, claim, Vec::new()),
-            // The engine here has sessions of its own alone.
+            // This engine has only local sessions.
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
             | Effect::Dropping { .. }
@@ -393,7 +393,7 @@ impl Driver {
         self.engine.take_effects(&mut self.effects);
     }
 
-    /// Everybody leaves, every question is answered, every session expires: nothing is left.
+    /// Disconnects all clients, answers all requests, expires all sessions, and checks for leaks.
     pub(super) fn end(mut self) {
         self.answers_at_once = true;
         self.press(0);

@@ -37,7 +37,7 @@ pub(super) const TARGET: Target = Target {
         // PUBLISH to a topic that is delayed and to one that is rewritten, QoS 1, of 5.0.
         b"\x02\x00\x17\x32\0\x10$delayed/1/b/x/y\0\x01\0z",
         b"\x02\x00\x0c\x32\0\x05b/x/y\0\x01\0z",
-        // CONNECT by SCRAM-SHA-256, AUTH that goes on, and one that begins again.
+        // CONNECT with SCRAM-SHA-256, an AUTH that continues, and one that re-authenticates.
         b"\0\0\0\x02\0\x1f\x10\0\x04MQTT\x05\x02\0\x3c\x10\x15\0\x0dSCRAM-SHA-256\0\x01m",
         b"\x02\x00\x13\xF0\x18\x10\x15\0\x0dSCRAM-SHA-256",
         b"\x02\x00\x13\xF0\x19\x10\x15\0\x0dSCRAM-SHA-256",
@@ -45,7 +45,7 @@ pub(super) const TARGET: Target = Target {
     bytes_max: 4096,
 };
 
-/// Clients at a time.
+/// Concurrent clients.
 const CLIENTS: usize = 4;
 
 /// Most memory that a script may make the engine hold: its queues and outputs are bounded, and the
@@ -70,8 +70,8 @@ fn step(operation: u8, client: u8, bytes: &[u8]) -> Vec<u8> {
     [&[operation, client, bytes.len().min(255) as u8], &bytes[..bytes.len().min(255)]].concat()
 }
 
-/// Each packet of the byte vectors, sent by a client of its version to a broker that has a
-/// subscriber; with answers at once and by and by.
+/// Each test vector, sent by a client of its version to a broker with a subscriber, with immediate
+/// and with delayed responses.
 fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (level, packet) in packets() {

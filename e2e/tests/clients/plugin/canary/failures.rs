@@ -7,7 +7,7 @@ use test_servers::{DATABASE, Kafka, MariaDb, PASSWORD, Postgres, Redis, Slapd, U
 
 use super::MARK;
 
-/// The action of a rule, and what a viewer learns of its failure.
+/// Rule actions, each with the error that a viewer sees.
 const ACTIONS: &[(&str, &str)] = &[
     (
         "sink: {name: pg, statement: 'INSERT INTO t (n) VALUES (${v})'}",
@@ -43,7 +43,7 @@ const ACTIONS: &[(&str, &str)] = &[
     ("republish: {topic: schema/0, payload: '${payload}'}", "* is not allowed"),
     ("republish: {topic: extension/0, payload: '${v}'}", "extension extension-0"),
 ];
-/// The same for an expression of its SQL.
+/// SQL expressions, each with the error that a viewer sees.
 const EXPRESSIONS: &[(&str, &str)] = &[
     ("int(payload.v)", "int()"),
     ("jq('error(.v)', payload)", "raised an error"),
@@ -104,7 +104,7 @@ pub(super) struct Servers {
     web: Web,
 }
 
-/// An object, and a part of what its status must say.
+/// An object, and text that its status must contain.
 pub(super) struct Failure {
     pub(super) manifest: Value,
     pub(super) expected: &'static str,

@@ -20,7 +20,7 @@ use crate::cluster::binaries;
 const MARK: &str = "c4n4ry";
 const PAYLOAD: &str = r#"{"c4n4ry":1,"v":"c4n4ry","wild":"(c4n4ry#"}"#;
 
-/// The places that have shown a mark, each with the text around it.
+/// The outputs that leaked the marker, each with its context.
 #[derive(Default)]
 struct Leaks(BTreeSet<String>);
 

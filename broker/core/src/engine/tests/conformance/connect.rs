@@ -22,7 +22,7 @@ fn identifiers_of_1_to_23_letters_and_digits_are_allowed() {
 
 #[test]
 fn a_malformed_connect_ends_the_connection_before_anything_is_asked() {
-    // The reserved flag, a missing identifier, a user name that is not there, Will QoS without a will.
+    // The reserved flag, a missing client ID, a missing username, Will QoS without a will.
     let (v5, v311): (&[u8], &[u8]) = (&[5, 0], &[4]);
     for (flags, identifier) in
         [(0x03, &[0, 1, b'a'][..]), (0x02, &[]), (0x82, &[0, 1, b'a']), (0x0A, &[0, 1, b'a'])]

@@ -57,7 +57,7 @@ fn a_message_that_was_sent_does_not_expire_any_more() {
     rig.wait(10_000);
     rig.send(a, &Packet::PubRec(ack(1)));
     assert_eq!(rig.received(a), ["PUBREL #1"]);
-    // The publisher's exchange goes on too.
+    // The publisher's exchange also resumes.
     rig.received(b);
     rig.send(b, &Packet::PubRel(ack(1)));
     assert_eq!(rig.received(b), ["PUBCOMP #1"]);

@@ -6,7 +6,7 @@ use super::super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::*;
 
-/// A client that accepts its CONNACK as it is today, and nothing longer.
+/// A client whose Maximum Packet Size is exactly the size of its CONNACK.
 fn narrow(rig: &mut Rig, client_id: &'static str) -> (ConnectionId, usize) {
     let asked = Connect { user_name: Some("u"), ..connect(client_id) };
     let id = rig.open();
@@ -64,7 +64,7 @@ fn no_refusal_of_connect_is_longer_than_the_client_accepts() {
     assert_eq!(rig.received(id), ["CONNACK 0x8c"]);
 }
 
-/// A client that accepts packets of so many bytes, and comes in if they are enough for CONNACK.
+/// A client with this Maximum Packet Size. It is accepted if a CONNACK fits.
 fn with_limit(rig: &mut Rig, bytes_max: u32) -> ConnectionId {
     let properties = ConnectProperties {
         packet_bytes_max: Some(bytes_max),
@@ -121,7 +121,7 @@ fn whatever_a_client_accepts_it_gets_nothing_longer_and_nothing_before_connack()
         longest = longest.max(rig.bytes(a).len());
         assert!(longest <= bytes_max as usize, "{longest} bytes, at most {bytes_max}");
     }
-    // Flags, code, Receive Maximum and Maximum Packet Size: without them it would be told wrongly.
+    // Flags, code, Receive Maximum and Maximum Packet Size cannot be omitted.
     assert_eq!(first_that_came_in, Some(13));
 }
 

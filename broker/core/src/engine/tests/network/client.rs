@@ -10,7 +10,7 @@ use crate::types::{Millis, PacketId, ProtocolVersion, QoS};
 
 pub(super) const KEEP_ALIVE_SECONDS: u16 = 10;
 pub(super) const EXPIRY_SECONDS: u32 = 60;
-/// Unacknowledged messages that the broker takes, and a client of 3.1.1 sends.
+/// The broker's Receive Maximum, which 3.1.1 clients also observe.
 pub(super) const WINDOW: usize = 4;
 
 /// A message that was published.
@@ -37,15 +37,15 @@ pub(super) struct Client {
     outbound: Vec<Outbound>,
     /// Messages of QoS 2 that were received and not released.
     unreleased: BTreeSet<PacketId>,
-    /// What the broker has sent and this client has not answered for good.
+    /// Messages from the broker that are not fully acknowledged.
     open: BTreeSet<PacketId>,
-    /// The part of it that came on this connection.
+    /// The subset received on this connection.
     here: BTreeSet<PacketId>,
-    /// Bytes of half a packet.
+    /// The bytes of an incomplete packet.
     input: Vec<u8>,
     pub(super) output: Vec<u8>,
     pub(super) sent_at: Millis,
-    /// By name, how many were published.
+    /// The number of published messages, by name.
     pub(super) sent: BTreeMap<Name, u32>,
     /// By name, in the order of arrival.
     pub(super) received: BTreeMap<Name, Vec<u32>>,
@@ -80,7 +80,7 @@ impl Client {
         encode(packet, self.version, &mut self.output).unwrap();
     }
 
-    /// A new connection: what was half read is gone.
+    /// Opens a new connection, discarding partial input.
     pub(super) fn connect(&mut self, chance: &mut Chance) {
         self.input.clear();
         self.output.clear();
@@ -104,7 +104,7 @@ impl Client {
         self.send(&Packet::Connect(connect));
     }
 
-    /// Whether its session ends by itself: 3.1.1 has no word for it.
+    /// Whether its session expires. MQTT 3.1.1 has no session expiry.
     pub(super) fn expires(&self) -> bool {
         self.version == V5
     }
@@ -126,7 +126,7 @@ impl Client {
         let count = self.sent.entry(name).or_default();
         let message = (name, *count);
         *count += 1;
-        // The least that is free: it is used again as soon as may be.
+        // Use the lowest free identifier, so that identifiers are reused early.
         let is_free = |id: &PacketId| self.outbound.iter().all(|other| other.id != *id);
         let id = (1..).filter_map(PacketId::new).find(is_free).unwrap();
         self.send_publish(message, id, false);
@@ -143,7 +143,7 @@ impl Client {
         self.send(&Packet::Publish(Publish { dup, ..publish }));
     }
 
-    /// Takes bytes in; answers go to `output`.
+    /// Processes received bytes, and writes responses to `output`.
     pub(super) fn receive(&mut self, bytes: &[u8]) {
         self.input.extend_from_slice(bytes);
         let input = std::mem::take(&mut self.input);
@@ -190,7 +190,7 @@ impl Client {
     /// [MQTT-3.2.2-2] [MQTT-4.4.0-1]
     fn come_in(&mut self, connack: &ConnAck<'_>) {
         assert_eq!(connack.reason_code, ReasonCode::Success);
-        // One that it has not heard of began with a CONNACK that was lost.
+        // A session can be present unexpectedly if its first CONNACK was lost.
         assert!(connack.session_present || !self.has_session, "client {}", self.number);
         self.is_in = true;
         self.has_session = true;
@@ -216,7 +216,7 @@ impl Client {
 
     fn hear_publish(&mut self, publish: &Publish<'_>) {
         let Some(id) = publish.packet_id else { return self.take(publish) };
-        // What the broker believes open includes all that is; it may use the others again.
+        // The broker's in-flight set includes the client's; it may reuse other identifiers.
         assert!(publish.dup || !self.open.contains(&id), "identifier {id} is in flight");
         self.duplicates += u64::from(publish.dup);
         self.open.insert(id);

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use super::Chance;
 use crate::types::Millis;
 
-/// Longest time that bytes are on their way, in milliseconds; rarely a hundred times as long.
+/// Maximum network delay in milliseconds. Rare spikes are a hundred times longer.
 const DELAY_MILLIS: u64 = 40;
 
-/// Bytes in one direction: pieces arrive one after the other.
+/// One direction of a connection. Chunks arrive in order.
 #[derive(Default)]
 pub(super) struct Pipe {
     pieces: VecDeque<(Millis, Vec<u8>)>,
@@ -36,7 +36,6 @@ impl Pipe {
         self.pieces.front().map(|(at, _)| *at)
     }
 
-    /// What has arrived.
     pub(super) fn arrived(&mut self, now: Millis) -> Vec<u8> {
         let mut bytes = Vec::new();
         while let Some((_, piece)) = self.pieces.pop_front_if(|(at, _)| *at <= now) {
@@ -49,7 +48,7 @@ impl Pipe {
         self.pieces.is_empty()
     }
 
-    /// Cuts it: of what is on its way so many bytes arrive still.
+    /// Cuts the pipe. Some of the bytes in flight still arrive.
     pub(super) fn cut(&mut self, chance: &mut Chance) {
         let all: usize = self.pieces.iter().map(|(_, piece)| piece.len()).sum();
         let mut left = chance.below(all as u64 + 1) as usize;
@@ -65,15 +64,14 @@ impl Pipe {
 pub(super) struct Link {
     pub(super) to_broker: Pipe,
     pub(super) to_client: Pipe,
-    /// Whose it is.
     pub(super) client: usize,
-    /// The client has given it up, or was told of its end.
+    /// The client has abandoned the connection, or seen it close.
     pub(super) is_left: bool,
-    /// When the broker hears of that.
+    /// When the broker notices that.
     pub(super) noticed_at: Option<Millis>,
-    /// The broker has closed it: its last bytes are on their way.
+    /// The broker has closed the connection, and its last bytes are in flight.
     pub(super) is_closed: bool,
-    /// When the broker got bytes last.
+    /// When the broker last received bytes.
     pub(super) heard_at: Millis,
 }
 
@@ -90,7 +88,7 @@ impl Link {
         }
     }
 
-    /// When something is next to happen on it.
+    /// The time of the next event.
     pub(super) fn next(&self) -> Option<Millis> {
         let to_client = if self.is_left { None } else { self.to_client.next() };
         [self.to_broker.next(), to_client, self.noticed_at].into_iter().flatten().min()

@@ -12,7 +12,7 @@ use world::World;
 
 const CASES: u64 = 256;
 
-/// Says which case it is when a test fails.
+/// Prints the case number when a test fails.
 struct Case(u64);
 
 impl Drop for Case {
@@ -40,7 +40,7 @@ impl Chance {
         self.next() % end.max(1)
     }
 
-    /// Once in so many times.
+    /// Returns true with probability `1 / times`.
     fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
@@ -62,7 +62,7 @@ fn over_a_bad_network_nothing_is_lost_doubled_out_of_order_or_too_much() {
         totals.add(&World::new(seed).run());
         drop(case);
     }
-    // The network was as bad as it should be.
+    // Check that enough faults were injected.
     if seeds.end - seeds.start >= CASES {
         let world::Happened { cuts, unnoticed, silences, duplicates, resumed } = totals;
         let least = [cuts, unnoticed, silences, duplicates, resumed].into_iter().min();

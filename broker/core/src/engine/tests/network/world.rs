@@ -12,19 +12,19 @@ use crate::types::{ConnectionId, Millis};
 const CLIENTS: usize = 3;
 /// Messages of each client.
 const MESSAGES: u32 = 25;
-/// How long a client is silent before the broker may end its connection, and how late it may.
+/// The keep-alive timeout, and the tolerance for enforcing it.
 const SILENCE_MILLIS: u64 = KEEP_ALIVE_SECONDS as u64 * 1500;
 const LATE_MILLIS: u64 = 1000;
 /// More virtual time than any case takes.
 const END_MILLIS: u64 = 3_600_000;
 
-/// How bad it was.
+/// Counts of the faults that occurred.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Happened {
     pub(super) cuts: u64,
-    /// Cuts that the broker learned of after the client's next CONNECT, or by its silence.
+    /// Cuts that the broker detected only by the next CONNECT or by a timeout.
     pub(super) unnoticed: u64,
-    /// Clients that fell silent, and were sent away for it.
+    /// Keep-alive timeouts.
     pub(super) silences: u64,
     pub(super) duplicates: u64,
     pub(super) resumed: u64,
@@ -40,7 +40,7 @@ impl Happened {
     }
 }
 
-/// A client's part in the world.
+/// A client's simulation state.
 struct Seat {
     client: Client,
     link: Option<ConnectionId>,
@@ -54,7 +54,7 @@ pub(super) struct World {
     seats: Vec<Seat>,
     links: BTreeMap<ConnectionId, Link>,
     happened: Happened,
-    /// Whether the network may still be bad.
+    /// Whether faults are still injected.
     is_bad: bool,
 }
 
@@ -77,7 +77,6 @@ impl World {
         Self { rig, chance, seats, links, happened: Happened::default(), is_bad: true }
     }
 
-    /// Runs the case to its end.
     pub(super) fn run(mut self) -> Happened {
         let end = self.rig.now.plus(END_MILLIS);
         while !self.is_done() {
@@ -103,7 +102,7 @@ impl World {
         !self.is_bad && self.seats.iter().all(is_settled) && self.links.iter().all(is_quiet)
     }
 
-    /// Goes on to the next moment at which something happens.
+    /// Advances to the next event.
     fn step(&mut self) {
         let links = self.links.values().filter_map(Link::next);
         let seats = self.seats.iter().map(|seat| seat.acts_at);
@@ -144,7 +143,7 @@ impl World {
         }
     }
 
-    /// What the broker writes, and what has arrived of it.
+    /// Sends the broker's output, and delivers the bytes that have arrived.
     fn carry_to_client(&mut self, id: ConnectionId) {
         let now = self.rig.now;
         let written = self.rig.engine.output(id).to_vec();
@@ -174,8 +173,8 @@ impl World {
         }
     }
 
-    /// The broker ends a connection only if its client was silent, or has another one: one that it
-    /// has given up, too, if its CONNECT comes late.
+    /// The broker may close a connection only on a timeout or a takeover. A late CONNECT on an
+    /// abandoned connection also causes a takeover.
     fn closed_by_broker(&mut self, id: ConnectionId) {
         let now = self.rig.now;
         let link = &self.links[&id];
@@ -200,7 +199,7 @@ impl World {
         self.rig.lose(id);
     }
 
-    /// What a client does of itself.
+    /// Runs a client's next spontaneous action.
     fn act(&mut self, number: usize) {
         let now = self.rig.now;
         self.seats[number].acts_at = now.plus(1 + self.chance.below(200));
@@ -239,7 +238,7 @@ impl World {
         self.write(number);
     }
 
-    /// What a client has to say goes on its way.
+    /// Sends a client's pending output.
     fn write(&mut self, number: usize) {
         let now = self.rig.now;
         let seat = &mut self.seats[number];
@@ -251,8 +250,8 @@ impl World {
         }
     }
 
-    /// The connection breaks: of what is on its way some arrives still, and the broker hears of it
-    /// at once, later, or never.
+    /// Breaks the connection. Some bytes in flight still arrive, and the broker notices
+    /// immediately, later or never.
     fn cut(&mut self, number: usize) {
         let now = self.rig.now;
         let seat = &mut self.seats[number];
@@ -260,7 +259,7 @@ impl World {
         self.happened.cuts += 1;
         link.to_broker.cut(&mut self.chance);
         link.to_client.cut(&mut self.chance);
-        // What arrived before the client saw the end.
+        // Bytes that arrived before the client saw the close.
         let last = link.to_client.arrived(Millis(u64::MAX));
         link.is_left = true;
         let behind = link.to_broker.next().map_or(0, |_| 5_000);
@@ -288,7 +287,7 @@ impl World {
         assert_eq!((counters.queued_messages, counters.queued_bytes), (0, 0));
     }
 
-    /// A session is there until its Session Expiry Interval is over, and not afterwards.
+    /// Checks that a session lasts exactly its Session Expiry Interval.
     fn check_expiry(&mut self) {
         for id in std::mem::take(&mut self.links).into_keys() {
             self.rig.lose(id);

@@ -77,7 +77,7 @@ fn a_source_is_asked_about_the_inner_filter_and_each_topic() {
         rig.append("t/yes", 1..2);
         answer(&mut rig, Action::Receive, "t/no", false, 0);
         assert_eq!(rig.consume(reader), NOTHING);
-        // The answer is not to be kept, and the reader's turn comes later.
+        // The decision is not cacheable, and the reader is scheduled later.
         let topic = "t/yes".into();
         let yes = crate::engine::TopicDecision { topic, is_allowed: true, until: rig.now };
         rig.engine.answered(rig.now, reader, Action::Receive, vec![yes]);

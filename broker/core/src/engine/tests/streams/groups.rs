@@ -9,7 +9,7 @@ use crate::types::NodeId;
 
 pub(super) const GROUP: &str = "$share/g/$stream/s/#";
 
-/// The group `g` has three tries of ten seconds.
+/// The group `g` allows three attempts of ten seconds each.
 fn declared(spec: StreamSpec) -> Rig {
     let (name, start) = ("g".into(), GroupStart::First);
     let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Has the engine read until it is idle. Returns the messages sent in each pass.
+/// Reads streams until idle. Returns the number of messages sent in each iteration.
 fn passes(rig: &mut Rig) -> Vec<u64> {
     let pass = || {
         let before = rig.engine.counters().stream_messages_sent;

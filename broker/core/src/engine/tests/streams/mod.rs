@@ -58,7 +58,7 @@ fn with_window(mut connect: Connect<'_>, window: u16) -> Connect<'_> {
     connect
 }
 
-/// A message that a client of MQTT 5 got.
+/// A message received by an MQTT 5 client.
 #[derive(Debug, Clone)]
 struct Got {
     number: u32,
@@ -82,7 +82,7 @@ impl Rig {
         self.commit(&Operation::Stream(StreamOperation::Declare { serial: 1, streams }));
     }
 
-    /// Gives `ann` these rules, and then the right to replay.
+    /// Gives `ann` these rules, followed by the replay permission.
     fn grant_replay(&mut self, rules: &[(AclType, &str, bool)]) {
         self.set_rules(&[rules, &[(AclType::Replay, "#", true)]].concat());
     }
@@ -114,7 +114,7 @@ impl Rig {
         self.lose(pump);
     }
 
-    /// Connects as `ann` and subscribes. All answers stay to be received.
+    /// Connects as `ann` and subscribes, leaving all responses unread.
     fn reader(&mut self, connect: Connect<'_>, filter: &str, qos: QoS) -> ConnectionId {
         let id = self.come(connect);
         self.send(id, &subscribe(1, filter, qos));
@@ -161,7 +161,7 @@ impl Rig {
         }
     }
 
-    /// Takes and acknowledges until nothing more comes.
+    /// Receives and acknowledges messages until no more arrive.
     fn consume(&mut self, at: ConnectionId) -> Vec<u32> {
         let mut all = Vec::new();
         loop {

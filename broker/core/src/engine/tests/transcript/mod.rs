@@ -57,7 +57,7 @@ fn first_difference<'a>(stated: &'a str, done: &'a str) -> (usize, (&'a str, &'a
     }
 }
 
-/// What there are transcripts of, each with a packet or a reason code that shows that it is.
+/// The subjects that transcripts must cover, each with identifying packets or reason codes.
 const SUBJECTS: &[(&str, &[&str])] = &[
     ("3.1", &["CONNECT v3", "4d 51 49 73 64 70"]),
     ("3.1.1", &["CONNECT v4"]),

@@ -22,14 +22,14 @@ const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
 struct Replay<'a> {
     rig: Rig,
-    /// By the names that the transcript gives them.
+    /// Keyed by their names in the transcript.
     clients: BTreeMap<String, (ConnectionId, Option<ProtocolVersion>)>,
     challenges: HashMap<ConnectionId, ScramChallenge>,
     out: String,
     place: &'a str,
 }
 
-/// The transcript as it happens now. Lines that say what the broker does are read over.
+/// Replays a transcript, ignoring its broker output, and returns the actual transcript.
 pub(super) fn replay(stated: &str, place: &str) -> String {
     let config: Vec<&str> =
         stated.lines().filter_map(|line| line.strip_prefix("broker ")).collect();
@@ -53,7 +53,7 @@ pub(super) fn replay(stated: &str, place: &str) -> String {
     replay.out
 }
 
-/// What a `broker` line says.
+/// Parses a `broker` line.
 fn configured(text: &str, place: &str) -> (EngineConfig, Policy) {
     let mut config = EngineConfig::default()
         .with(|it| it.mqtt.shared_subscription_strategy = SharedSubscriptionStrategy::RoundRobin);
@@ -141,7 +141,7 @@ impl Replay<'_> {
         self.rig.now = end;
     }
 
-    /// Answers what the rig leaves to the test: exchanges of the user whose password is `pencil`.
+    /// Handles the remaining effects: authentication exchanges for the password `pencil`.
     fn settle(&mut self) {
         while let Some(effect) = self.rig.effects.pop() {
             let (id, outcome) = match effect {
@@ -176,7 +176,7 @@ impl Replay<'_> {
         }
     }
 
-    /// Writes what every client has got, after `when` if there is any.
+    /// Records each client's received packets, preceded by `when` if there are any.
     fn hear(&mut self, when: &str) {
         let before = self.out.len();
         let clients: Vec<_> = self
@@ -198,14 +198,14 @@ impl Replay<'_> {
             if !when.is_empty() {
                 self.out.insert_str(before, &format!("{when}\n"));
             }
-            // What one client's end makes another one hear.
+            // One client's disconnection can send packets to another.
             self.hear("");
         }
     }
 
     fn write_packets(&mut self, name: &str, bytes: &[u8], version: Option<ProtocolVersion>) {
         let limits = DecodeLimits { sender: Sender::Server, ..DecodeLimits::default() };
-        // A version that is refused is answered in the one that is nearest.
+        // An unsupported version is rejected using the nearest supported one.
         let versions = version.map_or([ProtocolVersion::V311, ProtocolVersion::V5], |v| [v, v]);
         let mut rest = bytes;
         while !rest.is_empty() {
@@ -227,7 +227,7 @@ const fn refused() -> ExchangeOutcome {
 }
 
 fn write_bytes(out: &mut String, name: &str, bytes: &[u8]) {
-    /// Bytes of a line.
+    /// Bytes per line.
     const WIDTH: usize = 28;
     for line in bytes.chunks(WIDTH) {
         write!(out, "{:1$}", "", name.len() + 2).unwrap();

@@ -8,7 +8,7 @@ use crate::types::{PacketId, ProtocolVersion, QoS, SubscriptionId};
 struct Fields<'a>(Vec<&'a str>);
 
 impl<'a> Fields<'a> {
-    /// Takes a bare word away; whether it is there.
+    /// Removes a bare word, and returns whether it was present.
     fn flag(&mut self, wanted: &str) -> bool {
         let at = self.0.iter().position(|word| *word == wanted);
         at.map(|at| self.0.remove(at)).is_some()
@@ -25,7 +25,6 @@ impl<'a> Fields<'a> {
         text.map(|text| text.parse().map_err(|_| format!("{key}={text}"))).transpose()
     }
 
-    /// The next word.
     fn next(&mut self) -> Result<&'a str, String> {
         if self.0.is_empty() { Err("a word is missing".to_owned()) } else { Ok(self.0.remove(0)) }
     }
@@ -50,7 +49,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The bytes of a packet of a connection with this version; of any bytes after `RAW`.
+/// Encodes a packet for this protocol version. `RAW` introduces arbitrary bytes.
 pub(super) fn parse_packet(
     text: &str,
     version: Option<ProtocolVersion>,
@@ -169,7 +168,7 @@ fn parse_publish<'a>(fields: &mut Fields<'a>) -> Result<Publish<'a>, String> {
         dup: fields.flag("dup"),
         qos,
         retain: fields.flag("retain"),
-        // A topic alias stands for it.
+        // A topic alias replaces the topic.
         topic: if topic == "-" { "" } else { topic },
         packet_id: if qos == QoS::AtMostOnce { None } else { Some(fields.packet_id()?) },
         properties: PublishProperties {

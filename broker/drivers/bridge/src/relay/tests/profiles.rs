@@ -12,7 +12,7 @@ fn aws() -> BridgeSpec {
     spec
 }
 
-/// The RETAIN flag with which a rule's message leaves; `None` if it doesn't.
+/// The RETAIN flag of a rule's outgoing message; `None` if it is not sent.
 fn sent(publish: Publish<'_>) -> Option<bool> {
     let mut first = None;
     connected_by(&aws(), |rig| {

@@ -11,7 +11,7 @@ fn assert_stopped(source: &str, payload: &str) {
     assert!(reason.starts_with("the payload can't be checked: "), "{reason}");
 }
 
-/// Whether the check exceeds the least share of a rule, which is 1 MiB.
+/// Whether validation exceeds a rule's minimum memory share of 1 MiB.
 fn needs_much_memory(source: &str, payload: &Value) -> bool {
     let (schema, meter) = (compiled(source).unwrap(), Meter::for_rule(0, 1_000));
     let checked = schema.check("a", payload.to_string().as_bytes(), &meter);

@@ -15,7 +15,7 @@ fn file(name: &str) -> String {
     std::fs::read_to_string(format!("{DIR}/{name}")).unwrap()
 }
 
-/// What the script wrote, in Base64. It fails unless it reads `ours` as the same value.
+/// The script's output, in Base64. It fails unless `ours` decodes to the same value.
 fn python(arguments: [&str; 3], ours: &[u8]) -> Option<Vec<String>> {
     let python = test_kit::tool("python/bin/python")?;
     let mut command = Command::new(python);

@@ -19,7 +19,7 @@ fn of_avro(source: &str) -> SchemaVersion {
     SchemaVersion { avro, ..SchemaVersion::default() }
 }
 
-/// The error is the mistake, with its place.
+/// The error includes its location.
 fn compile(versions: &[SchemaVersion]) -> Result<Schema, String> {
     let numbered =
         versions.iter().zip(1..).map(|(it, version)| SchemaVersion { version, ..it.clone() });
@@ -98,7 +98,7 @@ impl Codec {
         payload.map_err(|error| error.to_string().replace("schema s: ", ""))
     }
 
-    /// Each row is a payload in hexadecimal, and its JSON or the reason against it.
+    /// Each row is a hexadecimal payload, and its JSON or validation error.
     fn expect(&self, rows: &[(&str, &str)]) {
         let wrong = rows.iter().filter_map(|&(payload, expected)| {
             let verdict = if expected.starts_with(['{', '[']) { "fits" } else { expected };
@@ -125,7 +125,7 @@ fn assert_none(wrong: impl Iterator<Item = String>) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Each row is what was found, and how it must start.
+/// Each row is an actual value and its expected prefix.
 #[track_caller]
 fn assert_starts<'a>(rows: impl IntoIterator<Item = (String, &'a str)>) {
     let wrong = rows.into_iter().filter(|(found, start)| !found.starts_with(start));
