@@ -86,6 +86,29 @@ fn a_restriction_of_the_wrong_type_is_reported_and_not_lifted() {
     assert!(!policy.role("r").unwrap().allow_wildcard_subscriptions);
 }
 
+#[test]
+fn a_malformed_group_does_not_free_its_members_from_a_deny() {
+    let (roles, clients) = (r#""roles":[{"rolename":"r"}]"#, r#""clients":[{"username":"a"}]"#);
+    for (groups, is_malformed) in [
+        (format!(r#"{{"groupname":"g",{roles},{clients}}}"#), false),
+        (format!(r#"{{"groupname":"g","roles":"r",{clients}}}"#), true),
+        (format!(r#"{{"groupname":"g",{roles},"clients":["a"]}}"#), true),
+        (format!(r#"{{"groupname":"g",{roles},"clients":{{"username":"a"}}}}"#), true),
+        (format!(r#"{{"groupname":"g"}},{{"groupname":"g",{roles},{clients}}}"#), true),
+        (format!("{{{roles},{clients}}}"), true),
+    ] {
+        for allow in [false, true] {
+            let acl = format!(r#"{{"acltype":"subscribePattern","topic":"t","allow":{allow}}}"#);
+            let document = format!(
+                r#"{{"clients":[{{"username":"a"}}],"groups":[{groups}],
+                    "roles":[{{"rolename":"r","acls":[{acl}]}}]}}"#
+            );
+            let policy = Policy::from_records(import(&document).unwrap().records).unwrap();
+            assert_eq!(policy.client("a").unwrap().disabled, is_malformed && !allow, "{document}");
+        }
+    }
+}
+
 fn sample() -> Policy {
     let mut role = Role::new("k8s:iot:pumps");
     role.acls = vec![

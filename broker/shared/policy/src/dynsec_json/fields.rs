@@ -30,6 +30,16 @@ pub fn objects<'a>(
     entries.filter_map(|(index, entry)| Some((index, entry.as_object()?)))
 }
 
+/// The names in a list of `{key: name}` objects, even if it lacks the list or the objects.
+pub(super) fn names<'a>(value: Option<&'a Value>, key: &str) -> Vec<&'a str> {
+    match value {
+        Some(Value::String(name)) => vec![name],
+        Some(Value::Object(entry)) => names(field(entry, key), key),
+        Some(Value::Array(items)) => items.iter().flat_map(|item| names(Some(item), key)).collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// The field `priority`, clamped.
 pub fn priority(object: &Map<String, Value>, unset: i32) -> i32 {
     // Read as a float, so that numbers too large for an integer are clamped too.

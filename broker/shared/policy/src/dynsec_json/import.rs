@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::DocumentForm;
-use super::fields::{allows, field, flag, objects, priority, text, texts, truncate_numbers};
+use super::fields::{allows, field, flag, names, objects, priority, text, texts, truncate_numbers};
 use super::malformed_acl::keep_denial;
 use crate::password::PasswordHash;
 use crate::placeholder::PlaceholderError;
@@ -71,6 +71,7 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
     reader.read_roles(document);
     reader.read_clients(document);
     reader.read_groups(document);
+    reader.disable_unrestricted_members(document);
     let settings = reader.read_settings(document);
     let has = |name| objects(document, "clients").any(|(_, client)| text(client, name).is_some());
     let form = match has("encoded_password") && !has("salt") {
@@ -308,6 +309,31 @@ impl Reader {
             }
             self.places.insert(RecordKey::group(&name), path);
             self.groups.insert(name.clone(), Group { name, text_name, text_description, roles });
+        }
+    }
+
+    /// Disables the clients that lack a restricting role because their group entry is malformed.
+    fn disable_unrestricted_members(&mut self, document: &Map<String, Value>) {
+        for (index, entry) in objects(document, "groups") {
+            let mut restricting = names(field(entry, "roles"), "rolename");
+            restricting.retain(|name| {
+                self.roles.get(*name).is_some_and(|role| {
+                    !role.allow_wildcard_subscriptions || role.acls.iter().any(|acl| !acl.allow)
+                })
+            });
+            for username in names(field(entry, "clients"), "username") {
+                let Some(client) = self.clients.get_mut(username) else { continue };
+                let groups = client.groups.iter().filter_map(|group| self.groups.get(&group.name));
+                let assigned = groups.flat_map(|group| &group.roles).chain(&client.roles);
+                let is_missing = |name: &&&str| assigned.clone().all(|role| role.name != **name);
+                let Some(role) = restricting.iter().find(is_missing) else { continue };
+                client.disabled = true;
+                self.skip(
+                    &format!("groups/{index}"),
+                    format!("groups[{index}] (so the client {username:?} is disabled)"),
+                    format!("the entry is malformed, and its role {role:?} restricts access"),
+                );
+            }
         }
     }
 
