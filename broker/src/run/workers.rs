@@ -19,7 +19,7 @@ use broker_process::critical::{self, panic_message};
 use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
-/// Threads that verify costly passwords: two can't starve the workers of a small machine.
+/// Limits the threads that hash passwords, so that logins cannot starve the workers.
 const PASSWORD_THREADS_MAX: usize = 4;
 
 type Inboxes = Vec<mpsc::Receiver<ToWorker>>;

@@ -61,6 +61,16 @@ fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
 }
 
 #[test]
+fn a_client_logs_in_with_a_bcrypt_hash_from_a_password_file() {
+    let mut broker = Mosquitto::new();
+    broker.write("passwd", "ann:$2b$04$RvJrUyeB4wMraPZjxgddFOKaGCeXS266rp81Ndql0XxuMaHY.9VS.\n");
+    broker.start_with("listener PORT 127.0.0.1\npassword_file passwd\n");
+    assert_eq!(broker.refusal(Some("ann"), b"wrong"), NOT_AUTHORIZED);
+    let mut ann = broker.client("ann", Some("ann"), b"secret");
+    assert_eq!(publish(&mut ann, "a", false), NO_MATCHING_SUBSCRIBERS);
+}
+
+#[test]
 fn a_retained_message_does_not_outlive_the_right_of_its_publisher_also_over_a_restart() {
     let mut broker = Mosquitto::new();
     let conf = "listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\npersistence true\n";
