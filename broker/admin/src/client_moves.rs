@@ -17,7 +17,7 @@ use super::drain::check_rate;
 use super::route::{Answer, Call, Route, post};
 use super::workers::command;
 use broker_services::audit::acted;
-use broker_services::pacing::Pacer;
+use broker_services::disconnect_pacing::Pacer;
 
 /// Client move state. At most one move is in progress.
 #[derive(Debug, Default)]

@@ -129,7 +129,7 @@ pub fn context(parts: AdminParts) -> AdminContext {
         records: Records::new(parts.meta.clone()),
         backups: Arc::new(Semaphore::new(1)),
         gauges: Arc::new(usage::Gauges::of(&parts)),
-        desk: Arc::new(login::LoginState::of(&parts)),
+        login_state: Arc::new(login::LoginState::of(&parts)),
         metrics: Arc::new(Metrics::new(parts.clone())),
         metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
         history: Arc::new(History::new(parts.clone())),
@@ -151,7 +151,7 @@ pub struct AdminContext {
     /// Held by the one backup or restore that is in progress.
     backups: Arc<Semaphore>,
     gauges: Arc<usage::Gauges>,
-    desk: Arc<login::LoginState>,
+    login_state: Arc<login::LoginState>,
     metrics: Arc<Metrics>,
     metrics_need_viewer: bool,
     history: Arc<History>,

@@ -39,15 +39,15 @@ pub trait Gate: fmt::Debug + Send {
     fn evaluate(
         &mut self,
         checks: &Checks,
-        arrival: &GateInput<'_>,
+        arrival: &ValidationInput<'_>,
         memory: Option<&mut Memory>,
-    ) -> GateResult;
+    ) -> ValidationResult;
 
     /// Counts and returns the validation failures caused by a connection closing.
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure>;
 
     /// Validates a message without a connection. Returns `None` if it passes unchanged.
-    fn decide(&mut self, arrival: &GateInput<'_>) -> Option<Box<Decision>> {
+    fn decide(&mut self, arrival: &ValidationInput<'_>) -> Option<Box<Decision>> {
         let checks = self.checks(arrival.publish.topic)?;
         self.evaluate(&checks, arrival, None).decision
     }
@@ -55,7 +55,7 @@ pub trait Gate: fmt::Debug + Send {
 
 /// A message to validate.
 #[derive(Debug, Clone, Copy)]
-pub struct GateInput<'a> {
+pub struct ValidationInput<'a> {
     /// The message, under its real topic. Its Message Expiry Interval counts from `now`.
     pub publish: &'a Publish<'a>,
     /// The publisher's Client Identifier.
@@ -78,12 +78,12 @@ pub enum Purpose {
     /// It is delayed, and is validated again when due. Only a rejection is counted.
     Delay,
     /// A dry run. No counters are updated.
-    Trial,
+    DryRun,
 }
 
 /// The result and cost of a validation.
 #[derive(Debug)]
-pub struct GateResult {
+pub struct ValidationResult {
     /// The cost, in metered steps.
     pub steps: u64,
     /// `None` if the message passes unchanged.

@@ -2,10 +2,10 @@
 
 pub mod audit;
 pub mod cluster_stats;
+pub mod disconnect_pacing;
 pub mod enrolment;
 pub mod http;
 pub mod login;
 pub mod network;
-pub mod pacing;
 pub mod rate_limit;
 pub mod side_thread;

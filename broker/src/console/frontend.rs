@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use broker_admin_api::{Reason, path};
 use broker_config::Console;
 
-use super::page::{FILES, items};
+use super::static_files::{FILES, items};
 use broker_admin::ApiError;
 
 /// Path prefix of all admin API routes.

@@ -3,7 +3,7 @@
 //! Layer: beside the admin API. IO. `page` holds the files that `build.rs` embeds.
 
 mod frontend;
-mod page;
+mod static_files;
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -15,7 +15,7 @@ use broker_admin::AdminContext;
 use broker_services::side_thread;
 
 pub(crate) use frontend::in_front_of;
-pub(crate) use page::content_type;
+pub(crate) use static_files::content_type;
 
 /// The bound port, before the thread runs.
 pub(crate) struct ConsolePort(TcpListener);

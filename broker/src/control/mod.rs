@@ -4,8 +4,8 @@
 //! is committed and enforced by every broker, and affected clients are disconnected.
 
 mod cluster;
-mod document;
-mod users;
+mod dynsec_file;
+mod user_connections;
 
 use broker_control::{
     BROKER_TOPIC, Batch, BrokerEndpoint, DYNAMIC_SECURITY_TOPIC, Failure, NO_ENDPOINT, Outcome,
@@ -22,8 +22,8 @@ use broker_process::telemetry::ErrorChain;
 use broker_services::audit::{Attempt, Refused, refused};
 
 pub(crate) use cluster::import_once;
-pub(crate) use document::{Document, check_writable, create_document};
-pub(crate) use users::Users;
+pub(crate) use dynsec_file::{Document, check_writable, create_document};
+pub(crate) use user_connections::Users;
 
 /// Storage for dynamic security records: the Raft log, or a stand-alone broker's file.
 pub(crate) trait Store {

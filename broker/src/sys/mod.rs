@@ -3,7 +3,7 @@
 //! Layer: above node and the core, below run. IO: a main-thread task periodically reads the other
 //! threads' counters and sends changed values to the workers. An interval of 0 disables it.
 
-mod load;
+mod load_averages;
 mod overlay;
 mod values;
 

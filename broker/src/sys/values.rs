@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_core::engine::{Counters, SysValue};
 use broker_core::state::SessionTotals;
 
-use super::load::{Load, SPANS};
+use super::load_averages::{Load, SPANS};
 use broker_services::cluster_stats::ClusterTotals;
 
 /// A snapshot of cluster statistics.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use broker_services::pacing::Pacer;
+use broker_services::disconnect_pacing::Pacer;
 
 use super::state::Worker;
 

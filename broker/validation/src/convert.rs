@@ -4,7 +4,7 @@ use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::router::Message;
 use broker_core::types::Millis;
-use broker_core::validation::GateInput;
+use broker_core::validation::ValidationInput;
 use broker_schema::OwnedMessage;
 use broker_sql::Properties;
 
@@ -12,7 +12,7 @@ use crate::ValidatorContext;
 
 /// Builds a transformation's input. `user` contains the User Properties.
 pub(crate) fn for_sql<'a>(
-    arrival: &GateInput<'a>,
+    arrival: &ValidationInput<'a>,
     user: &'a [(&'a str, &'a str)],
     site: &'a ValidatorContext,
 ) -> broker_sql::Message<'a> {
@@ -42,7 +42,7 @@ pub(crate) fn for_sql<'a>(
 }
 
 /// Converts a schema's output to an engine message; `None` if it cannot be encoded as a packet.
-pub(crate) fn for_engine(made: &OwnedMessage, arrival: &GateInput<'_>) -> Option<Message> {
+pub(crate) fn for_engine(made: &OwnedMessage, arrival: &ValidationInput<'_>) -> Option<Message> {
     let user = made.user_pairs();
     let publish = Publish {
         retain: made.retain,

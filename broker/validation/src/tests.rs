@@ -7,7 +7,7 @@ use broker_config::{FailureAction, OnFailure, SchemaSpec, SchemaText, SchemaVers
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::types::{Millis, PacketId, QoS};
-use broker_core::validation::{Decision, Gate, GateInput, MessageAction, Purpose};
+use broker_core::validation::{Decision, Gate, MessageAction, Purpose, ValidationInput};
 use broker_schema::{Schema, Schemas};
 
 use crate::{SchemaValidator, ValidationStats, ValidatorContext};
@@ -52,9 +52,9 @@ fn publish(payload: &str) -> Publish<'_> {
     }
 }
 
-fn arrival<'a>(publish: &'a Publish<'a>) -> GateInput<'a> {
+fn arrival<'a>(publish: &'a Publish<'a>) -> ValidationInput<'a> {
     let purpose = Purpose::Publish;
-    GateInput {
+    ValidationInput {
         publish,
         client_id: "pump",
         username: Some("ann"),
@@ -99,7 +99,8 @@ fn the_last_failures_are_few_and_short_and_the_newest_comes_first() {
     for number in 0..30 {
         let topic = format!("t/{number}/{}", "é".repeat(500));
         let publish = Publish { topic: &topic, ..publish(HOT) };
-        let decision = gate.decide(&GateInput { client_id: &topic, ..arrival(&publish) }).unwrap();
+        let decision =
+            gate.decide(&ValidationInput { client_id: &topic, ..arrival(&publish) }).unwrap();
         assert_eq!(decision.verdict, MessageAction::Refuse);
         assert!(
             decision.reason().to_string().starts_with("schema s: temperature "),
@@ -118,9 +119,9 @@ fn a_trial_counts_nothing_and_a_delay_counts_only_a_refusal() {
     for (action, failed) in [(FailureAction::Refuse, 1), (FailureAction::Flag, 0)] {
         let (spec, tallies) = (spec("s", action), ValidationStats::default());
         let mut gate = gate(&[&spec], &tallies);
-        for purpose in [Purpose::Trial, Purpose::Delay] {
-            assert!(gate.decide(&GateInput { purpose, ..arrival(&publish(FINE)) }).is_none());
-            assert!(gate.decide(&GateInput { purpose, ..arrival(&publish(HOT)) }).is_some());
+        for purpose in [Purpose::DryRun, Purpose::Delay] {
+            assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(FINE)) }).is_none());
+            assert!(gate.decide(&ValidationInput { purpose, ..arrival(&publish(HOT)) }).is_some());
         }
         assert_eq!((tallies.of(&spec).passed, tallies.of(&spec).failed), (0, failed));
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use broker_admin_api::SchemaOutcome;
 use broker_core::types::Millis;
 use broker_core::validation::{
-    Checks, Decision, Failure, Gate, GateInput, GateResult, Memory, MessageAction, Purpose,
+    Checks, Decision, Failure, Gate, Memory, MessageAction, Purpose, ValidationInput,
+    ValidationResult,
 };
 use broker_schema::{
     CheckInput, CheckResults, FAILURE_PROPERTY, OwnedMessage, Passed, PublishHistory, SchemaReport,
@@ -54,12 +55,12 @@ impl Gate for SchemaValidator {
     fn evaluate(
         &mut self,
         checks: &Checks,
-        arrival: &GateInput<'_>,
+        arrival: &ValidationInput<'_>,
         memory: Option<&mut Memory>,
-    ) -> GateResult {
+    ) -> ValidationResult {
         let Some(checks) = checks.downcast_ref::<broker_schema::Checks>() else {
             let decision = Decision { verdict: MessageAction::Refuse, ..Decision::default() };
-            return GateResult { steps: 0, decision: Some(decision.into()) };
+            return ValidationResult { steps: 0, decision: Some(decision.into()) };
         };
         let habits = memory.filter(|_| checks.needs_habits()).and_then(|memory| {
             let key = self.site.seed as u64;
@@ -78,7 +79,7 @@ impl Gate for SchemaValidator {
             return self.conclude(examination, arrival);
         }
         self.count_passed(examination.passed(), arrival);
-        GateResult { steps: examination.steps() as u64, decision: None }
+        ValidationResult { steps: examination.steps() as u64, decision: None }
     }
 
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure> {
@@ -99,7 +100,7 @@ impl SchemaValidator {
     }
 
     #[inline]
-    fn count_passed(&mut self, passed: &[Passed], arrival: &GateInput<'_>) {
+    fn count_passed(&mut self, passed: &[Passed], arrival: &ValidationInput<'_>) {
         if arrival.purpose != Purpose::Publish {
             return;
         }
@@ -111,7 +112,11 @@ impl SchemaValidator {
 
     /// Decides and counts the outcome of a message that does not pass unchanged.
     #[inline(never)]
-    fn conclude(&mut self, examination: CheckResults<'_>, arrival: &GateInput<'_>) -> GateResult {
+    fn conclude(
+        &mut self,
+        examination: CheckResults<'_>,
+        arrival: &ValidationInput<'_>,
+    ) -> ValidationResult {
         let user: Vec<_> = arrival.publish.properties.user_properties.iter().collect();
         self.draws += 1;
         let context = Context {
@@ -143,20 +148,20 @@ impl SchemaValidator {
         let is_counted = match arrival.purpose {
             Purpose::Publish => true,
             Purpose::Delay => decision.is_refusal(),
-            Purpose::Trial => false,
+            Purpose::DryRun => false,
         };
         for failure in decision.failures.iter().filter(|_| is_counted) {
             self.tallies.fail(arrival.now, failure, arrival.publish.topic, arrival.client_id);
         }
         let is_plain = decision.verdict == MessageAction::Pass && decision.also.is_empty();
-        GateResult { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }
+        ValidationResult { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }
     }
 
     /// Stores the modified message in the decision, or rejects it if it became too large.
     fn change(
         &self,
         made: &OwnedMessage,
-        arrival: &GateInput<'_>,
+        arrival: &ValidationInput<'_>,
         decision: &mut Decision,
         passed: &mut Vec<Passed>,
     ) {

@@ -9,6 +9,7 @@ mod cert_manager;
 mod clock;
 mod cluster;
 mod connect;
+mod csr_signer;
 mod dirty_set;
 mod entry;
 mod error;
@@ -22,7 +23,6 @@ mod rollout_limiter;
 mod run;
 mod scope;
 mod secrets;
-mod signer;
 mod status_writer;
 mod watch;
 

@@ -22,6 +22,7 @@ use super::backup::{self, Backups};
 use super::cache::{Change, ChangeFilter, Watches};
 use super::cluster;
 use super::connect::Clients;
+use super::csr_signer;
 use super::dirty_set::DirtySet;
 use super::kind_caches::{KindCaches, watch_dependents};
 use super::lease::{Election, LEASE_DURATION, Lost};
@@ -29,7 +30,6 @@ use super::monitoring;
 use super::namespace_deletion;
 use super::scope::{AdminFactory, Caches, ClusterKey, Scope, Settings};
 use super::secrets::Secrets;
-use super::signer;
 use crate::broker_admin::HttpsAdmin;
 use crate::health::Readiness;
 use crate::metrics::Metrics;
@@ -210,7 +210,7 @@ async fn look_after(
             .for_each(|_| std::future::ready(()));
     tokio::select! {
         () = controller => {}
-        () = signer::run(Arc::clone(&scope), namespace.clone()) => {}
+        () = csr_signer::run(Arc::clone(&scope), namespace.clone()) => {}
         () = monitoring::run(Arc::clone(&scope), namespace) => {}
         () = backup::run(Arc::clone(&scope)) => {}
         () = access_control::run(scope) => {}

@@ -9,15 +9,15 @@ mod address;
 pub(crate) mod backup;
 mod cluster;
 mod cluster_metrics;
-mod edits;
 mod inspect;
 mod manifest;
-mod orphans;
+mod manifest_diff;
 mod ports;
 mod process;
 mod state;
 mod store;
 mod terminal;
+mod unknown_cluster;
 mod up;
 mod watch;
 

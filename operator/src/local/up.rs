@@ -15,10 +15,10 @@ use tokio::task::JoinSet;
 use super::address::ClientAddress;
 use super::cluster::desired_state::{Desired, Edit, Statuses};
 use super::cluster::{ClusterTask, Platform, Shutdown};
-use super::edits::{edits, statuses_of, without_statuses};
 use super::manifest::{
     BELIEVED_AFTER, Diagnostic, Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped,
 };
+use super::manifest_diff::{edits, statuses_of, without_statuses};
 use super::process;
 use super::state::{Session, StateDir, write_private};
 use super::store::Store;
@@ -318,7 +318,12 @@ impl Up {
             }
             let problem = Problem::unknown_cluster(cluster);
             let text = format!("{identity} is not applied: {problem}");
-            if super::orphans::write(&self.platform.store, identity, &stored.object, &problem) {
+            if super::unknown_cluster::write(
+                &self.platform.store,
+                identity,
+                &stored.object,
+                &problem,
+            ) {
                 self.platform.console.step("manifests", &text);
             }
         }

@@ -3,8 +3,8 @@
 //! A task samples the existing metrics counters, so there is no per-message cost. Samples are
 //! stored in a file, not in memory.
 
-mod archive;
 mod file;
+mod ring_buffers;
 mod routes;
 mod row;
 
@@ -15,10 +15,10 @@ use broker_process::blocking::spawn_blocking;
 use broker_process::sync::lock;
 
 use crate::components::AdminParts;
-use archive::SAMPLE_SECONDS;
 use file::HistoryFile;
+use ring_buffers::SAMPLE_SECONDS;
 
-pub(crate) use archive::{RANGE_SECONDS, Window};
+pub(crate) use ring_buffers::{RANGE_SECONDS, Window};
 pub(crate) use routes::{questions, routes};
 pub(crate) use row::Row;
 
@@ -69,7 +69,7 @@ impl History {
     }
 
     fn with_file<T>(&self, act: impl FnOnce(&mut HistoryFile) -> T) -> Option<T> {
-        let open = || HistoryFile::open(&self.parts.config.data_dir, archive::BYTES);
+        let open = || HistoryFile::open(&self.parts.config.data_dir, ring_buffers::BYTES);
         self.is_on().then(|| act(lock(&self.file).get_or_insert_with(open)))
     }
 
@@ -82,7 +82,7 @@ impl History {
             let into_step = since_1970().as_millis() % step.as_millis();
             let rest = step.saturating_sub(Duration::from_millis(into_step as u64));
             tokio::time::sleep(rest + WAKE_MARGIN).await;
-            let tick = archive::tick_at(since_1970());
+            let tick = ring_buffers::tick_at(since_1970());
             // A rate over a very short interval would be a spike.
             if tick == last || read_at.elapsed() < step / 5 {
                 continue;
@@ -96,7 +96,7 @@ impl History {
                 latest.sample = Some(sample.clone());
             }
             let this = Arc::clone(&self);
-            let store = move || this.with_file(|file| archive::add(file, tick, &sample));
+            let store = move || this.with_file(|file| ring_buffers::add(file, tick, &sample));
             // A sample that is not stored is a gap.
             let _ = spawn_blocking(store).await;
         }

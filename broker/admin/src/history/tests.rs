@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use broker_admin_api::MetricsHistory;
 
-use super::archive::{BYTES, add};
 use super::file::{FILE_NAME, HistoryFile, WRITES_BEFORE_RETRY};
+use super::ring_buffers::{BYTES, add};
 use super::row::Column;
 use super::{Row, Window};
 

@@ -64,15 +64,17 @@ pub(super) async fn claim(
     name: &str,
     password: String,
 ) -> Result<AuthResult, ApiError> {
-    let (desk, account) = (&context.desk, context.records.current().get::<Account>(name));
+    let (login_state, account) =
+        (&context.login_state, context.records.current().get::<Account>(name));
     // Audit only existing account names: other text could be a password.
     let shown = account.as_ref().map(|_| format!("{ACCOUNT_PREFIX}{name}")).unwrap_or_default();
-    if let Err(denial) = desk.failures.count(party, Some(name)) {
+    if let Err(denial) = login_state.failures.count(party, Some(name)) {
         return Ok(AuthResult { name: shown, ..AuthResult::nameless(denial) });
     }
-    let fits = desk.hashes.verify(account.as_ref().map(|it| it.password.clone()), password).await;
+    let fits =
+        login_state.hashes.verify(account.as_ref().map(|it| it.password.clone()), password).await;
     if !matches!(fits, Ok(false)) {
-        desk.failures.take_back(party, Some(name));
+        login_state.failures.take_back(party, Some(name));
     }
     let (true, Some(account)) = (fits?, account) else {
         return Ok(AuthResult { name: shown, ..AuthResult::nameless(Denial::WrongPassword) });
@@ -135,7 +137,7 @@ async fn change_password(
         return Err(if is_wrong { invalid("old_password: incorrect") } else { refusal });
     }
     let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
-    if !context.desk.shares.take(ViewerAction::NewPassword, name) {
+    if !context.login_state.shares.take(ViewerAction::NewPassword, name) {
         let message = "this password has been changed too often: wait ten minutes";
         return Err(ApiError::new(Reason::Overloaded, message));
     }
@@ -161,7 +163,7 @@ async fn new_hash(
         let range = format!("{PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX}");
         return Err(invalid(format!("{field}: must be {range} characters")));
     }
-    context.desk.hashes.create(password).await
+    context.login_state.hashes.create(password).await
 }
 
 /// Updates the account as of the commit, so a concurrent removal is not undone.

@@ -76,7 +76,7 @@ pub(super) struct Redeem(String);
 
 impl Redeem {
     fn here(&self, context: &AdminContext) -> Option<Grant> {
-        lock(&context.desk.links.unused).take(&self.0, now())
+        lock(&context.login_state.links.unused).take(&self.0, now())
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<AuthR
     let question = Redeem(fingerprint(secret));
     let mut grant = question.here(context);
     if grant.is_none() {
-        let _turn = context.desk.links.searches.acquire().await;
+        let _turn = context.login_state.links.searches.acquire().await;
         let parts = everywhere(context, &Actor::new(Via::Broker, ""), question).await?;
         grant = parts.given.into_values().flatten().next();
     }
@@ -106,21 +106,22 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answer<LoginLink> {
-    let (desk, now, role) = (&context.desk, now(), body.role.unwrap_or(caller.role));
+    let (login_state, now, role) = (&context.login_state, now(), body.role.unwrap_or(caller.role));
     if role > caller.role {
         return Err(super::invalid(format!("role: must not exceed your own, {}", caller.role)));
     }
     let (secret, expires_at) = (random()?, caller.basis.ends_at.min(now + LINK_SECONDS));
     let grant = Grant { role, ..Grant::of(&caller) };
     let link = Link { fingerprint: fingerprint(&secret), grant, expires_at };
-    if !lock(&desk.links.unused).add(link, now) {
+    if !lock(&login_state.links.unused).add(link, now) {
         let message = format!("{LINKS_MAX} links are unused: wait until some have expired");
         return Err(ApiError::new(Reason::Overloaded, message));
     }
-    desk.shares.audit(&caller, format!("made a login link for the role {role}"));
+    login_state.shares.audit(&caller, format!("made a login link for the role {role}"));
     let link = LoginLink { secret, url: None, expires_at };
-    let address = desk.address.get().copied();
-    let url = base_url(&desk.console, address, desk.is_alone).map(|base| link.at(&base));
+    let address = login_state.address.get().copied();
+    let url =
+        base_url(&login_state.console, address, login_state.is_alone).map(|base| link.at(&base));
     Ok(Json(LoginLink { url, ..link }))
 }
 

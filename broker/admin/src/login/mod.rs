@@ -84,7 +84,7 @@ impl LoginState {
 impl AdminContext {
     /// Records the console's bound address, for link URLs.
     pub fn console_listens_at(&self, address: SocketAddr) {
-        self.desk.address.get_or_init(|| address);
+        self.login_state.address.get_or_init(|| address);
     }
 }
 
@@ -104,7 +104,7 @@ pub(super) fn questions() -> Vec<QueryHandler> {
 
 async fn methods(context: AdminContext) -> Json<LoginMethods> {
     let accounts = context.records.current().all::<account::Account>().next().is_some();
-    Json(LoginMethods { oidc: context.desk.provider.is_some(), accounts })
+    Json(LoginMethods { oidc: context.login_state.provider.is_some(), accounts })
 }
 
 async fn log_in(
@@ -119,8 +119,9 @@ async fn log_in(
     let party = LoginSource::of(peer.address, &headers);
     // Links and tokens are unguessable, so valid ones bypass the failure limit.
     let counted = |mut claim: AuthResult| {
-        claim.role =
-            claim.role.map_err(|why| context.desk.failures.count(party, None).err().unwrap_or(why));
+        claim.role = claim
+            .role
+            .map_err(|why| context.login_state.failures.count(party, None).err().unwrap_or(why));
         claim
     };
     let (way, claim) = match (link, token, username, password) {
@@ -138,7 +139,7 @@ async fn log_in(
     let role = role.map_err(|denial| deny(&name, denial))?;
     let caller = Caller { name, role, address: peer.address, basis };
     let cookie = session::begin(&context, &caller, &browser::Page::of(&headers)).await?;
-    context.desk.shares.audit(&caller, format!("logged in with {way} as {role}"));
+    context.login_state.shares.audit(&caller, format!("logged in with {way} as {role}"));
     Ok((cookie, Json(WhoAmI { name: caller.name, role })))
 }
 
@@ -150,7 +151,7 @@ async fn log_out(
     let deny = |denial| refuse("", peer.address, path::LOGOUT, denial);
     browser::check_login(&headers).map_err(deny)?;
     let ended = session::end(&context, &headers, peer.address).await;
-    let cookie = browser::Page::of(&headers).set(&context.desk.cookie, "", 0);
+    let cookie = browser::Page::of(&headers).set(&context.login_state.cookie, "", 0);
     Ok((cookie, Json(LoggedOut { ended })))
 }
 

@@ -98,7 +98,7 @@ impl Provider {
 }
 
 fn attempt_cookie(context: &AdminContext) -> String {
-    format!("{}-oidc", context.desk.cookie)
+    format!("{}-oidc", context.login_state.cookie)
 }
 
 /// None of the three values can be derived from another.
@@ -110,7 +110,7 @@ fn attempt_of(secret: &str) -> CodeAttempt {
 
 fn provider(context: &AdminContext) -> Result<&Provider, ApiError> {
     let message = "no OpenID Connect provider is configured: add [console.oidc]";
-    context.desk.provider.as_ref().ok_or_else(|| ApiError::new(Reason::NotFound, message))
+    context.login_state.provider.as_ref().ok_or_else(|| ApiError::new(Reason::NotFound, message))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -146,7 +146,7 @@ async fn callback(
     for removal in provider.remember(&context, "", 0).get_all(SET_COOKIE) {
         cookies.append(SET_COOKIE, removal.clone());
     }
-    context.desk.shares.audit(&caller, format!("logged in with OIDC as {}", caller.role));
+    context.login_state.shares.audit(&caller, format!("logged in with OIDC as {}", caller.role));
     Ok((cookies, Redirect::to(&provider.base)))
 }
 
@@ -176,7 +176,7 @@ async fn finish(
         let error = oauth_error(&query.error.unwrap_or_default(), error_description.as_deref());
         return Err(failed(format!("the provider refused: {error}")));
     };
-    let (failures, party) = (&context.desk.failures, LoginSource::of(address, headers));
+    let (failures, party) = (&context.login_state.failures, LoginSource::of(address, headers));
     failures.count(party, None).map_err(failed)?;
     let person = provider.flow.finish(&code, &attempt, now().unsigned_abs()).await;
     let person =

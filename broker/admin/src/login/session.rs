@@ -51,7 +51,7 @@ impl PeerQuery for Keyring {
     type Part = Self;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self, ApiError> {
-        let mut own = lock(&context.desk.sessions.keyring);
+        let mut own = lock(&context.login_state.sessions.keyring);
         own.merge(self, now());
         Ok(own.clone())
     }
@@ -59,7 +59,7 @@ impl PeerQuery for Keyring {
 
 /// Exchanges keyrings with all brokers. Returns whether all responded.
 async fn exchange(context: &AdminContext) -> bool {
-    let keyring = &context.desk.sessions.keyring;
+    let keyring = &context.login_state.sessions.keyring;
     let (own, actor) = (lock(keyring).clone(), Actor::new(Via::Broker, ""));
     let Ok(parts) = everywhere(context, &actor, own).await else { return false };
     parts.given.into_values().for_each(|other| lock(keyring).merge(other, now()));
@@ -76,7 +76,7 @@ pub(crate) async fn catch_up(context: AdminContext) {
 /// Fetches the peers' keys. Concurrent callers share one lookup.
 async fn search(context: &AdminContext) {
     let wanted_at = Instant::now();
-    let mut searches = context.desk.sessions.searches.lock().await;
+    let mut searches = context.login_state.sessions.searches.lock().await;
     if searches.last_finished.is_some_and(|began| began > wanted_at) {
         return;
     }
@@ -94,7 +94,7 @@ pub(super) async fn begin(
     caller: &Caller,
     page: &Page,
 ) -> Result<HeaderMap, ApiError> {
-    let (keyring, now) = (&context.desk.sessions.keyring, now());
+    let (keyring, now) = (&context.login_state.sessions.keyring, now());
     let grant = Grant::of(caller).in_session(random()?, now);
     let ends_at = grant.basis.ends_at;
     let content = serde_json::to_vec(&Session { grant, origin: page.origin.clone() });
@@ -105,14 +105,14 @@ pub(super) async fn begin(
         exchange(context).await;
     }
     let value = sign().ok_or_else(|| ApiError::new(Reason::Internal, "no cookie signing key"))?;
-    Ok(page.set(&context.desk.cookie, &value, ends_at - now))
+    Ok(page.set(&context.login_state.cookie, &value, ends_at - now))
 }
 
 /// The content of a cookie that a broker of this cluster has signed.
 async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
-    let open = || lock(&context.desk.sessions.keyring).open(cookie, now());
+    let open = || lock(&context.login_state.sessions.keyring).open(cookie, now());
     let mut content = open();
-    if content == Err(CookieError::UnknownKey) && !context.desk.is_alone {
+    if content == Err(CookieError::UnknownKey) && !context.login_state.is_alone {
         search(context).await;
         content = open();
     }
@@ -121,10 +121,10 @@ async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
 
 /// Revalidates the grant of a link or session.
 pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> AuthResult {
-    let provider = context.desk.provider.as_ref().map(|provider| provider.stamp.as_str());
+    let provider = context.login_state.provider.as_ref().map(|provider| provider.stamp.as_str());
     let mut claim = grant.claim(&context.records.current(), provider, now());
     if let Some(session) = &claim.basis.session
-        && lock(&context.desk.sessions.keyring).has_ended(session)
+        && lock(&context.login_state.sessions.keyring).has_ended(session)
     {
         claim.role = Err(Denial::SessionEnded);
     }
@@ -145,7 +145,7 @@ pub(crate) async fn claim_of_cookie(
     headers: &HeaderMap,
     is_change: bool,
 ) -> Option<AuthResult> {
-    let cookie = browser::cookie(headers, &context.desk.cookie)?;
+    let cookie = browser::cookie(headers, &context.login_state.cookie)?;
     wait_for_start(context).await;
     let Some(Session { grant, origin }) = open(context, cookie).await else {
         return Some(AuthResult::nameless(Denial::SessionEnded));
@@ -163,15 +163,18 @@ pub(super) async fn end(
     headers: &HeaderMap,
     address: Option<IpAddr>,
 ) -> bool {
-    let Some(cookie) = browser::cookie(headers, &context.desk.cookie) else { return true };
+    let Some(cookie) = browser::cookie(headers, &context.login_state.cookie) else { return true };
     let Some(Session { grant: Grant { name, role, basis }, .. }) = open(context, cookie).await
     else {
         return true;
     };
-    let keyring = &context.desk.sessions.keyring;
+    let keyring = &context.login_state.sessions.keyring;
     let is_live = |id: &String| now() < basis.ends_at && !lock(keyring).has_ended(id);
     let Some(session) = basis.session.clone().filter(is_live) else { return true };
     let is_kept = lock(keyring).end(&session, basis.ends_at, now());
-    context.desk.shares.audit(&Caller { name, role, address, basis }, "logged out".to_owned());
+    context
+        .login_state
+        .shares
+        .audit(&Caller { name, role, address, basis }, "logged out".to_owned());
     is_kept && exchange(context).await
 }

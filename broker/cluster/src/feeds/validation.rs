@@ -12,7 +12,7 @@ use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, Unvalidated};
 use broker_core::types::Millis;
-use broker_core::validation::{Decision, FAILURE_TOPIC, GateInput, MessageAction, Purpose};
+use broker_core::validation::{Decision, FAILURE_TOPIC, MessageAction, Purpose, ValidationInput};
 use openraft::AsyncRuntime;
 
 use super::{BATCH_BYTES, Feeds, accepted, published};
@@ -25,7 +25,7 @@ const DUE_AT_ONCE: usize = 1_024;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Validates a message; `None` means accepted unchanged. May wait for an extension.
-pub type Validator = Box<dyn FnMut(&GateInput<'_>, &Stamp) -> Option<Box<Decision>>>;
+pub type Validator = Box<dyn FnMut(&ValidationInput<'_>, &Stamp) -> Option<Box<Decision>>>;
 
 /// Creates a validator for the applied schemas and extensions; `None` if there are none. Fails with
 /// [`FeedError::Compiling`] until they are compiled.
@@ -135,7 +135,7 @@ impl<E: Environment> Feeds<E> {
         (stamp, message): (&Stamp, &Message),
     ) -> Option<Validated> {
         let publish = message.publish_at(now)?;
-        let arrival = GateInput {
+        let arrival = ValidationInput {
             publish: &publish,
             client_id: &stamp.client_id,
             username: stamp.username.as_deref(),
@@ -194,14 +194,14 @@ impl<E: Environment> Feeds<E> {
             let others =
                 evaluated.iter().flat_map(Validated::others).map(MessageForm::of).collect();
             places.push(operations.len());
-            operations.push(Operation::Judged { number, is_passed, others });
+            operations.push(Operation::Validated { number, is_passed, others });
             operations.extend(evaluated.iter().flat_map(Validated::notes));
         }
         let outcomes = self.propose_operations(operations, CommitLevel::AppliedHere).await?;
         for (number, place) in numbers.into_iter().zip(places) {
             if outcomes.get(place) == Some(&OperationOutcome::Malformed) {
                 tracing::warn!("dropped a will or delayed message: too large after transformation");
-                let dropped = Operation::Judged { number, is_passed: false, others: Vec::new() };
+                let dropped = Operation::Validated { number, is_passed: false, others: Vec::new() };
                 self.propose_operations(vec![dropped], CommitLevel::AppliedHere).await?;
             }
         }

@@ -1,6 +1,6 @@
 //! The route cache, which avoids matching a recently used topic again. Pure.
 
-use super::route::Route;
+use super::recipients::Route;
 
 /// Number of cache slots. Each topic maps to one slot, and a collision evicts its route.
 const SLOTS: usize = 4096;

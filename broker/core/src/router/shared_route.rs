@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_policy::Action;
 
 use super::entry::Subscriber;
-use super::route::{Target, merge};
+use super::recipients::{Target, merge};
 use super::shared::{Group, GroupIndex, MemberHolder, MemberPlace, RemoteMembers};
 use crate::interest::{Destination, SharedMembers};
 use crate::session::{SessionSlot, Sessions};

@@ -2,13 +2,13 @@
 
 use std::sync::MutexGuard;
 
+use super::apply_cost::MESSAGE;
 use super::bookkeeping::{Bookkeeping, Proposer};
 use super::publish::Receivers;
 use super::sessions::detach::DisconnectOptions;
 use super::sessions::index::Place;
 use super::sessions::is_membership;
 use super::sessions::record::SessionRecord;
-use super::work_budget::MESSAGE;
 use super::{
     ALL_SHARDS, ApplyContext, BatchOrigin, GroupForm, Operation, OperationOutcome, Pick, Ready,
     ReplicatedState, SessionBatch, SessionBatchResult, SessionLimits, SessionRef, shard_of,
@@ -193,7 +193,7 @@ impl<'a> Applier<'a> {
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
-            Operation::Judged { number, is_passed, others } => {
+            Operation::Validated { number, is_passed, others } => {
                 self.evaluated(number, is_passed, &others)
             }
             Operation::Expire { sessions_max } => self.expire(sessions_max),

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::apply_cost::{Garbage, Meter};
 use super::delayed::Delayed;
 use super::sessions::broadcast::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
 use super::sessions::index::IndexEntry;
 use super::sessions::record::SessionRecord;
-use super::work_budget::{Garbage, Meter};
 use super::{OperationOutcome, SessionHolder};
 use crate::topic::is_shared;
 use crate::types::NodeId;

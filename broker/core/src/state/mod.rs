@@ -13,6 +13,7 @@
 //! The other modules span these parts. `cluster_state` adds the records and the retained messages.
 
 mod apply;
+mod apply_cost;
 mod apply_result;
 mod batch;
 mod bookkeeping;
@@ -31,7 +32,6 @@ mod store;
 pub mod streams;
 mod undelivered;
 mod wills;
-mod work_budget;
 
 #[cfg(test)]
 mod property_test;
@@ -39,6 +39,7 @@ mod property_test;
 mod testing;
 
 use apply::Applier;
+pub use apply_cost::{DeferredWork, Garbage};
 pub use apply_result::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use bookkeeping::{OfflineTotals, SessionTotals};
@@ -68,7 +69,6 @@ pub use store::ReplicatedState;
 pub(crate) use store::lock;
 pub use undelivered::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub use wills::{KeepForm, WillOperation, WillStorage, WillStore};
-pub use work_budget::{DeferredWork, Garbage};
 
 use crate::types::ClientId;
 

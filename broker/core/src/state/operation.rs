@@ -315,7 +315,7 @@ pub enum Operation<'a> {
     },
     /// Applies the validation result of a will or delayed message. The outcome is `Stale` if it is
     /// no longer pending. Requires [`Feature::Verdicts`].
-    Judged {
+    Validated {
         /// The number from [`super::Unvalidated`].
         number: u64,
         /// Whether to publish it unchanged.

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use broker_policy::Action;
 
 use super::apply::{Applier, next_of};
+use super::apply_cost::MESSAGE;
 use super::delayed::DelayedEntry;
 use super::sessions::entry::Entry;
 use super::sessions::group::{MEMBERS_ASKED_MAX, Member};
 use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
-use super::work_budget::MESSAGE;
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveMessage, MessageForm, OperationOutcome,
     PublisherForm, SessionKey, SessionRef, StampedForm,

@@ -6,8 +6,8 @@
 //! `relay` is the pure state machine, `link` opens connections, and [`run`] drives both.
 
 mod link;
-mod profile;
 mod relay;
+mod remote_limits;
 mod run;
 mod status;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_extension::{CallOutcome, Event, Hook, Step};
 
 use super::extension::{Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
-use super::platform::Platform;
+use super::shared_runtime::Platform;
 
 /// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
 const CALL_STEPS: u64 = 200;

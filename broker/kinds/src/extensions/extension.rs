@@ -18,8 +18,8 @@ use tokio::time::timeout;
 
 use super::hook_result::message_of;
 use super::http_client::HttpClient;
-use super::platform::Platform;
 use super::publisher::PublishError;
+use super::shared_runtime::Platform;
 use crate::queues::loop_guard;
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.

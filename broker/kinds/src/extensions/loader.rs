@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::chain::Chain;
 use super::extension::Extension;
-use super::platform::{Platform, instances};
+use super::shared_runtime::{Platform, instances};
 use super::{ActiveExtensions, ExtensionEnv, background, files};
 
 /// The interval for rereading secrets, and the initial backoff after a load failure.

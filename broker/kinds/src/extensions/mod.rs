@@ -13,8 +13,8 @@ mod hook_result;
 mod hooks;
 mod http_client;
 mod loader;
-mod platform;
 mod publisher;
+mod shared_runtime;
 mod status;
 
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub use chain::Conclusion;
 pub use extension::Outcome;
 pub use hook_result::refusal;
 pub use loader::Loaded;
-pub use platform::ExtensionEnv;
+pub use shared_runtime::ExtensionEnv;
 
 /// Maximum disconnect requests queued for the admin API. Further calls wait.
 const DISCONNECTS_MAX: usize = 64;

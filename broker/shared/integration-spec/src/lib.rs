@@ -11,7 +11,7 @@ mod record;
 mod redis;
 mod request;
 mod rule;
-mod sample;
+mod sample_run;
 mod statement;
 mod templates;
 
@@ -22,5 +22,5 @@ pub use publish::{Publication, PublishTemplate};
 pub use record::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 pub use request::{Request, RequestTemplate};
 pub use rule::{Action, Rule, check};
-pub use sample::{DryRunAction, DryRunRow, Outcome, RuleDryRun, SampleError};
+pub use sample_run::{DryRunAction, DryRunRow, Outcome, RuleDryRun, SampleError};
 pub use statement::SqlRequest;

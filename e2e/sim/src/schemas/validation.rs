@@ -8,7 +8,7 @@ use broker_core::router::Message;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_core::validation::{
-    Checks, Decision, Failure, Gate, GateInput, GateResult, Memory, MessageAction,
+    Checks, Decision, Failure, Gate, Memory, MessageAction, ValidationInput, ValidationResult,
 };
 use broker_policy::records::Kind;
 use broker_policy::{Policy, Record, RecordKey};
@@ -78,11 +78,14 @@ impl Gate for Schemas {
     fn evaluate(
         &mut self,
         checks: &Checks,
-        arrival: &GateInput<'_>,
+        arrival: &ValidationInput<'_>,
         _: Option<&mut Memory>,
-    ) -> GateResult {
+    ) -> ValidationResult {
         let schema = checks.downcast_ref::<Schema>();
-        GateResult { steps: 1, decision: schema.and_then(|schema| schema.decide(arrival.publish)) }
+        ValidationResult {
+            steps: 1,
+            decision: schema.and_then(|schema| schema.decide(arrival.publish)),
+        }
     }
 
     fn part(&mut self, _: Millis, _: &str, _: Memory) -> Vec<Failure> {

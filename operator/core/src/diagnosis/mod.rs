@@ -3,18 +3,18 @@
 
 mod brokers;
 mod conditions;
+mod console_findings;
 #[cfg(test)]
 mod diagnosis_test;
 mod evidence;
-mod findings;
 mod objects;
 mod output;
 mod redact;
 
 use serde::Serialize;
 
+pub use console_findings::Findings;
 pub use evidence::{BrokerEvidence, Evidence, PodEvidence};
-pub use findings::Findings;
 pub use objects::Dependent;
 pub use output::{Named, Overview, Why};
 pub use redact::{Redactor, redact_object};

@@ -7,8 +7,8 @@ use broker_policy::records::Kind as _;
 use operator_api::kinds::extension as api;
 use operator_api::{MqttExtension, MqttExtensionStatus, measure};
 
-use super::image::Image;
 use super::integrations::invalid;
+use super::oci_image::Image;
 use super::schema_spec::{config_map, entry};
 use super::status::last_error;
 use super::wasm_module::{Access, ModuleRequest, Source};

@@ -13,8 +13,8 @@ mod desired;
 pub mod extension;
 #[cfg(test)]
 mod extension_test;
-mod image;
 mod integrations;
+mod oci_image;
 mod schema;
 mod schema_spec;
 #[cfg(test)]
@@ -30,7 +30,7 @@ pub use capacity::StorageDemand;
 pub(crate) use compile::Compiler;
 pub use compile::{Facts, OtherObjects};
 pub use desired::DesiredRecords;
-pub use image::{Image, Next};
+pub use oci_image::{Image, Next};
 pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec};
 pub use secret_copies::Copies;
 pub use spec::{rule_spec, sink_spec};

@@ -8,7 +8,7 @@ use broker_policy::records::{CONTENT_KIND, Kind};
 use broker_policy::{Record, RecordKey, RecordSet};
 use serde::{Deserialize, Serialize};
 
-use super::image::Image;
+use super::oci_image::Image;
 use crate::policy::{Problem, ProblemReason};
 use crate::user::SecretData;
 

@@ -3,7 +3,7 @@
 use broker_policy::RecordKey;
 use broker_policy::records::Owner;
 
-use super::progress::assignments;
+use super::enforcement_progress::assignments;
 use super::test_support::{Objects, facts};
 use super::{ANONYMOUS_GROUP, Compiler, OwningCluster, Provenances, administrators};
 

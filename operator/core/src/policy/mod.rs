@@ -27,13 +27,13 @@ mod check;
 mod compile;
 mod conflict;
 mod credential;
-mod editor;
+mod enforcement_progress;
+#[cfg(test)]
+mod enforcement_progress_test;
 mod filter_index;
+mod last_editor;
 mod ownership;
 mod problem;
-mod progress;
-#[cfg(test)]
-mod progress_test;
 mod provenance;
 mod rule;
 mod rule_lookup;
@@ -65,9 +65,9 @@ pub use conflict::{Conflict, RuleRef};
 pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
 };
-pub use editor::{Editor, SOURCE_ANNOTATION};
+pub use enforcement_progress::{EnforcedRecords, Enforcement, Pending, Progress};
+pub use last_editor::{Editor, SOURCE_ANNOTATION};
 pub use problem::{Problem, ProblemReason, Remedy};
-pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
 pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
 pub use rule_lookup::{acl_of_role, rule_of_entry};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker_policy::records::Owner;
 use broker_policy::{RecordKey, RecordKind};
 
-use super::progress::assignments;
+use super::enforcement_progress::assignments;
 use super::{CompiledPolicy, Problem, ProblemReason, acl_of_role, administrators};
 
 impl CompiledPolicy {

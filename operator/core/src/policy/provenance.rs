@@ -6,7 +6,7 @@ use broker_policy::records::{Kind as _, Provenance};
 use broker_policy::{RecordKey, RecordKind, RecordSet};
 use broker_revocation::Shard;
 
-use super::progress::{assignments, only_in};
+use super::enforcement_progress::{assignments, only_in};
 use super::{ANONYMOUS_GROUP, CompiledPolicy, Editor, acl_of_role};
 use crate::kinds::is_of_module;
 

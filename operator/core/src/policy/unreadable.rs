@@ -11,7 +11,7 @@ use broker_policy::{
 use operator_api::MqttAcl;
 
 use super::compile::Groups;
-use super::progress::assignments;
+use super::enforcement_progress::assignments;
 use super::subjects::Subjects;
 use super::users::{CompiledUser, CompiledUsers};
 use super::{ANONYMOUS_GROUP, Compiler};

@@ -5,7 +5,7 @@ mod bridges;
 mod cluster;
 mod configuration;
 mod go_auth;
-mod listeners;
+mod listener_selection;
 mod names;
 mod rules;
 mod security;
@@ -72,12 +72,12 @@ pub fn import(
 ) -> Result<Imported, Error> {
     let mut report = Report::default();
     let (survey, is_whole) = configuration::read(path, files, &mut report)?;
-    let kept = listeners::choose(&survey, &mut report);
+    let kept = listener_selection::choose(&survey, &mut report);
     let database = state::read(&survey, files, options, &mut report)?;
     let mut permissions = security::read(&survey, &kept, is_whole, files, &mut report)?;
     permissions.add_owners(&database.state);
     let policy = permissions.policy(path)?;
-    let listeners = listeners::convert(&survey, &kept, &mut report);
+    let listeners = listener_selection::convert(&survey, &kept, &mut report);
     let sources = go_auth::convert(&permissions.sources, options.name, files, &mut report)?;
     let cluster =
         cluster::build(&survey, &listeners, &sources.entries, &policy, options, &mut report)?;

@@ -4,7 +4,7 @@
 //! permission, or a slow webhook, cannot delay a cluster or make it unready.
 
 mod kinds;
-mod live;
+mod observed_objects;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::events;
 use super::scope::{ClusterKey, Scope};
 use crate::metrics::ClusterSample;
 use kinds::Kinds;
-use live::{Corrected, Live};
+use observed_objects::{Corrected, Live};
 
 /// How often the caches are compared with the last reconcile. This needs no request.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ struct Inputs {
 }
 
 /// The last reconcile of a cluster.
-struct Pass {
+struct LastReconcile {
     inputs: Inputs,
     /// When it is repeated although nothing has changed.
     again_at: Option<Instant>,
@@ -56,7 +56,7 @@ struct Monitors {
     namespace: Option<String>,
     /// `None` until the API server has answered once.
     kinds: Option<Kinds>,
-    passes: HashMap<ClusterKey, Pass>,
+    passes: HashMap<ClusterKey, LastReconcile>,
 }
 
 /// Runs for ever, for one namespace or for all.
@@ -136,14 +136,14 @@ impl Monitors {
             let inputs = Inputs { cluster: prepared.cluster, situation, live };
             let pass = match before.remove(&key) {
                 Some(last) if last.holds_for(&inputs) => last,
-                last => Pass::run(scope, cluster, inputs, last).await,
+                last => LastReconcile::run(scope, cluster, inputs, last).await,
             };
             self.passes.insert(key, pass);
         }
     }
 }
 
-impl Pass {
+impl LastReconcile {
     fn holds_for(&self, inputs: &Inputs) -> bool {
         self.inputs == *inputs && self.again_at.is_none_or(|at| Instant::now() < at)
     }

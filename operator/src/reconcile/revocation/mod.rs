@@ -4,7 +4,7 @@
 //! syncs and saves the list, replaces remaining users' revoked certificates, and signs a CRL.
 
 mod crl;
-mod follower;
+mod list_replica;
 mod saved_list;
 mod secret;
 
@@ -12,7 +12,7 @@ use broker_admin_api::Reason;
 use broker_revocation::{Revocation, RevokeRequest};
 
 pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
-pub(crate) use follower::{Follower, caught_up};
+pub(crate) use list_replica::{Follower, caught_up};
 pub(crate) use saved_list::{MergeSchedule, Outcome};
 pub(crate) use secret::{certificates_in, certificates_of, is_listed, key_in, unlisted_key};
 pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};

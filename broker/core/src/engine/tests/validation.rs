@@ -37,9 +37,9 @@ impl Gate for ByPayload {
     fn evaluate(
         &mut self,
         _: &Checks,
-        arrival: &GateInput<'_>,
+        arrival: &ValidationInput<'_>,
         memory: Option<&mut Memory>,
-    ) -> GateResult {
+    ) -> ValidationResult {
         if let Some(memory) = memory {
             *memory.get_or_insert(Box::new(0_u32)).downcast_mut::<u32>().unwrap() += 1;
         }
@@ -57,10 +57,10 @@ impl Gate for ByPayload {
                 (MessageAction::Pass, None)
             }
             _ if text.starts_with("bad") => (MessageAction::Refuse, Some(Refused)),
-            _ => return GateResult { steps, decision: None },
+            _ => return ValidationResult { steps, decision: None },
         };
         let failures = outcome.map(|outcome| failure(text, outcome)).into_iter().collect();
-        GateResult {
+        ValidationResult {
             steps,
             decision: Some(Box::new(Decision { verdict, failures, also, remark: None })),
         }

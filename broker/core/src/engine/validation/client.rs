@@ -15,7 +15,7 @@ use crate::hooks::{HookEvent, Ticket};
 use crate::router::{Author, Route, RouteChecks};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
-use crate::validation::{Checks, Decision, GateInput, MessageAction, Purpose};
+use crate::validation::{Checks, Decision, MessageAction, Purpose, ValidationInput};
 
 impl Engine {
     /// Admits a message whose route may require validation.
@@ -118,7 +118,7 @@ impl Engine {
         let connection = slot.and_then(|slot| self.connections.at(slot));
         let address = connection.and_then(|connection| self.connections.address(connection.id));
         let username = name_of(username);
-        let arrival = GateInput { publish, client_id, username, address, now, purpose };
+        let arrival = ValidationInput { publish, client_id, username, address, now, purpose };
         let memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
         let passage = gate.evaluate(checks, &arrival, memory);
         self.gating.steps += passage.steps;

@@ -18,7 +18,7 @@ use crate::feed::Stamp;
 use crate::hooks::Hooks;
 use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
-use crate::validation::{Decision, Failure, Gate, GateInput, Memory, Purpose};
+use crate::validation::{Decision, Failure, Gate, Memory, Purpose, ValidationInput};
 
 /// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl Engine {
         author: Author<'_>,
         publish: &Publish<'_>,
     ) -> Option<Box<Decision>> {
-        self.gating.evaluate_alone(now, author, publish, Purpose::Trial)
+        self.gating.evaluate_alone(now, author, publish, Purpose::DryRun)
     }
 
     /// Counts a rejected message and returns its trace verdict. A discard is not an error.
@@ -138,7 +138,7 @@ impl ValidationState {
         let gate = self.gate.as_mut()?;
         let checks = gate.checks(publish.topic)?;
         let username = name_of(username);
-        let arrival = GateInput { publish, client_id, username, address: None, now, purpose };
+        let arrival = ValidationInput { publish, client_id, username, address: None, now, purpose };
         let passage = gate.evaluate(&checks, &arrival, None);
         self.steps += passage.steps;
         passage.decision

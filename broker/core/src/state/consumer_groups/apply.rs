@@ -10,8 +10,8 @@ use crate::feed::Stamp;
 use crate::router::Message;
 use crate::session::Since;
 use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
+use crate::state::apply_cost::MESSAGE;
 use crate::state::sessions::entry::Entry;
-use crate::state::work_budget::MESSAGE;
 use crate::state::{Applier, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 

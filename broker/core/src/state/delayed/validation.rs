@@ -16,7 +16,7 @@ use crate::types::Millis;
 /// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
 pub struct Unvalidated {
-    /// Its increasing ID, for [`Operation::Judged`](crate::state::Operation::Judged).
+    /// Its increasing ID, for [`Operation::Validated`](crate::state::Operation::Validated).
     pub number: u64,
     /// Origin metadata.
     pub stamp: Stamp,

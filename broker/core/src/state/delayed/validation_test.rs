@@ -58,7 +58,7 @@ fn waiting(machine: &Machine) -> Vec<Unvalidated> {
 }
 
 const fn passed(number: u64) -> Operation<'static> {
-    Operation::Judged { number, is_passed: true, others: Vec::new() }
+    Operation::Validated { number, is_passed: true, others: Vec::new() }
 }
 
 #[test]
@@ -86,8 +86,12 @@ fn a_verdict_drops_a_due_message_or_publishes_another_in_its_place() {
     let (first, last) = machine.store.unjudged_numbers().unwrap();
     let other = message("checked/b", "other", QoS::AtLeastOnce);
     machine.run(&[
-        Operation::Judged { number: first, is_passed: false, others: Vec::new() },
-        Operation::Judged { number: last, is_passed: false, others: vec![MessageForm::of(&other)] },
+        Operation::Validated { number: first, is_passed: false, others: Vec::new() },
+        Operation::Validated {
+            number: last,
+            is_passed: false,
+            others: vec![MessageForm::of(&other)],
+        },
     ]);
     assert_eq!(machine.payloads("reader"), ["other"]);
     assert!(waiting(&machine).is_empty());
@@ -103,7 +107,7 @@ fn what_a_verdict_retains_elsewhere_needs_no_right_of_its_publisher() {
         Message::new(&Publish { retain: true, ..plain.publish().unwrap() }, Millis::NEVER).unwrap()
     });
     let others = made.iter().map(MessageForm::of).collect();
-    machine.one(Operation::Judged { number, is_passed: false, others });
+    machine.one(Operation::Validated { number, is_passed: false, others });
     let kept = machine.retained.iter().filter_map(|change| change.message.as_ref());
     let withheld: Vec<_> = kept.map(|it| it.has_outlived_right(&Policy::default())).collect();
     assert_eq!(withheld, [true, false]);

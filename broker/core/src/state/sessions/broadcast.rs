@@ -20,7 +20,7 @@ use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::DeliveryState;
 use crate::sorted_list::Sorted;
-use crate::state::work_budget::{LOOK, MESSAGE, copy_of};
+use crate::state::apply_cost::{LOOK, MESSAGE, copy_of};
 use crate::state::{Applier, SHARDS, SessionKey, shard_of};
 use crate::topic::matches;
 use crate::types::{ClientId, SubscriptionId};

@@ -14,8 +14,8 @@ use super::detach::DisconnectOptions;
 use super::record::SessionRecord;
 use crate::cluster_state::Feature;
 use crate::session::UserHash;
+use crate::state::apply_cost::{CHANGE, LOOK, copy_of};
 use crate::state::bookkeeping::Bookkeeping;
-use crate::state::work_budget::{CHANGE, LOOK, copy_of};
 use crate::state::{Applier, Ready, ReplicatedState, SHARDS, SessionKey};
 use crate::types::NodeId;
 

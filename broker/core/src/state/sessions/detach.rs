@@ -10,8 +10,8 @@ use super::is_membership;
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use crate::session::ReaderTag;
+use crate::state::apply_cost::{CHANGE, MESSAGE};
 use crate::state::publish::DueWill;
-use crate::state::work_budget::{CHANGE, MESSAGE};
 use crate::state::{
     Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
     shard_of,

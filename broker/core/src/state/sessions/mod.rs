@@ -24,8 +24,8 @@ pub(super) mod inspect;
 mod long_queue_test;
 mod queue;
 pub(super) mod queue_age;
-mod queue_cleanup;
 pub(super) mod record;
+mod removed_queues;
 pub(super) mod shard;
 pub(super) mod table;
 

@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
+use super::apply_cost::CHANGE;
 use super::publish::DueWill;
 use super::sessions::record::StoredWill;
-use super::work_budget::CHANGE;
 use super::{
     Applier, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,
     lock,

@@ -7,7 +7,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 
-use crate::profile::escape;
+use crate::remote_limits::escape;
 
 const AWS_ALGORITHM: &str = "AWS4-HMAC-SHA256";
 

@@ -11,8 +11,8 @@ use mqtt_client::{Options, QoS, Session};
 
 use super::cloud_auth;
 use crate::Bridge;
-use crate::profile::{self, Limits, WINDOW_MAX};
 use crate::relay::translate::plain;
+use crate::remote_limits::{self, Limits, WINDOW_MAX};
 
 const AZURE_API_VERSION: &str = "2021-04-12";
 const AZURE_TOKEN_SECONDS: u32 = 3600;
@@ -36,7 +36,7 @@ pub(super) async fn encode(
     }
     if let Some(azure) = &remote.azure {
         let seconds = azure.token_seconds.unwrap_or(AZURE_TOKEN_SECONDS);
-        let resource = format!("{host}/{}", profile::azure_device(&client_id));
+        let resource = format!("{host}/{}", remote_limits::azure_device(&client_id));
         let key = secret(&azure.shared_access_key).await?;
         let expiry = Timestamp::now().as_second() + 1 + i64::from(seconds);
         let token = cloud_auth::azure_token(&resource, &key, azure.policy_name.as_deref(), expiry);
@@ -65,7 +65,7 @@ pub(super) async fn encode(
     }
     let will = will(bridge);
     if remote.profile == BridgeProfile::AwsIotCore {
-        profile::check_connect_for_aws(&client_id, will.as_ref()).map_err(Failure::Source)?;
+        remote_limits::check_connect_for_aws(&client_id, will.as_ref()).map_err(Failure::Source)?;
     }
     if let Some(will) = &will {
         options = options.will(Will {
@@ -81,13 +81,13 @@ pub(super) async fn encode(
 }
 
 fn will(bridge: &Bridge<'_>) -> Option<BridgeWill> {
-    if let Some(topic) = profile::remote_notification_topic(bridge) {
+    if let Some(topic) = remote_limits::remote_notification_topic(bridge) {
         return Some(BridgeWill { topic, payload: "0".into(), qos: 1, retain: true });
     }
     let mut will = bridge.spec.will.clone()?;
     if bridge.spec.remote.profile == BridgeProfile::AzureIotHub {
         let publish = plain(&will.topic, b"", QoS::AtMostOnce, false);
-        will.topic = profile::azure_topic(&bridge.client_id(), &publish, None);
+        will.topic = remote_limits::azure_topic(&bridge.client_id(), &publish, None);
     }
     Some(will)
 }

@@ -14,9 +14,9 @@ use mqtt_client::{Connection, Error, Frame, Packet, ReasonCode};
 use tokio::time::sleep;
 
 use crate::Bridge;
-use crate::profile::Limits;
 use crate::relay::RemoteBroker;
 use crate::relay::loop_detection::place;
+use crate::remote_limits::Limits;
 
 /// Timeout per address, from DNS lookup to CONNACK.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(15);

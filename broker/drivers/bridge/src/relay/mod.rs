@@ -23,7 +23,7 @@ use self::resync::Resync;
 use self::subscriptions::{Backlog, Subscriptions};
 use self::topics::Mappings;
 use self::translate::plain;
-use crate::profile::{self, Limits};
+use crate::remote_limits::{self, Limits};
 use crate::{Bridge, Report};
 
 /// Action names in dead letters, in addition to [`crate::DIRECT`].
@@ -138,7 +138,7 @@ impl<'a> Relay<'a> {
         let mut relay = Self {
             bridge,
             client_id: bridge.client_id(),
-            remote_notification_topic: profile::remote_notification_topic(&bridge),
+            remote_notification_topic: remote_limits::remote_notification_topic(&bridge),
             forwarded_state: forwarded_state.filter(|_| bridge.spec.forward_state),
             outgoing,
             incoming: Mappings::incoming(bridge.spec),

@@ -11,7 +11,7 @@ use super::inbound::Receipt;
 use super::resync::is_copy;
 use super::{HELD_BYTES_MAX, NotForwarded, OUT, RETRY_MILLISECONDS, Relay};
 use crate::DIRECT;
-use crate::profile::{self, WINDOW_MAX};
+use crate::remote_limits::{self, WINDOW_MAX};
 
 /// The Packet Identifiers in use: enough for a window and for all subscriptions.
 const PACKET_IDS: u16 = 2048;
@@ -132,7 +132,7 @@ impl Outbox {
     }
 
     /// Returns the next message, if it may be sent now.
-    fn next(&mut self, limits: &profile::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
+    fn next(&mut self, limits: &remote_limits::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
         let at = self.witness().unwrap_or(0);
         let item = self.waiting.get_mut(at)?;
         item.qos = item.qos.min(limits.qos_max);
@@ -218,7 +218,7 @@ impl Relay<'_> {
             let (id, start) = (id.filter(|_| item.qos != QoS::AtMostOnce), out.len());
             let outcome = self.encode(now, &item, id, out);
             if outcome.is_ok() {
-                let gap = profile::gap(self.bridge.spec.remote.profile, out.len() - start);
+                let gap = remote_limits::gap(self.bridge.spec.remote.profile, out.len() - start);
                 self.outbox.paused_until = now.plus(gap);
             }
             if outcome.is_ok() && id.is_some() {

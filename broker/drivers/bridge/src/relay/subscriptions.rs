@@ -9,7 +9,7 @@ use broker_core::types::Millis;
 use mqtt_client::{Error, PacketId, ReasonCode, request};
 
 use super::Relay;
-use crate::profile;
+use crate::remote_limits;
 
 /// Queued messages to send before a resumed session resubscribes. The remote broker responds with
 /// its retained values, which must not be older than the queued ones.
@@ -70,7 +70,7 @@ impl Relay<'_> {
         let mut forbidden = None;
         unsent.retain(|topic| {
             let filter = topic.remote_filter();
-            let Err(limit) = profile::check_filter(spec.remote.profile, &filter) else {
+            let Err(limit) = remote_limits::check_filter(spec.remote.profile, &filter) else {
                 return true;
             };
             if topic.direction != Direction::Out {

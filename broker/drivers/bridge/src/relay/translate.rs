@@ -11,7 +11,7 @@ use broker_core::types::{Millis, PacketId, QoS};
 use super::loop_detection::{self, Crossing, place};
 use super::outbox::Outgoing;
 use super::{NotForwarded, Relay};
-use crate::{DIRECT, profile};
+use crate::{DIRECT, remote_limits};
 
 /// A message without properties.
 pub(crate) fn plain<'a>(topic: &'a str, payload: &'a [u8], qos: QoS, retain: bool) -> Publish<'a> {
@@ -95,15 +95,19 @@ impl Relay<'_> {
         match self.bridge.spec.remote.profile {
             BridgeProfile::Generic => {}
             BridgeProfile::AwsIotCore => {
-                profile::check_for_aws(topic, publish.payload).map_err(NotForwarded::Refuse)?;
+                remote_limits::check_for_aws(topic, publish.payload)
+                    .map_err(NotForwarded::Refuse)?;
                 if limits.version.is_v5() {
-                    profile::check_properties_for_aws(&publish.properties)
+                    remote_limits::check_properties_for_aws(&publish.properties)
                         .map_err(NotForwarded::Refuse)?;
                 }
             }
             BridgeProfile::AzureIotHub => {
-                azure_topic =
-                    profile::azure_topic(&self.client_id, &publish, Some(item.queued.stamp.id));
+                azure_topic = remote_limits::azure_topic(
+                    &self.client_id,
+                    &publish,
+                    Some(item.queued.stamp.id),
+                );
                 publish.topic = &azure_topic;
             }
         }

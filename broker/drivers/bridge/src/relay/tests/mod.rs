@@ -236,7 +236,7 @@ fn a_notification_is_no_witness() {
 #[test]
 fn forbidden_messages_that_fill_the_outbox_make_room() {
     connected(|rig| {
-        queue_all(rig, &["bad"; profile::WINDOW_MAX as usize]);
+        queue_all(rig, &["bad"; remote_limits::WINDOW_MAX as usize]);
         assert_eq!(rig.relay.outbox.room(), None);
         for _ in 0..12 {
             remote_broker(rig, false, |_| false);
@@ -392,7 +392,7 @@ fn the_profiles_limit_the_window_and_the_rate() {
         let limits =
             Limits::assumed(&broker_config::BridgeRemote { profile, ..Default::default() });
         assert_eq!(limits.window(limits.qos(2)), window);
-        assert_eq!([1, 128_000].map(|bytes| profile::gap(profile, bytes)), gaps);
+        assert_eq!([1, 128_000].map(|bytes| remote_limits::gap(profile, bytes)), gaps);
     }
 }
 
@@ -405,8 +405,11 @@ fn a_message_on_the_hubs_own_topic_keeps_its_properties() {
         ("line", "topic=line&%24.mid=7"),
     ] {
         let topic = format!("{events}{rest}");
-        let sent =
-            profile::azure_topic("plant", &plain(&topic, b"", QoS::AtLeastOnce, false), Some(7));
+        let sent = remote_limits::azure_topic(
+            "plant",
+            &plain(&topic, b"", QoS::AtLeastOnce, false),
+            Some(7),
+        );
         assert_eq!(sent, format!("{events}{expected}"));
     }
 }

@@ -59,13 +59,17 @@ fn a_forbidden_subscription_is_reported_and_stops_no_other_topic() {
             assert!(rig.relay.report().error.unwrap().contains(filter));
         });
     }
-    assert_eq!(profile::check_filter(AwsIotCore, "$share/g/1/2/3/4/5/6/7/8"), Ok(()));
-    assert!(profile::check_filter(AzureIotHub, "#").is_err());
+    assert_eq!(remote_limits::check_filter(AwsIotCore, "$share/g/1/2/3/4/5/6/7/8"), Ok(()));
+    assert!(remote_limits::check_filter(AzureIotHub, "#").is_err());
 }
 
 #[test]
 fn a_connect_that_aws_forbids_says_what_to_change() {
     let will = BridgeWill { topic: "$SYS/gone".into(), payload: "0".into(), qos: 0, retain: false };
-    assert!(profile::check_connect_for_aws("c", Some(&will)).unwrap_err().contains("the will"));
-    assert!(profile::check_connect_for_aws(&"c".repeat(129), None).unwrap_err().contains("128"));
+    assert!(
+        remote_limits::check_connect_for_aws("c", Some(&will)).unwrap_err().contains("the will")
+    );
+    assert!(
+        remote_limits::check_connect_for_aws(&"c".repeat(129), None).unwrap_err().contains("128")
+    );
 }
