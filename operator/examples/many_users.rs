@@ -1,7 +1,7 @@
 //! Figures of the operator with many users against a real API server: `DUNLIN_TEST_APISERVER=kubeconfig many_users [USERS]`.
 //!
 //! The operator runs in this process with brokers in memory. While the users are made an old one is suspended and let in
-//! again. Prints how long that took to be in force, the time until all are Ready, the writes and this process' memory.
+//! again. Prints how long that took to be applied, the time until all are Ready, the writes and this process' memory.
 
 #![expect(clippy::print_stdout, reason = "its output is the figures")]
 
@@ -77,7 +77,7 @@ async fn main() -> anyhow::Result<()> {
         anyhow::Ok(slowest)
     };
     let ((), slowest) = futures::future::try_join(making, watching).await?;
-    println!("in force and Ready after {:.0} s, {}", started.elapsed().as_secs_f64(), memory());
+    println!("applied and Ready after {:.0} s, {}", started.elapsed().as_secs_f64(), memory());
     println!(
         "slowest suspension {:.2} s; written: {}",
         slowest.as_secs_f64(),
@@ -126,7 +126,7 @@ async fn create(users: &Api<MqttUser>, name: String) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How long it took until an edit of `suspended` was in force.
+/// How long it took until an edit of `suspended` was applied.
 async fn suspend(
     users: &Api<MqttUser>,
     brokers: &FakeBrokers,

@@ -103,7 +103,7 @@ fn read<T: DeserializeOwned>(answer: Option<Result<Bytes, LinkError>>) -> Result
             Err("it is down or unreachable".to_owned())
         }
         Some(Err(error)) => Err(error.to_string()),
-        None => Err(format!("it did not answer within {} s", ANSWER_TIMEOUT.as_secs())),
+        None => Err(format!("the broker did not respond within {} s", ANSWER_TIMEOUT.as_secs())),
     }
 }
 

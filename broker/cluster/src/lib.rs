@@ -1,6 +1,6 @@
 //! Broker clustering: peer links, Raft and storage.
 //!
-//! Layer: above storage, below the hub and the admin API. IO; runs on the `cluster` thread. MQTT
+//! Layer: below the services and the admin API. IO; runs on the `cluster` thread. MQTT
 //! semantics are in `broker_core`.
 
 mod accept;

@@ -86,7 +86,7 @@ pub(super) struct Workers {
     pub(super) http: Arc<worker::HttpShared>,
     pub(super) schemas: ActiveSchemas,
     pub(super) extensions: broker_kinds::extensions::ActiveExtensions,
-    /// Closed when the hub has ended.
+    /// Closed when the cluster hub stopped.
     hub: mpsc::Sender<ToHub>,
 }
 
@@ -127,7 +127,7 @@ impl Workers {
             biased;
             reason = critical::failure() => return reason,
             ((), number, _) = futures::future::select_all(closed) => number,
-            () = self.hub.closed() => return "the hub has ended".to_owned(),
+            () = self.hub.closed() => return "the cluster hub stopped".to_owned(),
         };
         let thread = self.threads.swap_remove(number);
         match thread.join() {
@@ -193,6 +193,6 @@ mod tests {
         let (handles, _inboxes) = WorkerHandle::queues(1);
         let (hub, queue) = mpsc::channel(1);
         drop(queue);
-        assert_eq!(wait(handles, Vec::new(), hub), "the hub has ended");
+        assert_eq!(wait(handles, Vec::new(), hub), "the cluster hub stopped");
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct ViewSpec {
 pub(super) enum Full {
     #[error("you have {VIEWS_OF_ONE_MAX} live views open: close one")]
     OfCaller,
-    #[error("{TAPS_MAX} live views are open on this broker: try again when one has ended")]
+    #[error("{TAPS_MAX} live views are open on this broker: try again after one is closed")]
     OfBroker,
 }
 

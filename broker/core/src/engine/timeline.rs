@@ -121,7 +121,7 @@ impl Engine {
                 "the broker was drained or shut down".into()
             }
             Some(Fault::Code(ReasonCode::AdministrativeAction)) => {
-                "the user was deleted, suspended or changed, so its login ended".into()
+                "the user was deleted, suspended or changed, so it must authenticate again".into()
             }
             Some(fault) => fault
                 .text(PacketType::Disconnect, &self.config)

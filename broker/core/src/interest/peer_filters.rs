@@ -50,7 +50,7 @@ impl PeerFilters {
         }
     }
 
-    /// Ends the round and starts the cleanup scan. Returns removals for the stale groups.
+    /// Ends the snapshot and starts removing stale filters. Returns removals for stale groups.
     pub(super) fn end_round(&mut self) -> Vec<InterestChange> {
         self.sweep = Some(Bound::Unbounded);
         let stale = self.groups.extract_if(.., |_, (_, round)| *round != self.round);

@@ -74,7 +74,7 @@ pub async fn secure(
 /// Cancels `future` after `timeout`.
 pub async fn within<F: Future>(timeout: Duration, future: F) -> Result<F::Output> {
     let outcome = tokio::time::timeout(timeout, future).await;
-    outcome.map_err(|_| Failure::Source(format!("no answer within {timeout:?}")))
+    outcome.map_err(|_| Failure::Source(format!("no response within {timeout:?}")))
 }
 
 /// The task that owns a socket. Dropping this closes the socket, even if the server is silent.

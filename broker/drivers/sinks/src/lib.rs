@@ -54,7 +54,7 @@ type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// Error fragments that suggest the server does not support TLS.
 const SIGNS_OF_NO_TLS: [&str; 4] =
-    ["not support TLS", "asked for SSL", "handshake eof", "no answer within"];
+    ["not support TLS", "asked for SSL", "handshake eof", "no response within"];
 
 /// The implementation of one sink type. [`Sink`] documents the methods.
 trait Driver: Send + Sync {

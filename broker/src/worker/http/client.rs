@@ -109,7 +109,9 @@ impl MemoryClient {
             return Err(end.clone());
         }
         let caller = self.worker.engine.borrow().caller(self.id);
-        caller.ok_or_else(|| HttpOutcome::unavailable("the login has ended: try again"))
+        caller.ok_or_else(|| {
+            HttpOutcome::unavailable("authentication expired or was revoked: try again")
+        })
     }
 
     /// Sends PUBLISH packets with identifiers from 1, and returns each outcome.

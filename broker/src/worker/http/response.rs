@@ -67,7 +67,9 @@ impl HttpOutcome {
             Code::NoMatchingSubscribers => (StatusCode::ACCEPTED, "OK, no matching subscribers"),
             _ if !code.is_error() => (StatusCode::OK, "OK"),
             Code::BadUserNameOrPassword => (StatusCode::UNAUTHORIZED, "wrong username or password"),
-            Code::MaximumConnectTime => (StatusCode::UNAUTHORIZED, "the login has ended"),
+            Code::MaximumConnectTime => {
+                (StatusCode::UNAUTHORIZED, "authentication expired or was revoked")
+            }
             Code::NotAuthorized
             | Code::Banned
             | Code::AdministrativeAction

@@ -10,6 +10,11 @@ use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error};
 use tokio_tungstenite::tungstenite;
 
+/// The settings of an MqttCluster, `broker.toml` and `mosquitto.conf`.
+const CA_SETTINGS: &str = "spec.authentication[].certificates (stand-alone: client_ca or cafile)";
+const CRL_SETTINGS: &str =
+    "spec.authentication[].certificates (stand-alone: client_crl or crlfile)";
+
 /// Whether the client certificate or its proof of key possession was rejected.
 pub(super) fn is_about_certificate(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(Error::InvalidCertificate(_)))
@@ -94,25 +99,24 @@ fn of_certificate(error: &CertificateError, facts: &CertificateFields) -> String
                 .to_owned()
         }
         E::UnknownRevocationStatus => format!(
-            "there is no CRL of {issuer}, which issued the client's certificate: add it to crlfile \
-             (client_crl)"
+            "there is no CRL of {issuer}, which issued the client's certificate: add it to \
+             {CRL_SETTINGS}"
         ),
         E::ExpiredRevocationList => {
-            format!("the CRL of {issuer} has expired: update crlfile (client_crl)")
+            format!("the CRL of {issuer} has expired: update {CRL_SETTINGS}")
         }
         E::InvalidPurpose => {
             "the client's certificate is not valid for clients: issue one whose key usage has \
              digitalSignature and whose extended key usage has clientAuth, or omit both extensions"
                 .to_owned()
         }
-        E::UnknownIssuer if facts.is_self_issued() => {
+        E::UnknownIssuer if facts.is_self_issued() => format!(
             "the client's certificate is self-signed and not trusted: issue it from a CA that the \
-             listener trusts, or add it to cafile (client_ca)"
-                .to_owned()
-        }
+             listener trusts, or add it to {CA_SETTINGS}"
+        ),
         E::UnknownIssuer => format!(
             "this listener does not trust {issuer}, which issued the client's certificate: add \
-             that CA to cafile (client_ca), or have the client send its intermediate certificates"
+             that CA to {CA_SETTINGS}, or have the client send its intermediate certificates"
         ),
         E::BadSignature => format!(
             "the client's certificate is not signed by the {issuer} that this listener trusts but \

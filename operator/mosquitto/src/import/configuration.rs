@@ -164,7 +164,7 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
             "`kubectl mqtt console` opens the console of a cluster, and spec.console exposes it",
         ),
         ("log_dest" | "log_type" | "pid_file" | "user" | "memory_limit", _) => {
-            (Note, "The platform takes care of these")
+            (Note, "Kubernetes or the operator manages these settings")
         }
         _ => return None,
     })

@@ -133,7 +133,7 @@ async fn rows_wait_through_faults_of_the_set_up_the_server_and_the_login() {
     let sink = open(config);
     sink.probe(&[]).await.unwrap();
     link.stall();
-    expect(&Sink::new(&hasty).unwrap(), &batch, &["Unavailable…no answer within 100ms"]).await;
+    expect(&Sink::new(&hasty).unwrap(), &batch, &["Unavailable…no response within 100ms"]).await;
     link.cut();
     expect(&sink, &batch, &["Unavailable"]).await;
     link.heal();

@@ -163,7 +163,7 @@ impl ConnectFlags {
             "will retain is set without a will"
         } else if !version.is_v5() && flags.has(Self::PASSWORD) && !flags.has(Self::USER_NAME) {
             // MQTT 3.1.1 [MQTT-3.1.2-22]; 5.0 allows it.
-            "a password needs a user name in mqtt 3.1.1"
+            "a password requires a username in MQTT 3.1.1"
         } else {
             return Ok(flags);
         };
