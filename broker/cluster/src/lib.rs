@@ -11,6 +11,7 @@ mod environment;
 pub mod feeds;
 mod frame;
 mod handshake;
+pub mod health;
 mod hello;
 pub mod hub;
 mod link_flapping;

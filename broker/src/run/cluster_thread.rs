@@ -172,6 +172,7 @@ async fn open(
         is_view_followed: config.cluster.is_some()
             && config.partition_policy == PartitionPolicy::Fence,
         timing: RaftTiming::default(),
+        health: directory.health.clone(),
     };
     let is_alone = config.cluster.is_none();
     let meta = start_meta(meta_config, &links, directory, hub.clock, is_alone).await?;

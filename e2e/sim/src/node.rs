@@ -213,6 +213,7 @@ fn meta_config(random: &mut Random, sessions_at_once: u64) -> RaftConfig {
         feature_level_max: FEATURE_LEVEL_MAX,
         command_bytes_max: COMMAND_BYTES_MAX,
         is_view_followed: true,
+        health: Default::default(),
         timing,
     }
 }

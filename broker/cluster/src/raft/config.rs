@@ -6,6 +6,7 @@ use broker_core::cluster_state::{RetainedLimits, SnapshotError as StateSnapshotE
 use broker_core::state::{SESSIONS_AT_ONCE, SessionLimits};
 use openraft::{Config, SnapshotPolicy};
 
+use crate::health::Health;
 use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError};
 
 /// The Raft group's configuration.
@@ -30,6 +31,8 @@ pub struct RaftConfig {
     pub is_view_followed: bool,
     /// Intervals; the default is the production setting.
     pub timing: RaftTiming,
+    /// Receives reports of damage, repairs and the clock offset.
+    pub health: Health,
 }
 
 /// Raft intervals, in time and in log entries.

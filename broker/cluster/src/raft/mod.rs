@@ -55,6 +55,7 @@ pub use state_machine::AppliedPolicy;
 pub use status::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 
 use super::environment::{Environment, GroupLog, PeerLinks, Process};
+use crate::health::Health;
 use feature_level::{FeatureLevel, MembershipLock};
 use log_store::LogStore;
 use policy_barrier::PolicyBarrier;
@@ -102,6 +103,7 @@ pub struct RaftGroup<E: Environment = Process> {
     steps: MembershipLock,
     level: Arc<FeatureLevel<E>>,
     enforced: Arc<PolicyBarrier<E>>,
+    health: Health,
     clock: E::Clock,
 }
 
@@ -188,6 +190,12 @@ impl<E: Environment> RaftGroup<E> {
         let are_evaluated = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
         let _ =
             E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_evaluated)).await;
+    }
+
+    /// This node's record of damage, repairs and its clock offset.
+    #[must_use]
+    pub const fn health(&self) -> &Health {
+        &self.health
     }
 
     /// This node's identity.

@@ -167,6 +167,7 @@ impl<E: Environment> RaftGroup<E> {
             steps: Arc::clone(&level.steps),
             level: Arc::new(level.clone()),
             enforced: Arc::default(),
+            health: config.health.clone(),
             clock,
         };
         if config.is_view_followed {

@@ -24,6 +24,8 @@ pub fn count_set_aside(data_directory: &Path) -> u64 {
 /// A locked data directory. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct DataDirectory {
+    /// The damage found in this directory, and its repairs.
+    pub health: crate::health::Health,
     path: PathBuf,
     _lock: File,
 }
@@ -120,7 +122,7 @@ impl DataDirectory {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
                 let _ = fs::remove_dir_all(path.join("queues"));
-                Ok(Self { path: path.to_owned(), _lock: lock })
+                Ok(Self { health: Default::default(), path: path.to_owned(), _lock: lock })
             }
             Err(TryLockError::WouldBlock) => {
                 let (path, holder) = (path.to_owned(), LockHolder::of(&lock));

@@ -16,6 +16,7 @@ mod access_control;
 mod aggregated;
 mod audit;
 mod backup;
+mod broker_health;
 mod certificates;
 mod client_events;
 mod client_list;
@@ -62,6 +63,7 @@ pub use access_control::{
 pub use aggregated::{Gathered, SilentBroker};
 pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
+pub use broker_health::{BrokerHealth, Repair, RepairState};
 pub use certificates::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, CertificateSummary,
     RevocationPage, RevocationQuery, RevocationRow,

@@ -1,0 +1,142 @@
+//! Collects storage damage, repairs, losses and the clock offset for the admin API and metrics.
+//! It only reports: callers decide whether the broker may serve.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use broker_admin_api::{BrokerHealth, Repair, RepairState};
+use broker_process::sync::lock;
+
+/// Maximum entries listed in each state. Older ones are only logged and counted.
+const LISTED_MAX: usize = 16;
+
+/// How long a finished repair or a loss is listed.
+const LISTED_SECONDS: u64 = 24 * 3_600;
+
+/// Longer details are complete only in the broker's log output.
+const DETAIL_CHARS_MAX: usize = 400;
+
+/// The part of a broker's data that is damaged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The Raft log.
+    Log,
+    /// The snapshot.
+    Snapshot,
+    /// The identity, the start counter or another small file.
+    Identity,
+    /// A message segment.
+    Segment,
+    /// The replicated state, which differs from that of the other brokers.
+    State,
+}
+
+impl Part {
+    /// All parts.
+    pub const ALL: [Self; 5] =
+        [Self::Log, Self::Snapshot, Self::Identity, Self::Segment, Self::State];
+
+    /// The name in the admin API and in metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Log => "log",
+            Self::Snapshot => "snapshot",
+            Self::Identity => "identity",
+            Self::Segment => "segment",
+            Self::State => "state",
+        }
+    }
+}
+
+/// A broker's health record. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Health(Arc<Mutex<Record>>);
+
+#[derive(Debug, Default)]
+struct Record {
+    /// Repairs in progress: at most one for each file.
+    open: BTreeMap<(Part, String), Repair>,
+    finished: Vec<Repair>,
+    clock: (i64, bool),
+}
+
+impl Health {
+    /// Reports damage whose repair has started. `name` is a file name, or empty for the whole part.
+    /// Repeated reports are ignored. `detail` must not contain payloads.
+    pub fn damaged(&self, part: Part, name: &str, detail: &str) {
+        lock(&self.0).open.entry((part, name.to_owned())).or_insert_with(|| {
+            tracing::warn!(part = part.as_str(), name, detail, "stored data is damaged: repairing");
+            entry(part, name, RepairState::Repairing, detail)
+        });
+    }
+
+    /// Completes a repair, if it is in progress.
+    pub fn repaired(&self, part: Part, name: &str) {
+        let mut record = lock(&self.0);
+        if let Some(open) = record.open.remove(&(part, name.to_owned())) {
+            tracing::info!(part = part.as_str(), name, "stored data was repaired");
+            record.finish(entry(part, name, RepairState::Repaired, &open.detail));
+        }
+    }
+
+    /// Completes all repairs of a part.
+    pub fn repaired_all(&self, part: Part) {
+        let open: Vec<_> = lock(&self.0).open.keys().filter(|of| of.0 == part).cloned().collect();
+        open.iter().for_each(|(_, name)| self.repaired(part, name));
+    }
+
+    /// Reports a permanent loss, which ends the file's repair. `detail` states what was lost.
+    pub fn lost(&self, part: Part, name: &str, detail: &str) {
+        tracing::error!(part = part.as_str(), name, detail, "stored data was lost");
+        let mut record = lock(&self.0);
+        record.open.remove(&(part, name.to_owned()));
+        record.finish(entry(part, name, RepairState::Lost, detail));
+    }
+
+    /// Reports this broker's clock minus the cluster time, and whether that exceeds the tolerance.
+    pub fn set_clock(&self, offset_millis: i64, is_wrong: bool) {
+        let (_, was_wrong) = std::mem::replace(&mut lock(&self.0).clock, (offset_millis, is_wrong));
+        if is_wrong && !was_wrong {
+            tracing::warn!(offset_millis, "the clock differs from the cluster time: check NTP");
+        } else if was_wrong && !is_wrong {
+            tracing::info!("the clock agrees with the cluster time again");
+        }
+    }
+
+    /// The repairs and the clock offset.
+    #[must_use]
+    pub fn report(&self) -> BrokerHealth {
+        let (record, now) = (lock(&self.0), now());
+        let recent = record.finished.iter().filter(|it| now.abs_diff(it.at) < LISTED_SECONDS);
+        let mut report = BrokerHealth::default();
+        report.repairs.extend(recent.chain(record.open.values().take(LISTED_MAX)).cloned());
+        (report.clock_offset_ms, report.clock_skewed) = record.clock;
+        report
+    }
+}
+
+impl Record {
+    fn finish(&mut self, repair: Repair) {
+        let is_alike = |it: &Repair| it.state == repair.state;
+        if self.finished.iter().filter(|it| is_alike(it)).count() >= LISTED_MAX
+            && let Some(oldest) = self.finished.iter().position(is_alike)
+        {
+            self.finished.remove(oldest);
+        }
+        self.finished.push(repair);
+    }
+}
+
+fn entry(part: Part, name: &str, state: RepairState, detail: &str) -> Repair {
+    let mut repair = Repair::default();
+    (repair.part, repair.name) = (part.as_str().to_owned(), name.to_owned());
+    (repair.state, repair.at) = (state, now());
+    repair.detail = detail.chars().take(DETAIL_CHARS_MAX).collect();
+    repair
+}
+
+fn now() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed())
+}
