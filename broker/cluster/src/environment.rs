@@ -1,4 +1,4 @@
-//! Abstracts a node's runtime, peer links, disk and clock.
+//! Abstracts a node's runtime, peer links and clock.
 //!
 //! Layer: lowest in this crate. Raft and the hub are generic over it, so that simulations run the
 //! production code under virtual time. [`Process`] is the real implementation.
@@ -6,38 +6,26 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
-use broker_core::message_store::MessageStore;
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use openraft::impls::TokioRuntime;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use tokio::sync::watch;
 
 use super::link_types::{LinkError, PeerHandler};
 use super::links::Links;
-use crate::storage::{
-    Completion, GroupId, LogRecord, LogWriter, NewSnapshot, Segments, SnapshotError, SnapshotFile,
-    SnapshotStore, SpillStore,
-};
 use crate::threads::Clock;
 
-/// A marker type that selects a node's runtime, network, storage and clock.
+/// A marker type that selects a node's runtime, network and clock.
 pub trait Environment: Debug + Clone + Copy + Default + Ord + Send + Sync + 'static {
     /// Runs tasks and timers.
     type Runtime: AsyncRuntime;
     /// The peer transport.
     type Links: PeerLinks;
-    /// The write-ahead log.
-    type Log: GroupLog;
-    /// Snapshot storage.
-    type Snapshots: SnapshotStorage;
-    /// Storage for queued messages that do not fit in memory.
-    type Messages: MessageStore + AsRef<Arc<Segments>> + Clone + 'static;
     /// The wall clock.
     type Clock: WallClock;
 
@@ -111,60 +99,6 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
     fn set_members(&self, _members: BTreeMap<NodeId, String>) {}
 }
 
-/// A write-ahead log shared by several Raft groups. Clones write to the same log.
-pub trait GroupLog: Clone + Send + Sync + 'static {
-    /// Queues records in order, waiting while the queue is full. After a crash the log contains a
-    /// prefix of whole records. The completion runs once they are durable.
-    fn append(
-        &self,
-        records: Vec<LogRecord>,
-        completion: Completion,
-    ) -> impl Future<Output = io::Result<()>> + Send;
-
-    /// Queues records, possibly none, and waits until they and all earlier ones are durable.
-    fn append_durably(
-        &self,
-        records: Vec<LogRecord>,
-    ) -> impl Future<Output = io::Result<()>> + Send;
-
-    /// Defers a record until the next batch. A later deferred record replaces it.
-    fn note(&self, record: LogRecord);
-
-    /// Reads the payloads of durable entries from the start of `range`; fewer if some are purged.
-    /// May block.
-    ///
-    /// # Errors
-    /// An entry cannot be read, possibly because of a concurrent purge.
-    fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>>;
-
-    /// Size of a group's entry cache. Older entries are read on demand.
-    fn cached_bytes_max(&self) -> usize;
-
-    /// Watches whether disk space is so low that optional log writes should be rejected.
-    fn is_disk_low(&self) -> watch::Receiver<bool>;
-
-    /// Includes a snapshot of this size in the low-disk threshold.
-    fn reserve(&self, snapshot_bytes: u64);
-
-    /// Flushes the queue; later appends fail. May block.
-    fn close(&self);
-}
-
-/// Stores one snapshot per group, replaced atomically. Clones share the storage.
-pub trait SnapshotStorage: Clone + Send + Sync + 'static {
-    /// Starts a snapshot, which replaces the previous one once finished and committed. May block.
-    ///
-    /// # Errors
-    /// The disk fails.
-    fn begin(&self, group: GroupId, meta: &[u8]) -> Result<Box<dyn NewSnapshot>, SnapshotError>;
-
-    /// Reads the group's entire snapshot, if there is one. May block.
-    ///
-    /// # Errors
-    /// The snapshot is unreadable or corrupt.
-    fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError>;
-}
-
 /// A monotonic clock in Unix milliseconds.
 pub trait WallClock: Copy + Send + Sync + 'static {
     /// The time now.
@@ -176,19 +110,13 @@ pub fn spawn<E: Environment>(task: impl Future<Output = ()> + Send + 'static) {
     drop(E::Runtime::spawn(broker_process::critical::task("a task of the cluster thread", task)));
 }
 
-/// Size of the log entry cache, used for replication and for applying entries.
-const LOG_CACHED_BYTES_MAX: usize = 8 << 20;
-
-/// The production environment: Tokio, TLS links, files and the system clock.
+/// The production environment: Tokio, TLS links and the system clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Process;
 
 impl Environment for Process {
     type Runtime = TokioRuntime;
     type Links = Links;
-    type Log = LogWriter;
-    type Snapshots = SnapshotStore;
-    type Messages = SpillStore;
     type Clock = Clock;
 
     fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
@@ -259,50 +187,6 @@ impl PeerLinks for Links {
 
     fn set_members(&self, members: BTreeMap<NodeId, String>) {
         Self::set_members(self, members);
-    }
-}
-
-impl GroupLog for LogWriter {
-    async fn append(&self, records: Vec<LogRecord>, completion: Completion) -> io::Result<()> {
-        Self::append(self, records, completion).await
-    }
-
-    async fn append_durably(&self, records: Vec<LogRecord>) -> io::Result<()> {
-        Self::append_durably(self, records).await
-    }
-
-    fn note(&self, record: LogRecord) {
-        Self::note(self, record);
-    }
-
-    fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>> {
-        Self::read_entries(self, group, range)
-    }
-
-    fn cached_bytes_max(&self) -> usize {
-        LOG_CACHED_BYTES_MAX
-    }
-
-    fn is_disk_low(&self) -> watch::Receiver<bool> {
-        Self::is_disk_low(self)
-    }
-
-    fn reserve(&self, snapshot_bytes: u64) {
-        Self::reserve(self, snapshot_bytes);
-    }
-
-    fn close(&self) {
-        Self::close(self);
-    }
-}
-
-impl SnapshotStorage for SnapshotStore {
-    fn begin(&self, group: GroupId, meta: &[u8]) -> Result<Box<dyn NewSnapshot>, SnapshotError> {
-        Ok(Box::new(Self::begin(self, group, meta)?))
-    }
-
-    fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError> {
-        Self::read(self, group)
     }
 }
 

@@ -30,7 +30,7 @@ mod version;
 pub use broker_core::types::NodeId;
 pub use discovery::{DiscoveredPeers, Discovery};
 pub use environment::spawn;
-pub use environment::{Environment, GroupLog, PeerLinks, Process, SnapshotStorage, WallClock};
+pub use environment::{Environment, PeerLinks, Process, WallClock};
 pub use frame::{FRAME_BODY_BYTES_MAX, FrameKind};
 pub use link_types::{
     LinkError, LinkEvent, LinkTiming, LinksConfig, LinksStatus, LiveNode, PeerHandler, Refusal,

@@ -3,16 +3,13 @@
 //! It is written on first use. A directory with another cluster's data is rejected, so that a disk
 //! attached to the wrong broker harms neither cluster.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use broker_core::types::NodeId;
-use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 
-use crate::storage::DataDirectory;
-use broker_process::atomic_file::write_file_atomically;
+use crate::storage::{DataDirectory, DataDirectoryError};
 
 /// Version of the identity file's layout.
 const VERSION: u32 = 1;
@@ -115,6 +112,9 @@ pub enum IdentityError {
     /// The system random number generator failed.
     #[error("cannot generate a node ID: the system random number generator failed")]
     NoRandomness,
+    /// A damaged file cannot be quarantined.
+    #[error(transparent)]
+    Directory(#[from] DataDirectoryError),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -144,7 +144,7 @@ impl Identity {
         name: &str,
     ) -> Result<Self, IdentityError> {
         let path = directory.path().join(FILE_NAME);
-        let identity = match fs::read(&path) {
+        let identity = match directory.root().join(FILE_NAME).read() {
             Ok(content) => parse(&path, &content)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return create(directory, path, cluster_id, name);
@@ -157,7 +157,7 @@ impl Identity {
                 previous,
                 "the data directory has no Raft state: replacing its identity"
             );
-            return assign(path, cluster_id, name);
+            return assign(directory, cluster_id, name);
         }
         let path = directory.path().to_owned();
         if identity.cluster_id != cluster_id {
@@ -186,10 +186,10 @@ impl Identity {
     /// As [`Identity::open`], and `OfACluster` when an operator has issued the cluster's id.
     pub fn open_alone(directory: &DataDirectory, name: &str) -> Result<Self, IdentityError> {
         let path = directory.path().join(FILE_NAME);
-        let cluster_id = match fs::read(&path) {
+        let cluster_id = match directory.root().join(FILE_NAME).read() {
             Ok(content) => parse(&path, &content)?.cluster_id,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                format!("{ALONE}{:016x}", random()?)
+                format!("{ALONE}{:016x}", random(directory)?)
             }
             Err(source) => return Err(IdentityError::Io { path, source }),
         };
@@ -212,15 +212,16 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let node_id = match node_id {
             Some(node_id) => node_id,
-            None => NodeId(random()?),
+            None => NodeId(random(directory)?),
         };
-        let cluster_id = format!("{ALONE}{:016x}", random()?);
+        let cluster_id = format!("{ALONE}{:016x}", random(directory)?);
         let identity = Self { node_id, cluster_id, name: name.to_owned() };
-        identity.write(directory.path().join(FILE_NAME))?;
+        identity.write(directory)?;
         Ok(identity)
     }
 
-    fn write(&self, path: PathBuf) -> Result<(), IdentityError> {
+    fn write(&self, directory: &DataDirectory) -> Result<(), IdentityError> {
+        let path = directory.path().join(FILE_NAME);
         let file = File {
             version: VERSION,
             node_id: self.node_id.to_string(),
@@ -230,7 +231,8 @@ impl Identity {
         let mut content = serde_json::to_vec_pretty(&file)
             .map_err(|source| IdentityError::Damaged { path: path.clone(), source })?;
         content.push(b'\n');
-        write_file_atomically(&path, &content).map_err(|source| IdentityError::Io { path, source })
+        let written = directory.root().join(FILE_NAME).write_atomically(&content);
+        written.map_err(|source| IdentityError::Io { path, source })
     }
 }
 
@@ -242,10 +244,8 @@ impl IdentityError {
     }
 }
 
-fn random() -> Result<u64, IdentityError> {
-    let mut bytes = [0u8; 8];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| IdentityError::NoRandomness)?;
-    Ok(u64::from_le_bytes(bytes))
+fn random(directory: &DataDirectory) -> Result<u64, IdentityError> {
+    directory.root().file_system().random().map_err(|_| IdentityError::NoRandomness)
 }
 
 fn parse(path: &Path, content: &[u8]) -> Result<Identity, IdentityError> {
@@ -270,28 +270,33 @@ fn create(
     name: &str,
 ) -> Result<Identity, IdentityError> {
     let failed = |source| IdentityError::Io { path: path.clone(), source };
-    let has_log = fs::read_dir(directory.log_path()).map_err(failed)?.next().is_some();
+    let has_log = !directory.log_path().list().map_err(failed)?.is_empty();
     if has_log {
         // A new ID with an old log would conflate two nodes.
         return Err(IdentityError::Missing { path: directory.path().to_owned() });
     }
-    assign(path, cluster_id, name)
+    assign(directory, cluster_id, name)
 }
 
 /// Writes an identity with a new node ID.
-fn assign(path: PathBuf, cluster_id: &str, name: &str) -> Result<Identity, IdentityError> {
+fn assign(
+    directory: &DataDirectory,
+    cluster_id: &str,
+    name: &str,
+) -> Result<Identity, IdentityError> {
     let identity = Identity {
-        node_id: NodeId(random()?),
+        node_id: NodeId(random(directory)?),
         cluster_id: cluster_id.to_owned(),
         name: name.to_owned(),
     };
-    identity.write(path)?;
+    identity.write(directory)?;
     tracing::info!(node_id = %identity.node_id, name, cluster_id, "new data directory");
     Ok(identity)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

@@ -163,6 +163,7 @@ async fn open(
     };
     let meta_config = RaftConfig {
         cluster_id: identity.cluster_id,
+        is_standalone: config.cluster.is_none(),
         retained_limits: retained(&config),
         session_limits: durable_sessions(&config),
         cache_bytes_max: config.sessions.durable_cache_bytes,
@@ -174,8 +175,9 @@ async fn open(
         timing: RaftTiming::default(),
         health: directory.health.clone(),
     };
-    let is_alone = config.cluster.is_none();
-    let meta = start_meta(meta_config, &links, directory, hub.clock, is_alone).await?;
+    let meta = <RaftGroup>::start(meta_config, links.clone(), directory, hub.clock).await;
+    let meta =
+        meta.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
         has_cluster: config.cluster.is_some(),
@@ -192,33 +194,6 @@ async fn open(
         address
     });
     Ok(Started { meta, links, hub, totals, peer_address })
-}
-
-/// Starts Raft from disk. A stand-alone broker quarantines damaged state and starts empty, since no
-/// other broker can serve its clients. A cluster member recovers from its peers, but only after
-/// external intervention.
-async fn start_meta(
-    config: RaftConfig,
-    links: &Links,
-    directory: &DataDirectory,
-    clock: Clock,
-    is_alone: bool,
-) -> Result<RaftGroup, StartError> {
-    let started = match RaftGroup::start(config.clone(), links.clone(), directory, clock).await {
-        Err(error) if is_alone && error.is_damage() => {
-            let aside =
-                directory.set_aside().map_err(|source| StartError::DataDirectory { source })?;
-            let error = broker_process::telemetry::ErrorChain(&error).to_string();
-            tracing::error!(
-                error,
-                set_aside = %aside.display(),
-                "stored state is damaged and was set aside: sessions and retained messages are lost"
-            );
-            RaftGroup::start(config, links.clone(), directory, clock).await
-        }
-        started => started,
-    };
-    started.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })
 }
 
 async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {

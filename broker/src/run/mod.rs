@@ -26,7 +26,6 @@ mod policy_files;
 mod prepare;
 mod privileges;
 mod reload;
-mod repair;
 mod schema_files;
 mod scram_password;
 mod standalone;

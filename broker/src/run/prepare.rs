@@ -13,14 +13,12 @@ use broker_policy::RecordSet;
 use super::pid_file::PidFile;
 use super::policy_files::PolicyFiles;
 use super::privileges::Privileges;
-use super::{
-    BrokerInfo, LoadedConfig, ResourceMonitor, StartError, config, legacy_data, memory, repair,
-};
+use super::{BrokerInfo, LoadedConfig, ResourceMonitor, StartError, config, legacy_data, memory};
 use crate::console::ConsolePort;
 use crate::listener::{BindError, BoundListener, Clients};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
-use broker_cluster::threads::ListenerId;
+use broker_cluster::threads::{Clock, ListenerId};
 use broker_process::telemetry::ErrorChain;
 use broker_services::enrolment::{Endpoint, EndpointError};
 use broker_tls::{TlsFiles, TlsStore};
@@ -186,11 +184,9 @@ fn identify(
     directory: &DataDirectory,
     name: &str,
 ) -> Result<Identity, StartError> {
-    match &config.cluster {
-        Some(cluster) => Identity::open(directory, &cluster.id, name)
-            .map_err(|source| StartError::Identity { source }),
-        None => repair::open(directory, name),
-    }
+    let cluster_id = config.cluster.as_ref().map(|cluster| cluster.id.as_str());
+    broker_cluster::raft::identify(directory, cluster_id, name, Clock::start().now())
+        .map_err(|source| StartError::Identity { source })
 }
 
 fn tls_files(config: &Config, name: &str) -> Result<TlsFiles, StartError> {

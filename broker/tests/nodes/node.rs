@@ -135,6 +135,7 @@ impl Node {
         config.node_id = identity.node_id;
         let meta_config = RaftConfig {
             cluster_id: config.cluster_id.clone(),
+            is_standalone: false,
             retained_limits: RetainedLimits::default(),
             session_limits: SessionLimits::default(),
             cache_bytes_max: 1 << 20,
@@ -145,8 +146,9 @@ impl Node {
             timing,
         };
         let links = Links::new(config, Arc::new(ArcSwap::from_pointee(tls)));
-        let meta =
-            RaftGroup::start(meta_config, links.clone(), &directory, Clock::start()).await.unwrap();
+        let meta = <RaftGroup>::start(meta_config, links.clone(), &directory, Clock::start())
+            .await
+            .unwrap();
         links.start(listener);
         Self { id: identity.node_id, links, meta, _directory: Arc::new(directory) }
     }

@@ -23,12 +23,12 @@ fn purge(index: u64) -> LogRecord {
 }
 
 fn open(directory: &Path) -> (LogWriter, RecoveredGroup, RecoveryReport) {
-    let (writer, mut groups, report) = LogWriter::open(directory).unwrap();
+    let (writer, mut groups, report) = LogWriter::open(&directory.into()).unwrap();
     (writer, groups.remove(&GROUP).unwrap_or_default(), report)
 }
 
 fn refusal(directory: &Path) -> LogError {
-    match LogWriter::open(directory) {
+    match LogWriter::open(&directory.into()) {
         Ok(_) => panic!("the log was opened"),
         Err(error) => error,
     }

@@ -14,6 +14,8 @@ use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError
 pub struct RaftConfig {
     /// Names the group in openraft's logs.
     pub cluster_id: String,
+    /// Whether the broker runs without a cluster, so that no peer can repair its data.
+    pub is_standalone: bool,
     /// Limits on retained messages. The leader's values apply.
     pub retained_limits: RetainedLimits,
     /// Limits on durable sessions. Each node's values apply to its own proposals.
@@ -101,7 +103,7 @@ pub enum RaftStartError {
         applied: u64,
     },
     /// The data directory can't be written.
-    #[error("cannot update the start counter")]
+    #[error("cannot update the data directory")]
     Start {
         /// The cause.
         source: DataDirectoryError,

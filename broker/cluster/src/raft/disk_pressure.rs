@@ -7,7 +7,7 @@ use openraft::{AsyncRuntime, Instant};
 
 use super::proposals::InstantOf;
 use super::{RaftGroup, RaftRole};
-use crate::environment::{Environment, GroupLog};
+use crate::environment::Environment;
 
 /// Interval between checks for a leadership transfer while the disk is nearly full.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::io;
+use std::marker::PhantomData;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,18 +18,19 @@ use openraft::{LogState, Membership, OptionalSend, RaftLogReader};
 use super::encoding::{decode, encode};
 use super::log_tail::Tail;
 use super::type_config::{Entry, LogId, MemberNode, TypeConfig, Vote};
-use crate::environment::{Environment, GroupLog, Process};
-use crate::storage::{GroupId, LogRecord, RecordKind, RecoveredGroup};
+use crate::environment::{Environment, Process};
+use crate::storage::{GroupId, LogRecord, LogWriter, RecordKind, RecoveredGroup};
 use broker_process::sync::lock;
 
 /// The log of one Raft group. Clones share it.
 #[derive(Clone)]
 pub(super) struct LogStore<E: Environment = Process> {
     group: GroupId,
-    writer: E::Log,
+    writer: LogWriter,
     tail: Arc<Mutex<Tail>>,
     /// The last entry that is known to be durable.
     durable: Arc<AtomicU64>,
+    environment: PhantomData<E>,
 }
 
 /// Maximum bytes per read when a partial result is allowed.
@@ -40,7 +42,7 @@ const READ_TRIES: u32 = 8;
 impl<E: Environment> LogStore<E> {
     /// Opens the recovered log.
     pub(super) fn open(
-        writer: E::Log,
+        writer: LogWriter,
         group: GroupId,
         recovered: &RecoveredGroup,
     ) -> io::Result<Self> {
@@ -65,7 +67,7 @@ impl<E: Environment> LogStore<E> {
         }
         let durable = recovered.entries.back().map_or(0, |(index, _)| *index);
         let (tail, durable) = (Arc::new(Mutex::new(tail)), Arc::new(AtomicU64::new(durable)));
-        Ok(Self { group, writer, tail, durable })
+        Ok(Self { group, writer, tail, durable, environment: PhantomData })
     }
 
     /// Whether the node has never voted or written an entry.
@@ -122,7 +124,7 @@ fn decode_all(payloads: &[Bytes]) -> io::Result<Vec<Entry>> {
     payloads.iter().map(|payload| decode("log entry", payload)).collect()
 }
 
-fn read_one<L: GroupLog>(writer: &L, group: GroupId, index: u64) -> io::Result<Bytes> {
+fn read_one(writer: &LogWriter, group: GroupId, index: u64) -> io::Result<Bytes> {
     let mut found = writer.read_entries(group, index..index + 1)?;
     found.pop().ok_or_else(|| io::Error::other(format!("cannot find log entry {index}")))
 }

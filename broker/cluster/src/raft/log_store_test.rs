@@ -14,7 +14,7 @@ struct Builder;
 type Stores = (tempfile::TempDir, LogStore, StateMachine);
 
 fn open(directory: &Path) -> LogStore {
-    let (writer, mut groups, _) = LogWriter::open(directory).unwrap();
+    let (writer, mut groups, _) = LogWriter::open(&directory.into()).unwrap();
     let recovered = groups.remove(&GroupId::META).unwrap_or_default();
     LogStore::open(writer, GroupId::META, &recovered).unwrap()
 }
@@ -24,8 +24,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Bui
         let directory = tempfile::tempdir().unwrap();
         let log = open(directory.path());
         let machine = StateMachine::open(
-            SnapshotStore::new(directory.path()),
-            Arc::clone(SpillStore::open(directory.path(), 0, 7).unwrap().as_ref()),
+            SnapshotStore::new(&directory.path().into()),
+            Arc::clone(SpillStore::open(&directory.path().into(), 0).unwrap().as_ref()),
             GroupId::META,
             (NodeId(1), 1),
             ClusterState::default(),

@@ -8,6 +8,7 @@ mod config;
 mod disk_pressure;
 mod encoding;
 mod feature_level;
+mod identify;
 mod joint_consensus;
 mod log_store;
 mod log_tail;
@@ -44,18 +45,19 @@ use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 pub use config::{RaftConfig, RaftStartError, RaftTiming};
+pub use identify::identify;
 pub use membership::MembershipError;
 pub use policy_barrier::LEADERLESS_MILLIS_MAX;
 pub use proposal_stats::ProposalStats;
 pub use proposals::{COMMAND_BYTES_MAX, PROPOSE_TIMEOUT, ProposeError, Proposed};
 pub use restore::{CheckError, CheckedState, StateCopy};
 pub use sessions::{SessionEvents, SessionUpdates, SessionsProposed};
-pub use start::{RaftParts, node_of_log};
 pub use state_machine::AppliedPolicy;
 pub use status::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 
-use super::environment::{Environment, GroupLog, PeerLinks, Process};
+use super::environment::{Environment, PeerLinks, Process};
 use crate::health::Health;
+use crate::storage::{LogWriter, SpillStore};
 use feature_level::{FeatureLevel, MembershipLock};
 use log_store::LogStore;
 use policy_barrier::PolicyBarrier;
@@ -90,8 +92,8 @@ pub struct RaftGroup<E: Environment = Process> {
     raft: Raft<E>,
     links: E::Links,
     log: LogStore<E>,
-    writer: E::Log,
-    messages: E::Messages,
+    writer: LogWriter,
+    messages: SpillStore,
     machine: StateMachine<E>,
     proposals: ProposalQueue<E>,
     session_proposer: SessionProposer<E>,

@@ -27,6 +27,7 @@ use super::proposals::{
 };
 use super::type_config::Raft;
 use crate::environment::{Environment, PeerLinks};
+use crate::storage::SpillStore;
 
 /// Maximum batch size per log entry. A larger proposal gets its own entry, so that every entry fits
 /// in a peer frame.
@@ -76,7 +77,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct Proposer<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
-    messages: E::Messages,
+    messages: SpillStore,
     limits: RetainedLimits,
     receiver: mpsc::Receiver<PendingProposal<E>>,
     /// Already dequeued for the next entry.
@@ -93,7 +94,7 @@ impl<E: Environment> Proposer<E> {
     pub(super) fn new(
         raft: Raft<E>,
         links: E::Links,
-        messages: E::Messages,
+        messages: SpillStore,
         limits: RetainedLimits,
         command_bytes_max: usize,
     ) -> (Self, ProposalQueue<E>) {
@@ -285,7 +286,7 @@ impl<E: Environment> Proposer<E> {
 
 /// Applies backpressure while messages arrive faster than they spill to disk, because applying
 /// entries never blocks.
-pub(super) async fn hold_back<E: Environment>(messages: &E::Messages) {
+pub(super) async fn hold_back<E: Environment>(messages: &SpillStore) {
     let until = InstantOf::<E>::now() + HOLD_MAX;
     while messages.is_behind() && InstantOf::<E>::now() < until {
         E::Runtime::sleep(HOLD_PAUSE).await;

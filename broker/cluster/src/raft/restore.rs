@@ -15,7 +15,7 @@ use super::encoding::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
 use super::status::{GroupStatus, RaftRole};
 use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
-use crate::environment::{Environment, PeerLinks, SnapshotStorage};
+use crate::environment::{Environment, PeerLinks};
 use crate::storage::{NewSnapshot, Segments, into_io};
 
 /// Timeout for the restored node, the only voter, to become leader.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,10 +21,10 @@ use super::read_lease::ReadLeases;
 use super::sessions::AppliedIndex;
 use super::state_machine::StateMachine;
 use super::type_config::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
-use crate::environment::{Environment, SnapshotStorage, spawn};
+use crate::environment::{Environment, spawn};
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
-use crate::storage::{GroupId, NewSnapshot, Segments};
+use crate::storage::{GroupId, NewSnapshot, Segments, SnapshotStore, SpillStore};
 use broker_process::sync::lock;
 
 /// Maximum size of a received snapshot. It is streamed to disk.
@@ -36,7 +37,7 @@ const ENTRIES_BYTES_MIN: usize = 1024;
 pub(super) struct RaftService<E: Environment> {
     pub(super) raft: Raft<E>,
     /// Storage for queued messages.
-    pub(super) messages: E::Messages,
+    pub(super) messages: SpillStore,
     pub(super) proposals: ProposalQueue<E>,
     pub(super) log: LogStore<E>,
     pub(super) applied: Arc<AppliedIndex>,
@@ -189,9 +190,10 @@ async fn answer<E: Environment>(raft: &Raft<E>, kind: u8, body: &Bytes) -> io::R
 
 /// Snapshots being received from other nodes, each in its own file.
 pub(super) struct IncomingSnapshots<E: Environment> {
-    store: E::Snapshots,
+    store: SnapshotStore,
     segments: Arc<Segments>,
     snapshots: Mutex<BTreeMap<NodeId, Incoming>>,
+    environment: PhantomData<E>,
 }
 
 struct Incoming {
@@ -203,7 +205,7 @@ struct Incoming {
 impl<E: Environment> IncomingSnapshots<E> {
     pub(super) fn new(machine: &StateMachine<E>) -> Arc<Self> {
         let (store, segments) = (machine.store.clone(), Arc::clone(&machine.segments));
-        Arc::new(Self { store, segments, snapshots: Mutex::default() })
+        Arc::new(Self { store, segments, snapshots: Mutex::default(), environment: PhantomData })
     }
 
     fn drop_from(&self, node: NodeId) {

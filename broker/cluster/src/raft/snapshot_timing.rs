@@ -11,7 +11,8 @@ use openraft::async_runtime::WatchReceiver;
 use super::log_store::LogStore;
 use super::state_machine::{Growth, StateMachine};
 use super::type_config::Raft;
-use crate::environment::{Environment, GroupLog};
+use crate::environment::Environment;
+use crate::storage::LogWriter;
 
 /// Log growth that triggers a snapshot. These bytes must be replayed on restart.
 const SNAPSHOT_BYTES: u64 = 64 << 20;
@@ -95,7 +96,7 @@ pub(super) async fn make_snapshots<E: Environment>(
     raft: Raft<E>,
     machine: StateMachine<E>,
     log: LogStore<E>,
-    writer: E::Log,
+    writer: LogWriter,
     timing: super::RaftTiming,
 ) {
     let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());

@@ -1,6 +1,5 @@
 //! Starts a Raft node.
 
-use std::io;
 use std::sync::Arc;
 
 use broker_core::cluster_state::ClusterState;
@@ -11,7 +10,6 @@ use tokio::sync::watch;
 use super::chunk_repair::repair_chunks;
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
 use super::disk_pressure::follow_disk;
-use super::encoding::decode;
 use super::feature_level::{FeatureLevel, announce};
 use super::joint_consensus::finish_joint;
 use super::log_store::LogStore;
@@ -23,100 +21,70 @@ use super::service::{IncomingSnapshots, LeaderContact, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
-use super::type_config::{Raft, Vote};
+use super::type_config::Raft;
 use super::{Leadership, RaftGroup};
-use crate::environment::{Environment, PeerLinks, Process, spawn};
+use crate::environment::{Environment, PeerLinks, spawn};
 use crate::frame::FrameKind;
-use crate::links::Links;
 use crate::storage::{
-    DataDirectory, GroupId, LogWriter, LogWriterStats, RecoveredGroup, RecoveryReport,
-    SnapshotStore, SpillStore,
+    DataDirectory, GroupId, LogWriter, LogWriterStats, RecoveryReport, SnapshotStore, SpillStore,
 };
 use crate::streams::loader::load_chunks;
-use crate::threads::Clock;
 
 /// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
 /// so that a leader change is not reported as a lost leader.
 const HEARD_ELECTIONS: u32 = 3;
 
-/// The dependencies of a Raft node.
-pub struct RaftParts<E: Environment> {
-    /// The peer links; not started yet, so that no frame is missed.
-    pub links: E::Links,
-    /// The write-ahead log.
-    pub writer: E::Log,
-    /// The group's state recovered from that log.
-    pub recovered: RecoveredGroup,
-    /// The snapshots.
-    pub snapshots: E::Snapshots,
-    /// Storage for queued messages that do not fit in memory.
-    pub messages: E::Messages,
-    /// The clock for session and message expiry.
-    pub clock: E::Clock,
+/// A node's storage, as recovered from its data directory.
+struct Stores<E: Environment> {
+    writer: LogWriter,
+    log: LogStore<E>,
+    messages: SpillStore,
+    machine: StateMachine<E>,
     /// The start counter, higher than that of any earlier process on this disk.
-    pub start: u64,
-    /// A seed that clients cannot predict.
-    pub seed: u64,
+    start: u64,
 }
 
-impl RaftGroup {
-    /// Recovers the node's state from disk and starts Raft on the current runtime. `links` must not
-    /// have been started yet. `clock` is shared with the workers.
-    ///
-    /// # Errors
-    /// See [`RaftStartError`]. None is retryable.
-    pub async fn start(
-        config: RaftConfig,
-        links: Links,
+impl<E: Environment> Stores<E> {
+    /// A stand-alone broker quarantines damaged state and starts empty, since no other broker can
+    /// serve its clients. A cluster member recovers from its peers, but only after external
+    /// intervention.
+    fn recover(
+        config: &RaftConfig,
+        this: NodeId,
         directory: &DataDirectory,
-        clock: Clock,
     ) -> Result<Self, RaftStartError> {
-        let (writer, mut recovered, report) = LogWriter::open(&directory.log_path())
+        match Self::open(config, this, directory) {
+            Err(error) if config.is_standalone && error.is_damage() => {
+                let aside =
+                    directory.set_aside().map_err(|source| RaftStartError::Start { source })?;
+                let error = broker_process::telemetry::ErrorChain(&error).to_string();
+                tracing::error!(
+                    error,
+                    set_aside = %aside.display(),
+                    "stored state is damaged and was set aside: sessions and retained messages are lost"
+                );
+                Self::open(config, this, directory)
+            }
+            opened => opened,
+        }
+    }
+
+    fn open(
+        config: &RaftConfig,
+        this: NodeId,
+        directory: &DataDirectory,
+    ) -> Result<Self, RaftStartError> {
+        let (group, failed) = (GroupId::META, |source| RaftStartError::State { source });
+        let (writer, mut groups, report) = LogWriter::open(&directory.log_path())
             .map_err(|source| RaftStartError::Log { source })?;
         log_recovery(&report);
-        let messages = seed().and_then(|random| {
-            SpillStore::open(&directory.segments_path(), config.cache_bytes_max, random)
-        });
-        let parts = RaftParts {
-            links,
-            writer,
-            recovered: recovered.remove(&GroupId::META).unwrap_or_default(),
-            snapshots: SnapshotStore::new(&directory.snapshots_path()),
-            messages: messages.map_err(|source| RaftStartError::State { source })?,
-            clock,
-            start: directory.count_start().map_err(|source| RaftStartError::Start { source })?,
-            seed: seed().map_err(|source| RaftStartError::State { source })?,
-        };
-        Self::start_with(config, parts).await
-    }
-
-    /// Counters of the write-ahead log.
-    #[must_use]
-    pub fn log_stats(&self) -> &LogWriterStats {
-        self.writer.stats()
-    }
-
-    /// Free disk space at the last check, if known.
-    #[must_use]
-    pub fn disk_free_bytes(&self) -> Option<u64> {
-        self.writer.free_bytes()
-    }
-}
-
-impl<E: Environment> RaftGroup<E> {
-    /// Like [`RaftGroup::start`], with already recovered state.
-    ///
-    /// # Errors
-    /// `State`, `SnapshotMissing`, `Raft`.
-    pub async fn start_with(
-        config: RaftConfig,
-        parts: RaftParts<E>,
-    ) -> Result<Self, RaftStartError> {
-        let group = GroupId::META;
-        let RaftParts { links, writer, recovered, snapshots, messages, clock, start, seed } = parts;
-        let failed = |source| RaftStartError::State { source };
+        let recovered = groups.remove(&group).unwrap_or_default();
+        let messages =
+            SpillStore::open(&directory.segments_path(), config.cache_bytes_max).map_err(failed)?;
+        let snapshots = SnapshotStore::new(&directory.snapshots_path());
+        let start = directory.count_start().map_err(|source| RaftStartError::Start { source })?;
+        let seed = directory.root().file_system().random().map_err(failed)?;
         let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
-        let this = links.node_id();
         let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
         let (state, segments) = (
             ClusterState::sliced(seed, kept, config.timing.sessions_at_once),
@@ -130,7 +98,38 @@ impl<E: Environment> RaftGroup<E> {
             let applied = applied.unwrap_or(0);
             return Err(RaftStartError::SnapshotMissing { first, applied });
         }
+        Ok(Self { writer, log, messages, machine, start })
+    }
+}
 
+impl<E: Environment> RaftGroup<E> {
+    /// Counters of the write-ahead log.
+    #[must_use]
+    pub fn log_stats(&self) -> &LogWriterStats {
+        self.writer.stats()
+    }
+
+    /// Free disk space at the last check, if known.
+    #[must_use]
+    pub fn disk_free_bytes(&self) -> Option<u64> {
+        self.writer.free_bytes()
+    }
+
+    /// Recovers the node's state from disk and starts Raft on the current runtime. `links` has the
+    /// node ID from [`identify`](super::identify()), and must not have been started yet. `clock` is
+    /// shared with the workers.
+    ///
+    /// # Errors
+    /// See [`RaftStartError`]. None is retryable.
+    pub async fn start(
+        config: RaftConfig,
+        links: E::Links,
+        directory: &DataDirectory,
+        clock: E::Clock,
+    ) -> Result<Self, RaftStartError> {
+        let this = links.node_id();
+        let Stores { writer, log, messages, machine, start } =
+            Stores::<E>::recover(&config, this, directory)?;
         let raft = start_raft(&config, &links, &log, &machine).await?;
         let (retained, longest) = (config.retained_limits, config.command_bytes_max);
         let (proposer, proposals) =
@@ -239,13 +238,6 @@ impl<E: Environment> RaftGroup<E> {
     }
 }
 
-/// Returns a seed that clients cannot predict.
-fn seed() -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    Process::fill_random(&mut bytes)?;
-    Ok(u64::from_be_bytes(bytes))
-}
-
 async fn start_raft<E: Environment>(
     config: &RaftConfig,
     links: &E::Links,
@@ -262,17 +254,6 @@ async fn start_raft<E: Environment>(
     Raft::new(this, Arc::new(raft_config), network, log.clone(), machine.clone())
         .await
         .map_err(|e| failed(e.to_string()))
-}
-
-/// Recovers a stand-alone broker's node ID from the vote in its log; `None` if the log is empty or
-/// unreadable. Modifies the log only by truncating an incomplete last batch.
-#[must_use]
-pub fn node_of_log(directory: &DataDirectory) -> Option<NodeId> {
-    let (writer, recovered, _) = LogWriter::open(&directory.log_path()).ok()?;
-    writer.close();
-    let vote = recovered.get(&GroupId::META)?.vote.as_ref()?;
-    let vote: Vote = decode("vote", vote).ok()?;
-    Some(NodeId(vote.leader_id.voted_for))
 }
 
 fn log_recovery(report: &RecoveryReport) {

@@ -6,6 +6,7 @@
 //! A restart rebuilds it from the snapshot and the subsequent log entries.
 
 use std::io;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{
@@ -29,8 +30,8 @@ use super::snapshot_builder::SnapshotBuilder;
 use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::environment::{Environment, Process, SnapshotStorage, spawn};
-use crate::storage::{GroupId, Segments, SnapshotContent, SnapshotFile, into_io};
+use crate::environment::{Environment, Process, spawn};
+use crate::storage::{GroupId, Segments, SnapshotContent, SnapshotFile, SnapshotStore, into_io};
 use broker_process::sync::lock;
 
 /// Bytes of a snapshot that are copied at a time.
@@ -73,7 +74,7 @@ pub(super) struct Growth {
 #[derive(Clone)]
 pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) group: GroupId,
-    pub(super) store: E::Snapshots,
+    pub(super) store: SnapshotStore,
     pub(super) segments: Arc<Segments>,
     /// The watches below are written under this lock, so never take it while borrowing one.
     inner: Arc<Mutex<Inner>>,
@@ -91,12 +92,13 @@ pub(super) struct StateMachine<E: Environment = Process> {
     /// This node's ID and start counter.
     this: (NodeId, u64),
     events: Arc<SessionEvents>,
+    environment: PhantomData<E>,
 }
 
 impl<E: Environment> StateMachine<E> {
     /// Loads the snapshot on disk into the initial `state`. Blocks.
     pub(super) fn open(
-        store: E::Snapshots,
+        store: SnapshotStore,
         segments: Arc<Segments>,
         group: GroupId,
         this: (NodeId, u64),
@@ -124,6 +126,7 @@ impl<E: Environment> StateMachine<E> {
             applied: Arc::default(),
             this,
             events: Arc::default(),
+            environment: PhantomData,
         };
         if let Some(SnapshotFile { meta, content }) = found {
             let meta: SnapshotMeta = decode("snapshot meta", &meta)?;

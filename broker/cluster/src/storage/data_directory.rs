@@ -3,10 +3,10 @@
 use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt as _, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use broker_process::atomic_file::{sync_parent, write_file_atomically};
+use super::DiskPath;
 
 /// The start counter's file name.
 const STARTS: &str = "starts";
@@ -26,8 +26,8 @@ pub fn count_set_aside(data_directory: &Path) -> u64 {
 pub struct DataDirectory {
     /// The damage found in this directory, and its repairs.
     pub health: crate::health::Health,
-    path: PathBuf,
-    _lock: File,
+    root: DiskPath,
+    _lock: Option<File>,
 }
 
 /// Why the data directory can't be used.
@@ -91,38 +91,30 @@ fn holder(locks: &str, inode: u64) -> Option<u32> {
     })
 }
 
+fn failed(path: &DiskPath) -> impl Fn(io::Error) -> DataDirectoryError {
+    move |source| DataDirectoryError::Io { path: path.path().to_owned(), source }
+}
+
 impl DataDirectory {
     /// Opens the directory, creating it (mode 0700) when it is not there, and locks it.
     ///
     /// # Errors
     /// `Io`; `InUse` when another process has it open.
     pub fn open(path: &Path) -> Result<Self, DataDirectoryError> {
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| DataDirectoryError::Io { path, source }
-        };
-        for directory in
-            [path.to_owned(), path.join("log"), path.join("snapshots"), path.join("segments")]
-        {
-            fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&directory)
-                .map_err(failed(&directory))?;
-        }
-        let lock_path = path.join("lock");
+        let Self { health, root, .. } = Self::unlocked(path.into())?;
+        let lock_path = root.join("lock");
         let lock = OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
             .mode(0o600)
-            .open(&lock_path)
+            .open(lock_path.path())
             .map_err(failed(&lock_path))?;
         match lock.try_lock() {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
-                let _ = fs::remove_dir_all(path.join("queues"));
-                Ok(Self { health: Default::default(), path: path.to_owned(), _lock: lock })
+                let _ = root.join("queues").remove_dir_all();
+                Ok(Self { health, root, _lock: Some(lock) })
             }
             Err(TryLockError::WouldBlock) => {
                 let (path, holder) = (path.to_owned(), LockHolder::of(&lock));
@@ -132,25 +124,36 @@ impl DataDirectory {
         }
     }
 
+    /// Opens the directory without a lock, on a file system that no other process uses.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn unlocked(root: DiskPath) -> Result<Self, DataDirectoryError> {
+        let this = Self { health: Default::default(), root, _lock: None };
+        for path in [&this.root, &this.log_path(), &this.snapshots_path(), &this.segments_path()] {
+            path.create_dir().map_err(failed(path))?;
+        }
+        Ok(this)
+    }
+
     /// Increments and returns the start counter. Unlike a clock, it never decreases.
     ///
     /// # Errors
     /// `Io` if the counter cannot be stored.
     pub fn count_start(&self) -> Result<u64, DataDirectoryError> {
-        let path = self.path.join(STARTS);
-        let failed = |source| DataDirectoryError::Io { path: path.clone(), source };
-        let earlier = self.starts().map_err(failed)?.unwrap_or(0);
+        let path = self.root.join(STARTS);
+        let earlier = self.starts().map_err(failed(&path))?.unwrap_or(0);
         let start: u64 = u64::saturating_add(earlier, 1);
-        write_file_atomically(&path, start.to_string().as_bytes()).map_err(failed)?;
+        path.write_atomically(start.to_string().as_bytes()).map_err(failed(&path))?;
         Ok(start)
     }
 
     /// `None` before the first start.
     fn starts(&self) -> io::Result<Option<u64>> {
-        match fs::read_to_string(self.path.join(STARTS)) {
+        match self.root.join(STARTS).read() {
             Ok(text) => {
                 let no_number = || io::Error::new(io::ErrorKind::InvalidData, "not a number");
-                text.trim().parse().map(Some).map_err(|_| no_number())
+                String::from_utf8_lossy(&text).trim().parse().map(Some).map_err(|_| no_number())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -162,17 +165,16 @@ impl DataDirectory {
     ///
     /// # Errors
     /// `Io`: it can't be read or written.
-    pub fn repair_starts(&self, above: u64) -> Result<Option<PathBuf>, DataDirectoryError> {
-        let path = self.path.join(STARTS);
+    pub fn repair_starts(&self, above: u64) -> Result<Option<DiskPath>, DataDirectoryError> {
+        let path = self.root.join(STARTS);
         match self.starts() {
             Ok(_) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 let aside = self.set_file_aside(STARTS)?;
-                write_file_atomically(&path, above.to_string().as_bytes())
-                    .map_err(|source| DataDirectoryError::Io { path, source })?;
+                path.write_atomically(above.to_string().as_bytes()).map_err(failed(&path))?;
                 Ok(Some(aside))
             }
-            Err(source) => Err(DataDirectoryError::Io { path, source }),
+            Err(source) => Err(failed(&path)(source)),
         }
     }
 
@@ -180,20 +182,15 @@ impl DataDirectory {
     ///
     /// # Errors
     /// `Io`: something can't be moved.
-    pub fn set_aside(&self) -> Result<PathBuf, DataDirectoryError> {
-        let failed = |path: &Path| {
-            let path = path.to_owned();
-            move |source| DataDirectoryError::Io { path, source }
-        };
+    pub fn set_aside(&self) -> Result<DiskPath, DataDirectoryError> {
         let aside = self.new_aside()?;
         for directory in [&self.log_path(), &self.snapshots_path(), &self.segments_path()] {
             if directory.exists() {
-                let name = directory.file_name().unwrap_or_default();
-                fs::rename(directory, aside.join(name)).map_err(failed(directory))?;
+                directory.rename(&aside.join(directory.name())).map_err(failed(directory))?;
             }
-            fs::DirBuilder::new().mode(0o700).create(directory).map_err(failed(directory))?;
+            directory.create_dir().map_err(failed(directory))?;
         }
-        sync_parent(&self.log_path()).map_err(failed(&self.path))?;
+        self.log_path().sync_parent().map_err(failed(&self.root))?;
         Ok(aside)
     }
 
@@ -201,46 +198,50 @@ impl DataDirectory {
     ///
     /// # Errors
     /// `Io`: it can't be moved.
-    pub fn set_file_aside(&self, name: &str) -> Result<PathBuf, DataDirectoryError> {
-        let (path, aside) = (self.path.join(name), self.new_aside()?.join(name));
-        let failed = |source| DataDirectoryError::Io { path: path.clone(), source };
-        fs::rename(&path, &aside).map_err(failed)?;
-        sync_parent(&path).map_err(failed)?;
+    pub fn set_file_aside(&self, name: &str) -> Result<DiskPath, DataDirectoryError> {
+        let (path, aside) = (self.root.join(name), self.new_aside()?.join(name));
+        path.rename(&aside).map_err(failed(&path))?;
+        path.sync_parent().map_err(failed(&path))?;
         Ok(aside)
     }
 
     /// Creates a quarantine directory.
-    fn new_aside(&self) -> Result<PathBuf, DataDirectoryError> {
-        let names = (1u64..).map(|number| self.path.join(format!("{ASIDE}{number}")));
+    fn new_aside(&self) -> Result<DiskPath, DataDirectoryError> {
+        let names = (1u64..).map(|number| self.root.join(format!("{ASIDE}{number}")));
         let mut free = names.skip_while(|path| path.exists());
-        let aside = free.next().unwrap_or_else(|| self.path.join(ASIDE));
-        let made = fs::DirBuilder::new().mode(0o700).create(&aside);
-        made.map_err(|source| DataDirectoryError::Io { path: aside.clone(), source })?;
+        let aside = free.next().unwrap_or_else(|| self.root.join(ASIDE));
+        aside.create_dir().map_err(failed(&aside))?;
         Ok(aside)
     }
 
     /// The directory itself.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.path
+        self.root.path()
+    }
+
+    /// The directory itself, on its file system.
+    #[must_use]
+    pub const fn root(&self) -> &DiskPath {
+        &self.root
     }
 
     /// The write-ahead log directory.
     #[must_use]
-    pub fn log_path(&self) -> PathBuf {
-        self.path.join("log")
+    pub fn log_path(&self) -> DiskPath {
+        self.root.join("log")
     }
 
     /// The directory of queued message bodies.
     #[must_use]
-    pub fn segments_path(&self) -> PathBuf {
-        self.path.join("segments")
+    pub fn segments_path(&self) -> DiskPath {
+        self.root.join("segments")
     }
 
     /// The snapshot directory.
     #[must_use]
-    pub fn snapshots_path(&self) -> PathBuf {
-        self.path.join("snapshots")
+    pub fn snapshots_path(&self) -> DiskPath {
+        self.root.join("snapshots")
     }
 }
 
@@ -281,9 +282,9 @@ mod tests {
         for number in 1..3 {
             fs::write(directory.log_path().join("1.log"), number.to_string()).unwrap();
             let aside = directory.set_aside().unwrap();
-            assert!(aside.ends_with(format!("damaged-{number}")));
+            assert!(aside.path().ends_with(format!("damaged-{number}")));
             assert_eq!(fs::read_to_string(aside.join("log/1.log")).unwrap(), number.to_string());
-            assert!(aside.join("snapshots").is_dir());
+            assert!(aside.join("snapshots").path().is_dir());
             assert_eq!(fs::read_dir(directory.log_path()).unwrap().count(), 0);
         }
     }

@@ -1,13 +1,12 @@
 //! Monitors free disk space for the log and the next snapshot. IO: one system call.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::log_segment::SEGMENT_BYTES;
+use super::DiskPath;
 
 /// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -71,18 +70,18 @@ impl FreeSpace {
 
 /// Checks free disk space periodically.
 pub(super) struct SpaceWatch {
-    directory: PathBuf,
-    looked_at: Option<Instant>,
+    directory: DiskPath,
+    looked_at: Option<Duration>,
 }
 
 impl SpaceWatch {
-    pub(super) fn new(directory: &Path) -> Self {
-        Self { directory: directory.to_owned(), looked_at: None }
+    pub(super) fn new(directory: &DiskPath) -> Self {
+        Self { directory: directory.clone(), looked_at: None }
     }
 
     /// Marks disk space as low after a failed write, regardless of the reported free space.
     pub(super) fn look_while_full(&self, space: &FreeSpace) {
-        if let Ok(free) = free_bytes(&self.directory) {
+        if let Ok(free) = self.directory.free_bytes() {
             space.free_bytes.store(free, Ordering::Relaxed);
         }
         space.set_low(true);
@@ -90,17 +89,19 @@ impl SpaceWatch {
 
     /// Checks free space, unless checked recently. `ready_bytes` is the preallocated space.
     pub(super) fn look(&mut self, space: &FreeSpace, ready_bytes: u64) {
-        if self.looked_at.is_some_and(|at| at.elapsed() < LOOK_INTERVAL) {
+        let now = self.directory.file_system().now();
+        if self.looked_at.is_some_and(|at| now.saturating_sub(at) < LOOK_INTERVAL) {
             return;
         }
-        self.looked_at = Some(Instant::now());
-        match free_bytes(&self.directory) {
+        self.looked_at = Some(now);
+        match self.directory.free_bytes() {
             Ok(free) => {
                 space.free_bytes.store(free, Ordering::Relaxed);
                 let snapshot = space.snapshot_bytes.load(Ordering::Relaxed);
+                let segment = self.directory.file_system().sizes().log_segment_bytes;
                 // Hysteresis: leaving the low state requires extra space.
-                let more = if space.is_low() { SEGMENT_BYTES } else { 0 };
-                let needed = SEGMENTS_RESERVED * SEGMENT_BYTES + snapshot + more;
+                let more = if space.is_low() { segment } else { 0 };
+                let needed = SEGMENTS_RESERVED * segment + snapshot + more;
                 space.set_low(free.saturating_add(ready_bytes) < needed);
             }
             // Free space is unknown, so rely on write errors.
@@ -123,11 +124,6 @@ pub(crate) fn into_io(error: impl std::error::Error + Send + Sync + 'static) -> 
     }
 }
 
-fn free_bytes(directory: &Path) -> io::Result<u64> {
-    let found = rustix::fs::statvfs(directory)?;
-    Ok(found.f_bavail.saturating_mul(found.f_frsize))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,17 +131,18 @@ mod tests {
     #[test]
     fn a_disk_is_low_when_the_next_snapshot_would_not_fit_and_not_for_good() {
         let directory = tempfile::tempdir().unwrap();
-        let free = free_bytes(directory.path()).unwrap();
+        let path = DiskPath::from(directory.path());
+        let free = path.free_bytes().unwrap();
         assert!(free > 0);
         let space = FreeSpace::default();
         assert_eq!(space.free_bytes(), None);
         for (snapshot_bytes, is_low) in [(0, false), (free * 2, true), (0, false)] {
             space.reserve(snapshot_bytes);
-            SpaceWatch::new(directory.path()).look(&space, 0);
+            SpaceWatch::new(&path).look(&space, 0);
             assert_eq!(space.is_low(), is_low, "{snapshot_bytes} of {free}");
         }
         assert!(space.free_bytes().is_some());
-        SpaceWatch::new(Path::new("/there/is/none")).look(&space, 0);
+        SpaceWatch::new(&path.join("missing")).look(&space, 0);
         assert!(!space.is_low());
     }
 }

@@ -1,38 +1,36 @@
 //! Indexes the disk locations of log entries, so that they need not stay in memory. IO: reads.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
 use super::log_segment::segment_path;
 use super::record::{ALIGNMENT, GroupId, LogRecord, RecordKind, frame_at};
+use super::{DiskPath, File, OpenMode};
 
 /// A segment that entries are read from.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
     sequence: u64,
-    path: PathBuf,
-    file: OnceLock<File>,
+    path: DiskPath,
+    file: OnceLock<Box<dyn File>>,
 }
 
 impl SegmentReader {
-    pub(super) fn new(directory: &Path, sequence: u64) -> Arc<Self> {
+    pub(super) fn new(directory: &DiskPath, sequence: u64) -> Arc<Self> {
         let path = segment_path(directory, sequence);
         Arc::new(Self { sequence, path, file: OnceLock::new() })
     }
 
-    fn file(&self) -> io::Result<&File> {
+    fn file(&self) -> io::Result<&dyn File> {
         if let Some(file) = self.file.get() {
-            return Ok(file);
+            return Ok(file.as_ref());
         }
-        let file = File::open(&self.path)?;
-        Ok(self.file.get_or_init(|| file))
+        let file = self.path.open(OpenMode::Read)?;
+        Ok(self.file.get_or_init(|| file).as_ref())
     }
 }
 

@@ -5,9 +5,7 @@
 //! guarantees, so the broker refuses to start and explains how to recover.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,6 +17,7 @@ use super::log_segment::{
     segment_sequence,
 };
 use super::record::{ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, frame_at};
+use super::{DiskPath, File, OpenMode};
 
 /// Why the log can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -98,7 +97,7 @@ impl RecoveredGroup {
     }
 
     /// Applies the group's next record; false if it is out of sequence.
-    pub fn take(&mut self, record: LogRecord) -> bool {
+    fn take(&mut self, record: LogRecord) -> bool {
         match record.kind {
             RecordKind::Vote => self.vote = Some(record.payload),
             RecordKind::Committed => self.committed = Some(record.payload),
@@ -166,14 +165,14 @@ pub(super) struct Recovery {
     /// Highest entry index of each group, by segment, for deletion.
     pub(super) segments: BTreeMap<u64, BTreeMap<GroupId, u64>>,
     /// The last segment with the offset after its last record; `None` when there is none.
-    pub(super) tail: Option<(u64, File, u64)>,
+    pub(super) tail: Option<(u64, Box<dyn File>, u64)>,
     pub(super) last_batch: u64,
     /// The entries' locations.
     pub(super) index: EntryIndex,
 }
 
 /// Reads every segment of the directory.
-pub(super) fn recover(directory: &Path) -> Result<Recovery, LogError> {
+pub(super) fn recover(directory: &DiskPath) -> Result<Recovery, LogError> {
     let sequences = list_segments(directory)?;
     let mut recovery = Recovery {
         groups: BTreeMap::new(),
@@ -186,7 +185,7 @@ pub(super) fn recover(directory: &Path) -> Result<Recovery, LogError> {
     for (position, &sequence) in sequences.iter().enumerate() {
         let is_last = position + 1 == sequences.len();
         if position > 0 && sequences[position - 1] + 1 != sequence {
-            let path = segment_path(directory, sequences[position - 1] + 1);
+            let path = segment_path(directory, sequences[position - 1] + 1).path().to_owned();
             return Err(LogError::Missing { path });
         }
         read_segment(&mut recovery, directory, sequence, is_last)?;
@@ -195,35 +194,37 @@ pub(super) fn recover(directory: &Path) -> Result<Recovery, LogError> {
     if recovery.groups.values().any(RecoveredGroup::has_gap)
         && let Some(first) = sequences.first()
     {
-        return Err(LogError::Damaged { path: segment_path(directory, *first), offset: 0 });
+        return Err(LogError::Damaged {
+            path: segment_path(directory, *first).path().to_owned(),
+            offset: 0,
+        });
     }
     Ok(recovery)
 }
 
-fn list_segments(directory: &Path) -> Result<Vec<u64>, LogError> {
-    let failed = |source| LogError::Io { path: directory.to_owned(), source };
-    let mut sequences = Vec::new();
-    for file in fs::read_dir(directory).map_err(failed)? {
-        sequences.extend(segment_sequence(&file.map_err(failed)?.path()));
-    }
+fn list_segments(directory: &DiskPath) -> Result<Vec<u64>, LogError> {
+    let failed = |source| LogError::Io { path: directory.path().to_owned(), source };
+    let mut sequences: Vec<u64> =
+        directory.list().map_err(failed)?.iter().filter_map(segment_sequence).collect();
     sequences.sort_unstable();
     Ok(sequences)
 }
 
 fn read_segment(
     recovery: &mut Recovery,
-    directory: &Path,
+    directory: &DiskPath,
     sequence: u64,
     is_last: bool,
 ) -> Result<(), LogError> {
-    let path = segment_path(directory, sequence);
+    let segment = segment_path(directory, sequence);
+    let path = segment.path().to_owned();
     let failed = |source| LogError::Io { path: path.clone(), source };
-    let content = Bytes::from(fs::read(&path).map_err(failed)?);
+    let content = Bytes::from(segment.read().map_err(failed)?);
     match check_header(sequence, &content) {
         Header::Whole => {}
         Header::Unfinished if is_last && has_nothing_behind_header(&content) => {
             tracing::warn!(path = %path.display(), "removing a log segment that was never used");
-            return fs::remove_file(&path).map_err(failed);
+            return segment.remove().map_err(failed);
         }
         // The segment contains records, so its header was once complete.
         Header::Unfinished => return Err(LogError::Damaged { path, offset: 0 }),
@@ -246,7 +247,7 @@ fn read_segment(
         if !is_last || rest.was_whole_once(recovery.last_batch) {
             return Err(LogError::Damaged { path, offset: offset as u64 });
         }
-        cut(&path, offset as u64, rest.written_bytes).map_err(failed)?;
+        cut(&segment, offset as u64, rest.written_bytes).map_err(failed)?;
         recovery.report.cut_bytes += rest.written_bytes;
         recovery.report.cut_records += rest.records;
         tracing::warn!(
@@ -258,7 +259,7 @@ fn read_segment(
         );
     }
     if is_last {
-        let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;
+        let file = segment.open(OpenMode::Write).map_err(failed)?;
         recovery.tail = Some((sequence, file, offset as u64));
     }
     Ok(())
@@ -341,8 +342,8 @@ fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
 }
 
 /// Zeroes the torn batch, so that no fragment remains after a later, shorter one.
-fn cut(path: &Path, offset: u64, bytes: u64) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
+fn cut(path: &DiskPath, offset: u64, bytes: u64) -> io::Result<()> {
+    let file = path.open(OpenMode::Write)?;
     file.write_all_at(&vec![0u8; bytes as usize], offset)?;
     file.sync_all()
 }

@@ -1,18 +1,10 @@
 //! Write-ahead log segment files, preallocated so that an fsync writes no metadata. IO.
 
-use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
-use rustix::fs::{FallocateFlags, fallocate};
 
-use broker_process::atomic_file::sync_parent;
-
-/// Segment size, including the header. Zero-filled on creation, because unwritten extents would
-/// cost a file system journal entry per fsync.
-pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
+use super::{DiskPath, File, OpenMode};
 
 /// Batch size from which journalling is cheaper than zero-filling, so blocks are only reserved.
 const LARGE_BATCH_BYTES: u64 = 32 << 10;
@@ -39,35 +31,41 @@ pub(super) enum Header {
     },
 }
 
+/// Segment size, including the header. Zero-filled on creation, because unwritten extents would
+/// cost a file system journal entry per fsync.
+pub(super) fn segment_bytes(directory: &DiskPath) -> u64 {
+    directory.file_system().sizes().log_segment_bytes
+}
+
 /// A segment's file name.
-pub(super) fn segment_path(directory: &Path, sequence: u64) -> PathBuf {
+pub(super) fn segment_path(directory: &DiskPath, sequence: u64) -> DiskPath {
     directory.join(format!("{sequence:016x}.log"))
 }
 
 /// Parses the sequence number from a segment's file name; `None` for other files.
-pub(super) fn segment_sequence(path: &Path) -> Option<u64> {
-    let name = path.file_name()?.to_str()?.strip_suffix(".log")?;
+pub(super) fn segment_sequence(path: &DiskPath) -> Option<u64> {
+    let name = path.name().strip_suffix(".log")?;
     (name.len() == 16).then(|| u64::from_str_radix(name, 16).ok()).flatten()
 }
 
 /// Creates and syncs a segment of at least `bytes`, writing the header last. Uses the spare if it
 /// is large enough. Removes the file on failure.
 pub(super) fn create_segment(
-    directory: &Path,
+    directory: &DiskPath,
     sequence: u64,
     bytes: u64,
     spare: Option<Spare>,
-) -> io::Result<File> {
+) -> io::Result<Box<dyn File>> {
     let path = segment_path(directory, sequence);
-    let file = match spare.filter(|_| bytes <= SEGMENT_BYTES) {
+    let file = match spare.filter(|_| bytes <= segment_bytes(directory)) {
         Some(Spare { file }) => {
-            fs::rename(spare_path(directory), &path)?;
+            spare_path(directory).rename(&path)?;
             file
         }
         None => zeros(&path, bytes, 0)?,
     };
     let headed = file.write_all_at(&header(sequence), 0).and_then(|()| file.sync_all());
-    if let Err(error) = headed.and_then(|()| sync_parent(&path)) {
+    if let Err(error) = headed.and_then(|()| path.sync_parent()) {
         drop_unfinished(&path);
         return Err(error);
     }
@@ -77,38 +75,31 @@ pub(super) fn create_segment(
 /// A preallocated, unnumbered segment, which reserves disk space before it is needed.
 #[derive(Debug)]
 pub(super) struct Spare {
-    file: File,
+    file: Box<dyn File>,
 }
 
 impl Spare {
     /// Creates the spare, for batches of about `batch_bytes`.
-    pub(super) fn create(directory: &Path, batch_bytes: u64) -> io::Result<Self> {
-        Ok(Self { file: zeros(&spare_path(directory), SEGMENT_BYTES, batch_bytes)? })
+    pub(super) fn create(directory: &DiskPath, batch_bytes: u64) -> io::Result<Self> {
+        Ok(Self { file: zeros(&spare_path(directory), segment_bytes(directory), batch_bytes)? })
     }
 
     /// Returns the spare left by an earlier process, if it is complete.
-    pub(super) fn find(directory: &Path) -> Option<Self> {
-        let file = OpenOptions::new().read(true).write(true).open(spare_path(directory)).ok()?;
-        (file.metadata().ok()?.len() == SEGMENT_BYTES).then_some(Self { file })
+    pub(super) fn find(directory: &DiskPath) -> Option<Self> {
+        let file = spare_path(directory).open(OpenMode::Write).ok()?;
+        (file.size().ok()? == segment_bytes(directory)).then_some(Self { file })
     }
 }
 
-fn spare_path(directory: &Path) -> PathBuf {
+fn spare_path(directory: &DiskPath) -> DiskPath {
     directory.join("spare")
 }
 
 /// A file of zeros, synced.
-fn zeros(path: &Path, bytes: u64, batch_bytes: u64) -> io::Result<File> {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
+fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
+    let file = path.open(OpenMode::Truncate)?;
     let zeros = vec![0u8; 128 << 10];
-    let is_reserved = batch_bytes >= LARGE_BATCH_BYTES
-        && fallocate(&file, FallocateFlags::empty(), 0, bytes).is_ok();
+    let is_reserved = batch_bytes >= LARGE_BATCH_BYTES && file.allocate(bytes).is_ok();
     let mut offset = if is_reserved { bytes } else { 0 };
     while offset < bytes {
         let length = (bytes - offset).min(zeros.len() as u64);
@@ -126,8 +117,8 @@ fn zeros(path: &Path, bytes: u64, batch_bytes: u64) -> io::Result<File> {
 }
 
 /// Removes a file that was never used.
-fn drop_unfinished(path: &Path) {
-    if let Err(error) = fs::remove_file(path) {
+fn drop_unfinished(path: &DiskPath) {
+    if let Err(error) = path.remove() {
         tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished log segment");
     }
 }

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,7 +15,7 @@ use super::log_index::EntryIndex;
 use super::log_recovery::{LogError, RecoveredGroup, RecoveryReport, recover};
 use super::record::{BODY_BYTES_MAX, GroupId, LogRecord};
 use super::segment_file::{SegmentFile, WriteError};
-use broker_process::critical;
+use super::{DiskPath, JobHandle, Next};
 use broker_process::latency::Latency;
 use broker_process::sync::lock;
 
@@ -66,7 +64,7 @@ struct Append {
 
 struct Shared {
     queue: Mutex<Queue>,
-    wake: Condvar,
+    cached_bytes_max: usize,
     room: Notify,
     stats: LogWriterStats,
     space: FreeSpace,
@@ -77,12 +75,8 @@ struct Shared {
 /// called or the last clone is dropped.
 #[derive(Clone)]
 pub struct LogWriter {
-    handle: Arc<Handle>,
-}
-
-struct Handle {
     shared: Arc<Shared>,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    job: Arc<dyn JobHandle>,
 }
 
 impl LogWriter {
@@ -91,9 +85,9 @@ impl LogWriter {
     /// # Errors
     /// See [`LogError`]. An incomplete last batch is truncated, and is not an error.
     pub fn open(
-        directory: &Path,
+        directory: &DiskPath,
     ) -> Result<(Self, BTreeMap<GroupId, RecoveredGroup>, RecoveryReport), LogError> {
-        let failed = |source| LogError::Io { path: directory.to_owned(), source };
+        let failed = |source| LogError::Io { path: directory.path().to_owned(), source };
         let mut recovery = recover(directory)?;
         let file = SegmentFile::resume(directory, &mut recovery).map_err(failed)?;
         let writer = Self::start(file, directory).map_err(failed)?;
@@ -101,22 +95,19 @@ impl LogWriter {
     }
 
     /// Starts the thread.
-    fn start(file: SegmentFile, directory: &Path) -> io::Result<Self> {
+    fn start(file: SegmentFile, directory: &DiskPath) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
-            wake: Condvar::new(),
+            cached_bytes_max: directory.file_system().sizes().log_cache_bytes,
             room: Notify::new(),
             stats: LogWriterStats::default(),
             space: FreeSpace::default(),
             index: file.index(),
         });
         let watch = SpaceWatch::new(directory);
-        let for_thread = Arc::clone(&shared);
-        let thread = std::thread::Builder::new()
-            .name("log-writer".to_owned())
-            .spawn(move || critical::thread("the log writer", || run(&for_thread, file, watch)))?;
-        let handle = Handle { shared, thread: Mutex::new(Some(thread)) };
-        Ok(Self { handle: Arc::new(handle) })
+        let mut writer = BatchWriter { shared: Arc::clone(&shared), file, watch, stalled: None };
+        let step = Box::new(move |is_closing| writer.step(is_closing));
+        Ok(Self { shared, job: directory.file_system().spawn("log-writer", step)?.into() })
     }
 
     /// Queues records in order, waiting while the queue is full. After a crash the log contains a
@@ -126,7 +117,7 @@ impl LogWriter {
     /// When the log is closed, an earlier write has failed, or a record is too long; the completion
     /// is called with the error as well.
     pub async fn append(&self, records: Vec<LogRecord>, completion: Completion) -> io::Result<()> {
-        let shared = &self.handle.shared;
+        let shared = &self.shared;
         let longest = records.iter().map(|record| record.payload.len()).max().unwrap_or(0);
         if longest > BODY_BYTES_MAX / 2 {
             let error = || io::Error::other(format!("log record of {longest} bytes is too long"));
@@ -140,6 +131,7 @@ impl LogWriter {
             let mut room = std::pin::pin!(shared.room.notified());
             room.as_mut().enable();
             if let Some(result) = shared.try_queue(&mut append) {
+                self.job.wake();
                 return result;
             }
             room.await;
@@ -163,12 +155,19 @@ impl LogWriter {
     /// Defers a record until the next batch or close, replacing the group's previous deferred
     /// record. For hints that help after a restart but need not be durable.
     pub fn note(&self, record: LogRecord) {
-        self.handle.shared.lock().notes.insert(record.group, record);
+        self.shared.lock().notes.insert(record.group, record);
     }
 
     /// Flushes the queue and stops the thread. Later appends fail.
     pub fn close(&self) {
-        self.handle.close();
+        self.shared.lock().is_closed = true;
+        self.job.finish();
+    }
+
+    /// Size of a group's entry cache. Older entries are read on demand.
+    #[must_use]
+    pub fn cached_bytes_max(&self) -> usize {
+        self.shared.cached_bytes_max
     }
 
     /// Reads the payloads of durable entries from the start of `range`; fewer if some are purged.
@@ -177,51 +176,31 @@ impl LogWriter {
     /// # Errors
     /// An entry is unreadable or corrupt, possibly because of a concurrent purge.
     pub fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>> {
-        let places = lock(&self.handle.shared.index).places(group, range);
+        let places = lock(&self.shared.index).places(group, range);
         places.iter().map(super::log_index::EntryLocation::read).collect()
     }
 
     /// Watches whether disk space is so low that optional log writes should be rejected.
     #[must_use]
     pub fn is_disk_low(&self) -> watch::Receiver<bool> {
-        self.handle.shared.space.watch()
+        self.shared.space.watch()
     }
 
     /// Includes a snapshot of this size in the low-disk threshold.
     pub fn reserve(&self, snapshot_bytes: u64) {
-        self.handle.shared.space.reserve(snapshot_bytes);
+        self.shared.space.reserve(snapshot_bytes);
     }
 
     /// Free disk space at the last check, if known.
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
-        self.handle.shared.space.free_bytes()
+        self.shared.space.free_bytes()
     }
 
     /// Counters since the start.
     #[must_use]
     pub fn stats(&self) -> &LogWriterStats {
-        &self.handle.shared.stats
-    }
-}
-
-impl Handle {
-    fn close(&self) {
-        self.shared.lock().is_closed = true;
-        self.shared.wake.notify_one();
-        let thread = lock(&self.thread).take();
-        if let Some(thread) = thread
-            && thread.thread().id() != std::thread::current().id()
-            && thread.join().is_err()
-        {
-            tracing::error!("the log writer panicked");
-        }
-    }
-}
-
-impl Drop for Handle {
-    fn drop(&mut self) {
-        self.close();
+        &self.shared.stats
     }
 }
 
@@ -248,8 +227,6 @@ impl Shared {
         queue.records.extend(append.records);
         queue.bytes += append.bytes;
         queue.completions.push(append.completion);
-        drop(queue);
-        self.wake.notify_one();
         Some(Ok(()))
     }
 }
@@ -266,20 +243,10 @@ impl Queue {
 type Batch = (Vec<LogRecord>, Vec<Completion>);
 
 impl Shared {
-    /// Waits for the next batch while monitoring disk space; `None` once closed.
-    fn next_batch(&self, file: &SegmentFile, watch: &mut SpaceWatch) -> Option<Batch> {
+    /// Takes the queued batch, if there is one. Deferred records form one only when closing.
+    fn next_batch(&self, is_closing: bool) -> Option<Batch> {
         let mut queue = self.lock();
-        while queue.records.is_empty() && queue.completions.is_empty() && !queue.is_closed {
-            let pause = if self.space.is_low() { FULL_PAUSE } else { IDLE_PAUSE };
-            let waited = self.wake.wait_timeout(queue, pause);
-            let (woken, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-            queue = woken;
-            if waited.timed_out() {
-                watch.look(&self.space, file.spare_bytes());
-            }
-        }
-        let is_idle = queue.records.is_empty() && queue.completions.is_empty();
-        if is_idle && queue.notes.is_empty() {
+        if queue.completions.is_empty() && (queue.notes.is_empty() || !is_closing) {
             return None;
         }
         queue.bytes = 0;
@@ -287,67 +254,72 @@ impl Shared {
         records.extend(std::mem::take(&mut queue.notes).into_values());
         Some((records, std::mem::take(&mut queue.completions)))
     }
-
-    /// Sleeps until a timeout or close. Returns whether the log is closed.
-    fn pause(&self) -> bool {
-        let queue = self.lock();
-        let is_open = |queue: &mut Queue| !queue.is_closed;
-        let waited = self.wake.wait_timeout_while(queue, FULL_PAUSE, is_open);
-        waited.unwrap_or_else(PoisonError::into_inner).0.is_closed
-    }
 }
 
-/// Writes a batch, retrying while the disk is full. A failed attempt synced nothing, so the retry
-/// uses the same batch number and offset.
-fn write(
-    shared: &Shared,
-    file: &mut SegmentFile,
-    watch: &mut SpaceWatch,
-    records: &[LogRecord],
-) -> io::Result<usize> {
-    loop {
-        let started = Instant::now();
-        match file.write(records) {
-            Ok(bytes) => {
-                if bytes > 0 {
+/// The writer thread's state.
+struct BatchWriter {
+    shared: Arc<Shared>,
+    file: SegmentFile,
+    watch: SpaceWatch,
+    /// A batch that waits for disk space. Its attempts synced nothing, so the next one uses the
+    /// same batch number and offset.
+    stalled: Option<Batch>,
+}
+
+impl BatchWriter {
+    /// Writes at most one batch, and monitors disk space.
+    fn step(&mut self, is_closing: bool) -> Next {
+        let batch = self.stalled.take().or_else(|| self.shared.next_batch(is_closing));
+        let Some((records, completions)) = batch else {
+            if is_closing {
+                return Next::Done;
+            }
+            self.watch.look(&self.shared.space, self.file.spare_bytes());
+            let pause = if self.shared.space.is_low() { FULL_PAUSE } else { IDLE_PAUSE };
+            return Next::Idle(Some(pause));
+        };
+        self.shared.room.notify_waiters();
+        match self.write(&records) {
+            Ok(()) => completions.into_iter().for_each(|completion| completion(Ok(()))),
+            Err(WriteError::Full(_)) if !is_closing => {
+                self.watch.look_while_full(&self.shared.space);
+                self.stalled = Some((records, completions));
+                return Next::Retry(FULL_PAUSE);
+            }
+            Err(WriteError::Full(error) | WriteError::Failed(error)) => {
+                return fail(&self.shared, &error, completions);
+            }
+        }
+        if let Err(error) = remove_purged(&self.shared, &mut self.file) {
+            return fail(&self.shared, &error, Vec::new());
+        }
+        self.watch.look(&self.shared.space, self.file.spare_bytes());
+        match self.file.prepare() {
+            Ok(()) => {}
+            Err(WriteError::Full(_)) => self.shared.space.set_low(true),
+            Err(WriteError::Failed(error)) => return fail(&self.shared, &error, Vec::new()),
+        }
+        Next::Now
+    }
+
+    /// Writes a batch. On a full disk, it first removes purged segments.
+    fn write(&mut self, records: &[LogRecord]) -> Result<(), WriteError> {
+        let Self { shared, file, .. } = self;
+        loop {
+            let started = Instant::now();
+            match file.write(records) {
+                Ok(0) => return Ok(()),
+                Ok(bytes) => {
                     shared.stats.syncs.fetch_add(1, Ordering::Relaxed);
                     shared.stats.sync.note(started.elapsed());
+                    shared.stats.records.fetch_add(records.len() as u64, Ordering::Relaxed);
+                    shared.stats.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+                    return Ok(());
                 }
-                return Ok(bytes);
+                Err(WriteError::Full(_))
+                    if file.remove_one_purged().map_err(WriteError::Failed)? => {}
+                Err(error) => return Err(error),
             }
-            Err(WriteError::Failed(error)) => return Err(error),
-            Err(WriteError::Full(_)) if file.remove_one_purged()? => {}
-            Err(WriteError::Full(error)) => {
-                watch.look_while_full(&shared.space);
-                if shared.pause() {
-                    return Err(error);
-                }
-            }
-        }
-    }
-}
-
-fn run(shared: &Shared, mut file: SegmentFile, mut watch: SpaceWatch) {
-    while let Some((records, completions)) = shared.next_batch(&file, &mut watch) {
-        shared.room.notify_waiters();
-        match write(shared, &mut file, &mut watch, &records) {
-            Ok(bytes) => {
-                shared.stats.records.fetch_add(records.len() as u64, Ordering::Relaxed);
-                shared.stats.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-                for completion in completions {
-                    completion(Ok(()));
-                }
-            }
-            Err(error) => return fail(shared, &error, completions),
-        }
-        if let Err(error) = remove_purged(shared, &mut file) {
-            return fail(shared, &error, Vec::new());
-        }
-        watch.look(&shared.space, file.spare_bytes());
-        match file.prepare() {
-            Ok(()) => {}
-            Err(WriteError::Full(_)) => shared.space.set_low(true),
-            Err(WriteError::Failed(error)) => return fail(shared, &error, Vec::new()),
         }
     }
 }
@@ -359,7 +331,7 @@ fn remove_purged(shared: &Shared, file: &mut SegmentFile) -> io::Result<()> {
 }
 
 /// Fails permanently. A failed fsync may drop dirty pages, so a retry could falsely succeed.
-fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) {
+fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) -> Next {
     tracing::error!(%error, "writing the log failed; this broker must stop");
     {
         let mut queue = shared.lock();
@@ -371,6 +343,7 @@ fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) {
     for completion in completions {
         completion(Err(io::Error::new(error.kind(), error.to_string())));
     }
+    Next::Done
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Tests that records are reported as durable only after a successful fsync.
 
+use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::super::File;
 use super::super::log_segment::SEGMENT_HEADER_BYTES;
 use super::super::record::{RecordKind, frame_at};
-use super::super::segment_file::LogFile;
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -15,12 +16,25 @@ const DEADLINE: Duration = Duration::from_secs(20);
 const QUEUE: usize = 16;
 
 /// A disk that reports each sync and blocks until the test supplies the result.
+#[derive(Debug)]
 struct SlowDisk {
     asked: SyncSender<()>,
     answer: Mutex<Receiver<io::Result<()>>>,
 }
 
-impl LogFile for SlowDisk {
+impl File for SlowDisk {
+    fn read_exact_at(&self, _: &mut [u8], _: u64) -> io::Result<()> {
+        unreachable!()
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        unreachable!()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        unreachable!()
+    }
+
     fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Ok(())
     }
@@ -31,11 +45,16 @@ impl LogFile for SlowDisk {
     }
 }
 
+fn start(file: impl File + 'static, directory: &Path) -> LogWriter {
+    let directory = DiskPath::from(directory);
+    LogWriter::start(SegmentFile::on(Box::new(file), &directory), &directory).unwrap()
+}
+
 /// A writer on a slow disk, with the channels for sync requests and results.
 fn writer() -> (LogWriter, Receiver<()>, SyncSender<io::Result<()>>) {
     let ((asked, was_asked), (answers, answer)) = (sync_channel(QUEUE), sync_channel(QUEUE));
     let disk = SlowDisk { asked, answer: Mutex::new(answer) };
-    (LogWriter::start(SegmentFile::on(Box::new(disk)), Path::new("")).unwrap(), was_asked, answers)
+    (start(disk, Path::new("")), was_asked, answers)
 }
 
 /// Appends a record, and returns the receiver of its result.
@@ -83,12 +102,12 @@ fn a_disk_that_fails_once_makes_nothing_durable_any_more() {
 }
 
 /// A disk that can run out of space or fail to sync.
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 struct FullDisk {
     state: Arc<Mutex<DiskState>>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct DiskState {
     is_full: bool,
     is_failing: bool,
@@ -98,7 +117,19 @@ struct DiskState {
     syncs: u32,
 }
 
-impl LogFile for FullDisk {
+impl File for FullDisk {
+    fn read_exact_at(&self, _: &mut [u8], _: u64) -> io::Result<()> {
+        unreachable!()
+    }
+
+    fn size(&self) -> io::Result<u64> {
+        unreachable!()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        unreachable!()
+    }
+
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = lock(&self.state);
         if state.is_full {
@@ -121,8 +152,7 @@ impl LogFile for FullDisk {
 
 impl FullDisk {
     fn writer(&self) -> LogWriter {
-        let file = SegmentFile::on(Box::new(self.clone()));
-        LogWriter::start(file, Path::new("")).unwrap()
+        start(self.clone(), Path::new(""))
     }
 
     fn set_full(&self, is_full: bool) {
@@ -195,8 +225,7 @@ fn a_log_on_a_full_disk_can_be_closed() {
 fn a_wait_for_room_is_no_time_of_the_disk_and_the_room_is_looked_at_meanwhile() {
     let (disk, directory) = (FullDisk::default(), tempfile::tempdir().unwrap());
     disk.set_full(true);
-    let file = SegmentFile::on(Box::new(disk.clone()));
-    let writer = LogWriter::start(file, directory.path()).unwrap();
+    let writer = start(disk.clone(), directory.path());
     let waiting = append(&writer, 1);
     let started = Instant::now();
     // The writer pauses once between attempts.

@@ -1,6 +1,7 @@
 //! On-disk storage: the data directory, the write-ahead log and snapshots.
 //!
-//! Layer: lowest. IO. It handles records and bytes, independently of Raft and MQTT.
+//! Layer: lowest. IO. It handles records and bytes, independently of Raft and MQTT. All file
+//! access goes through [`FileSystem`], so that the simulation runs this code.
 //!
 //! Layout of the data directory:
 //! - `lock`: held by the running process.
@@ -13,11 +14,13 @@
 //! - `segments/<identifier>.segment`: the bodies of queued messages.
 
 mod data_directory;
+mod file_system;
 mod free_space;
 mod log_index;
 mod log_recovery;
 mod log_segment;
 mod log_writer;
+mod os_file_system;
 mod record;
 mod segment_file;
 mod segments;
@@ -26,13 +29,12 @@ mod snapshot_store;
 mod unused_directory;
 
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
+pub use file_system::{DiskPath, File, FileSystem, Job, JobHandle, Next, OpenMode, Sizes};
 pub(crate) use free_space::into_io;
 pub use free_space::is_full;
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
 pub use record::{GroupId, LogRecord, RecordKind};
-pub use segments::{
-    SegmentDamaged, SegmentFiles, SegmentRef, Segments, SpillStats, SpillStore, Watermark,
-};
+pub use segments::{SegmentDamaged, SegmentRef, Segments, SpillStats, SpillStore, Watermark};
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
-pub use snapshot_store::{SnapshotStore, SnapshotWriter};
+pub use snapshot_store::SnapshotStore;

@@ -1,10 +1,7 @@
 //! Appends to, rotates and deletes write-ahead log segments. IO.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -13,10 +10,10 @@ use super::free_space::is_full;
 use super::log_index::{EntryIndex, SegmentReader};
 use super::log_recovery::{RecoveredGroup, Recovery};
 use super::log_segment::{
-    SEGMENT_BYTES, SEGMENT_HEADER_BYTES, Spare, create_segment, segment_path,
+    SEGMENT_HEADER_BYTES, Spare, create_segment, segment_bytes, segment_path,
 };
 use super::record::{GroupId, LogRecord, RecordKind};
-use broker_process::atomic_file::sync_parent;
+use super::{DiskPath, File};
 use broker_process::sync::lock;
 
 /// The state that each new segment repeats, so that earlier segments can be deleted.
@@ -59,25 +56,6 @@ impl HardState {
     }
 }
 
-/// The file that frames are written to.
-pub(super) trait LogFile: Send {
-    /// Writes all bytes, from an offset on.
-    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-
-    /// Returns once all writes are durable.
-    fn sync_data(&self) -> io::Result<()>;
-}
-
-impl LogFile for File {
-    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        FileExt::write_all_at(self, bytes, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        Self::sync_data(self)
-    }
-}
-
 /// Why a batch was not written.
 #[derive(Debug)]
 pub(super) enum WriteError {
@@ -101,7 +79,7 @@ struct Active {
     sequence: u64,
     /// The segment's read handle.
     reader: Arc<SegmentReader>,
-    file: Box<dyn LogFile>,
+    file: Box<dyn File>,
     /// Where the next frame goes.
     offset: u64,
     /// The file's length.
@@ -110,7 +88,7 @@ struct Active {
 
 /// The segments and where to write next.
 pub(super) struct SegmentFile {
-    directory: PathBuf,
+    directory: DiskPath,
     segments: BTreeMap<u64, BTreeMap<GroupId, u64>>,
     /// Durably purged segments whose files still exist, oldest first.
     purged: VecDeque<u64>,
@@ -125,18 +103,18 @@ pub(super) struct SegmentFile {
 
 impl SegmentFile {
     /// Resumes after the recovered records, taking the segments and tail from `recovery`.
-    pub(super) fn resume(directory: &Path, recovery: &mut Recovery) -> io::Result<Self> {
+    pub(super) fn resume(directory: &DiskPath, recovery: &mut Recovery) -> io::Result<Self> {
         let active = match recovery.tail.take() {
             Some((sequence, file, offset)) => {
-                let end = file.metadata()?.len();
+                let end = file.size()?;
                 let reader = SegmentReader::new(directory, sequence);
-                Some(Active { sequence, reader, file: Box::new(file), offset, end })
+                Some(Active { sequence, reader, file, offset, end })
             }
             None => None,
         };
         let groups = recovery.groups.iter();
         Ok(Self {
-            directory: directory.to_owned(),
+            directory: directory.clone(),
             segments: std::mem::take(&mut recovery.segments),
             purged: VecDeque::new(),
             hard_states: groups.map(|(group, g)| (*group, HardState::of(g))).collect(),
@@ -150,10 +128,10 @@ impl SegmentFile {
 
     /// An empty log with this file as its only segment, for tests of write ordering.
     #[cfg(test)]
-    pub(super) fn on(file: Box<dyn LogFile>) -> Self {
-        let (sequence, offset, end) = (1, SEGMENT_HEADER_BYTES, SEGMENT_BYTES);
+    pub(super) fn on(file: Box<dyn File>, directory: &DiskPath) -> Self {
+        let (sequence, offset, end) = (1, SEGMENT_HEADER_BYTES, segment_bytes(directory));
         Self {
-            directory: PathBuf::new(),
+            directory: directory.clone(),
             segments: BTreeMap::new(),
             purged: VecDeque::new(),
             hard_states: BTreeMap::new(),
@@ -161,7 +139,7 @@ impl SegmentFile {
             batch_bytes: 0,
             active: Some(Active {
                 sequence,
-                reader: SegmentReader::new(Path::new(""), sequence),
+                reader: SegmentReader::new(directory, sequence),
                 file,
                 offset,
                 end,
@@ -177,8 +155,8 @@ impl SegmentFile {
     }
 
     /// Size of the spare segment.
-    pub(super) const fn spare_bytes(&self) -> u64 {
-        if self.spare.is_some() { SEGMENT_BYTES } else { 0 }
+    pub(super) fn spare_bytes(&self) -> u64 {
+        if self.spare.is_some() { segment_bytes(&self.directory) } else { 0 }
     }
 
     /// Preallocates the next segment once the active one is half full.
@@ -254,11 +232,10 @@ impl SegmentFile {
         let head: Vec<LogRecord> =
             self.hard_states.iter().flat_map(|(group, hard)| hard.records(*group)).collect();
         let head_bytes = head.iter().map(LogRecord::frame_bytes).sum::<usize>() as u64;
-        let end = (SEGMENT_HEADER_BYTES + head_bytes + bytes).max(SEGMENT_BYTES);
-        let spare = if end <= SEGMENT_BYTES { self.spare.take() } else { None };
+        let end = (SEGMENT_HEADER_BYTES + head_bytes + bytes).max(segment_bytes(&self.directory));
+        let spare = if end <= segment_bytes(&self.directory) { self.spare.take() } else { None };
         let file = create_segment(&self.directory, sequence, end, spare);
-        let (file, offset) =
-            (Box::new(file.map_err(WriteError::before_sync)?), SEGMENT_HEADER_BYTES);
+        let (file, offset) = (file.map_err(WriteError::before_sync)?, SEGMENT_HEADER_BYTES);
         let reader = SegmentReader::new(&self.directory, sequence);
         self.segments.insert(sequence, BTreeMap::new());
         let mut active = Active { sequence, reader, file, offset, end };
@@ -266,7 +243,7 @@ impl SegmentFile {
             && let Err(error) = self.write_frames(&mut active, &head)
         {
             self.segments.remove(&sequence);
-            let _ = fs::remove_file(segment_path(&self.directory, sequence));
+            let _ = segment_path(&self.directory, sequence).remove();
             return Err(error);
         }
         self.active = Some(active);
@@ -294,8 +271,8 @@ impl SegmentFile {
     pub(super) fn remove_one_purged(&mut self) -> io::Result<bool> {
         let Some(sequence) = self.purged.pop_front() else { return Ok(false) };
         let path = segment_path(&self.directory, sequence);
-        fs::remove_file(&path)?;
-        sync_parent(&path)?;
+        path.remove()?;
+        path.sync_parent()?;
         Ok(true)
     }
 }

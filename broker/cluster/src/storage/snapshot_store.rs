@@ -2,20 +2,16 @@
 //!
 //! File: `[8 magic][u16 version][u32 meta length][meta][content][u32 crc of all before it]`.
 
-use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
 
 use broker_core::message_store::{FileRange, ReadAt};
 use bytes::{Buf, Bytes};
 
 use super::record::GroupId;
 use super::snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
-use broker_process::atomic_file::sync_parent;
+use super::{DiskPath, File, OpenMode};
 
 const MAGIC: &[u8; 8] = b"DUNLINSN";
 
@@ -32,12 +28,12 @@ const SYNC_BYTES: u64 = 8 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// File name suffix of incomplete snapshots.
-const UNFINISHED: &str = "unfinished";
+const UNFINISHED: &str = ".unfinished";
 
 /// The snapshots of one directory.
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
-    directory: PathBuf,
+    directory: DiskPath,
     /// Number of files created.
     begun: Arc<AtomicU64>,
 }
@@ -45,18 +41,18 @@ pub struct SnapshotStore {
 impl SnapshotStore {
     /// Opens the store in an existing `directory`, removing any unfinished snapshots.
     #[must_use]
-    pub fn new(directory: &Path) -> Self {
-        for file in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let path = file.path();
-            let is_unfinished = path.extension().is_some_and(|end| end == UNFINISHED);
-            if is_unfinished && let Err(error) = fs::remove_file(&path) {
+    pub fn new(directory: &DiskPath) -> Self {
+        for path in directory.list().unwrap_or_default() {
+            if path.name().ends_with(UNFINISHED)
+                && let Err(error) = path.remove()
+            {
                 tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished snapshot");
             }
         }
-        Self { directory: directory.to_owned(), begun: Arc::default() }
+        Self { directory: directory.clone(), begun: Arc::default() }
     }
 
-    fn path(&self, group: GroupId) -> PathBuf {
+    fn path(&self, group: GroupId) -> DiskPath {
         self.directory.join(format!("{}.snapshot", group.0))
     }
 
@@ -65,19 +61,16 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// `Io`.
-    pub fn begin(&self, group: GroupId, meta: &[u8]) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn begin(
+        &self,
+        group: GroupId,
+        meta: &[u8],
+    ) -> Result<Box<dyn NewSnapshot>, SnapshotError> {
         let path = self.path(group);
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
-        let unfinished = path.with_extension(format!("snapshot.{number}.{UNFINISHED}"));
-        let failed = |source| SnapshotError::Io { path: unfinished.clone(), source };
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&unfinished)
-            .map_err(failed)?;
+        let unfinished = self.directory.join(format!("{}.{number}{UNFINISHED}", path.name()));
+        let failed = |source| io_error(&unfinished, source);
+        let file = unfinished.open(OpenMode::Truncate).map_err(failed)?;
         let is_replaced = AtomicBool::new(false);
         let pending = Pending { path, unfinished: unfinished.clone(), is_replaced };
         let mut header = Vec::with_capacity(HEADER_BYTES + meta.len());
@@ -90,7 +83,7 @@ impl SnapshotStore {
         let (bytes, synced) = (0, 0);
         let mut writer = SnapshotWriter { pending, file, hasher, buffer, start, bytes, synced };
         writer.write_all(&header).map_err(failed)?;
-        Ok(writer)
+        Ok(Box::new(writer))
     }
 
     /// Reads the group's entire snapshot, if there is one. Blocks.
@@ -103,20 +96,20 @@ impl SnapshotStore {
         let path = self.path(group);
         // A killed process may have left its last rename unsynced, and segments are about to be
         // deleted.
-        let opened = OpenOptions::new().read(true).write(true).open(&path);
-        match opened.and_then(|file| sync_parent(&path).map(|()| file)) {
+        let opened = path.open(OpenMode::Write);
+        match opened.and_then(|file| path.sync_parent().map(|()| file)) {
             Ok(file) => check(file, path).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(source) => Err(SnapshotError::Io { path, source }),
+            Err(source) => Err(io_error(&path, source)),
         }
     }
 }
 
 /// A snapshot that is being written.
 #[derive(Debug)]
-pub struct SnapshotWriter {
+struct SnapshotWriter {
     pending: Pending,
-    file: File,
+    file: Box<dyn File>,
     hasher: crc32fast::Hasher,
     buffer: Vec<u8>,
     /// Where the content begins.
@@ -128,7 +121,7 @@ pub struct SnapshotWriter {
 
 impl SnapshotWriter {
     fn write_buffer(&mut self) -> io::Result<()> {
-        self.file.write_all(&self.buffer)?;
+        self.file.write_all_at(&self.buffer, self.bytes - self.buffer.len() as u64)?;
         self.buffer.clear();
         if self.bytes - self.synced >= SYNC_BYTES {
             self.synced = self.bytes;
@@ -159,12 +152,12 @@ impl NewSnapshot for SnapshotWriter {
         let content_bytes = self.bytes - self.start;
         let crc = self.hasher.clone().finalize();
         self.buffer.extend_from_slice(&crc.to_le_bytes());
+        self.bytes += size_of_val(&crc) as u64;
         let written = self.write_buffer().and_then(|()| self.file.sync_all());
         let Self { pending, file, start, .. } = *self;
-        let path = || pending.unfinished.clone();
-        written.map_err(|source| SnapshotError::Io { path: path(), source })?;
+        written.map_err(|source| io_error(&pending.unfinished, source))?;
         let range = FileRange::new(
-            Arc::new(Readable { file: Some(file), path: path() }),
+            Arc::new(Readable { file: Some(file), path: pending.unfinished.clone() }),
             start,
             content_bytes,
         );
@@ -175,8 +168,8 @@ impl NewSnapshot for SnapshotWriter {
 /// A file that will replace another. It is removed if dropped before then.
 #[derive(Debug)]
 struct Pending {
-    path: PathBuf,
-    unfinished: PathBuf,
+    path: DiskPath,
+    unfinished: DiskPath,
     is_replaced: AtomicBool,
 }
 
@@ -185,16 +178,16 @@ impl Replace for Pending {
         if self.is_replaced.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        let replaced = fs::rename(&self.unfinished, &self.path);
-        let replaced = replaced.and_then(|()| sync_parent(&self.path));
-        replaced.map_err(|source| SnapshotError::Io { path: self.path.clone(), source })
+        let replaced = self.unfinished.rename(&self.path);
+        let replaced = replaced.and_then(|()| self.path.sync_parent());
+        replaced.map_err(|source| io_error(&self.path, source))
     }
 }
 
 impl Drop for Pending {
     fn drop(&mut self) {
         if !self.is_replaced.load(Ordering::Relaxed)
-            && let Err(error) = fs::remove_file(&self.unfinished)
+            && let Err(error) = self.unfinished.remove()
         {
             let path = self.unfinished.display();
             tracing::warn!(%error, %path, "cannot remove an unfinished snapshot");
@@ -205,50 +198,35 @@ impl Drop for Pending {
 /// Keeps a snapshot file open while messages are read from it, even after it is replaced.
 #[derive(Debug)]
 struct Readable {
-    file: Option<File>,
-    path: PathBuf,
+    file: Option<Box<dyn File>>,
+    path: DiskPath,
 }
 
 impl ReadAt for Readable {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        FileExt::read_exact_at(file, buffer, offset)
+        file.read_exact_at(buffer, offset)
     }
 }
 
 impl Drop for Readable {
     fn drop(&mut self) {
         // Freeing blocks can be slow, and this may be the cluster thread.
-        let (file, path) = (self.file.take(), std::mem::take(&mut self.path));
-        let discard = move || file.map(|file| free_in_steps(&file, &path));
-        let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(discard);
+        if let Some(file) = self.file.take() {
+            file.discard(self.path.path());
+        }
     }
 }
 
-/// Truncates an unlinked file gradually. Freeing all blocks at once would stall log fsyncs on a
-/// disk with discard enabled. After an error, closing the file frees the rest.
-fn free_in_steps(file: &File, path: &Path) -> io::Result<()> {
-    let metadata = file.metadata()?;
-    if metadata.nlink() > 0 || metadata.len() <= SYNC_BYTES {
-        return Ok(());
-    }
-    // A crash must not undo the unlink.
-    sync_parent(path)?;
-    for steps_left in (1..metadata.len().div_ceil(SYNC_BYTES)).rev() {
-        let began = Instant::now();
-        file.set_len(steps_left * SYNC_BYTES)?;
-        file.sync_all()?;
-        // Leave half of the disk time to the log.
-        std::thread::sleep(began.elapsed());
-    }
-    Ok(())
+fn io_error(path: &DiskPath, source: io::Error) -> SnapshotError {
+    SnapshotError::Io { path: path.path().to_owned(), source }
 }
 
 /// Reads the file from beginning to end.
-fn check(file: File, path: PathBuf) -> Result<SnapshotFile, SnapshotError> {
-    let failed = |source| SnapshotError::Io { path: path.clone(), source };
-    let damaged = || SnapshotError::Damaged { path: path.clone() };
-    let bytes = file.metadata().map_err(failed)?.len();
+fn check(file: Box<dyn File>, path: DiskPath) -> Result<SnapshotFile, SnapshotError> {
+    let failed = |source| io_error(&path, source);
+    let damaged = || SnapshotError::Damaged { path: path.path().to_owned() };
+    let bytes = file.size().map_err(failed)?;
     let end = bytes.checked_sub(4).ok_or_else(damaged)?;
     let file = Readable { file: Some(file), path: path.clone() };
     let mut header = [0; HEADER_BYTES];
@@ -262,7 +240,7 @@ fn check(file: File, path: PathBuf) -> Result<SnapshotFile, SnapshotError> {
         return Err(damaged());
     }
     if version > VERSION {
-        return Err(SnapshotError::Newer { path, version });
+        return Err(SnapshotError::Newer { path: path.path().to_owned(), version });
     }
     let start = HEADER_BYTES as u64 + meta_bytes;
     if start > end

@@ -1,9 +1,12 @@
+use std::fs;
+use std::path::Path;
+
 use super::*;
 
 fn write(store: &SnapshotStore, meta: &[u8], content: &[u8]) -> SnapshotContent {
     let mut writer = store.begin(GroupId::META, meta).unwrap();
     writer.write_all(content).unwrap();
-    Box::new(writer).finish().unwrap()
+    writer.finish().unwrap()
 }
 
 fn read(store: &SnapshotStore) -> Option<(Bytes, Vec<u8>)> {
@@ -19,7 +22,7 @@ fn names(directory: &Path) -> Vec<String> {
 #[test]
 fn a_snapshot_is_read_as_it_was_written_and_damage_is_noticed() {
     let directory = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(directory.path());
+    let store = SnapshotStore::new(&directory.path().into());
     assert!(read(&store).is_none());
     write(&store, b"meta", b"content").replace_earlier().unwrap();
     write(&store, b"later", b"state").replace_earlier().unwrap();
@@ -48,7 +51,7 @@ fn a_snapshot_is_read_as_it_was_written_and_damage_is_noticed() {
 #[test]
 fn a_snapshot_takes_the_place_of_the_one_before_when_it_is_told_to_and_that_one_can_be_read_on() {
     let directory = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(directory.path());
+    let store = SnapshotStore::new(&directory.path().into());
     let large: Vec<u8> = (0..3_000_000u32).map(|n| n as u8).collect();
     let first = write(&store, b"1", &large);
     assert!(read(&store).is_none());
@@ -65,28 +68,14 @@ fn a_snapshot_takes_the_place_of_the_one_before_when_it_is_told_to_and_that_one_
 #[test]
 fn what_is_not_finished_or_not_wanted_leaves_nothing_behind() {
     let directory = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(directory.path());
+    let store = SnapshotStore::new(&directory.path().into());
     drop(write(&store, b"meta", b"content"));
     assert_eq!(names(directory.path()), [""; 0]);
     let mut begun = store.begin(GroupId::META, b"meta").unwrap();
     begun.write_all(b"half of it").unwrap();
     std::mem::forget(begun);
     assert_eq!(names(directory.path()).len(), 1);
-    let store = SnapshotStore::new(directory.path());
+    let store = SnapshotStore::new(&directory.path().into());
     assert_eq!(names(directory.path()), [""; 0]);
     assert!(read(&store).is_none());
-}
-
-#[test]
-fn only_a_file_without_a_name_is_shrunk() {
-    let directory = tempfile::tempdir().unwrap();
-    let (path, link) = (directory.path().join("snapshot"), directory.path().join("link"));
-    let file = File::create(&path).unwrap();
-    file.set_len(3 * SYNC_BYTES).unwrap();
-    fs::hard_link(&path, &link).unwrap();
-    for (name, steps_left) in [(&path, 3), (&link, 1)] {
-        fs::remove_file(name).unwrap();
-        free_in_steps(&file, &path).unwrap();
-        assert_eq!(file.metadata().unwrap().len(), steps_left * SYNC_BYTES);
-    }
 }

@@ -24,7 +24,8 @@ use broker_core::router::Message;
 use broker_process::sync::lock;
 use tokio::sync::{Notify, watch};
 
-pub use files::SegmentFiles;
+use super::DiskPath;
+use files::SegmentFiles;
 pub use manifest::Watermark;
 pub use spill::{SpillStats, SpillStore};
 use table::Table;
@@ -68,7 +69,7 @@ impl SegmentRef {
 #[derive(Debug)]
 pub struct Segments {
     cache: Cache,
-    files: Arc<dyn SegmentFiles>,
+    files: Arc<SegmentFiles>,
     /// Held during disk I/O, so the cluster thread never takes it.
     table: Mutex<Table>,
     segment_bytes: u64,
@@ -84,8 +85,11 @@ pub struct Segments {
 
 impl Segments {
     /// Opens the store. Existing files are ignored until a snapshot lists them. Segments are sealed
-    /// at `segment_bytes`. `random` makes segment IDs unique across processes.
-    pub fn open(files: Arc<dyn SegmentFiles>, segment_bytes: u64, random: u64) -> io::Result<Self> {
+    /// at `segment_bytes`.
+    pub fn open(directory: &DiskPath, segment_bytes: u64) -> io::Result<Self> {
+        let files = Arc::new(SegmentFiles::new(directory)?);
+        // Makes segment IDs unique across processes.
+        let random = directory.file_system().random()?;
         let stats = Arc::<SpillStats>::default();
         let mut table = Table::new(Arc::clone(&files), Arc::clone(&stats), random);
         for id in files.list()? {

@@ -1,24 +1,15 @@
 //! The thread that moves the oldest messages to disk when the cache is full. IO.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_core::message_store::{MessageLost, MessageStore, StoredMessage};
 use broker_core::router::Message;
-use broker_process::critical;
 
 use super::Segments;
-use super::files::SegmentDirectory;
-
-/// Size at which a segment is sealed.
-const SEGMENT_BYTES: u64 = 64 << 20;
-
-/// Cache overshoot at which the disk counts as too slow for the incoming messages.
-const MARGIN_BYTES: u64 = 16 << 20;
+use crate::storage::{DiskPath, Job, JobHandle, Next};
 
 /// Retry delay while the disk is full.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -56,31 +47,21 @@ impl SpillStats {
 pub struct SpillStore {
     segments: Arc<Segments>,
     cache_bytes_max: u64,
-    thread: Arc<Thread>,
-}
-
-/// Ends the thread when it is dropped.
-#[derive(Debug)]
-struct Thread {
-    is_closed: Arc<AtomicBool>,
-    handle: Option<JoinHandle<()>>,
+    margin_bytes: u64,
+    job: Arc<dyn JobHandle>,
 }
 
 impl SpillStore {
     /// Opens an existing directory and starts the spill thread, caching up to `cache_bytes_max`.
-    /// For `random`, see [`Segments::open`].
     ///
     /// # Errors
     /// The directory cannot be read, or the thread cannot be started.
-    pub fn open(directory: &Path, cache_bytes_max: u64, random: u64) -> io::Result<Self> {
-        let files = Arc::new(SegmentDirectory::new(directory)?);
-        let segments = Arc::new(Segments::open(files, SEGMENT_BYTES, random)?);
-        let is_closed = Arc::<AtomicBool>::default();
-        let (own, ends) = (Arc::clone(&segments), Arc::clone(&is_closed));
-        let work =
-            move || critical::thread("the spill thread", || run(&own, cache_bytes_max, &ends));
-        let handle = Some(thread::Builder::new().name("spill".to_owned()).spawn(work)?);
-        Ok(Self { segments, cache_bytes_max, thread: Arc::new(Thread { is_closed, handle }) })
+    pub fn open(directory: &DiskPath, cache_bytes_max: u64) -> io::Result<Self> {
+        let sizes = directory.file_system().sizes();
+        let segments = Arc::new(Segments::open(directory, sizes.message_segment_bytes)?);
+        let job = spill_job(Arc::clone(&segments), cache_bytes_max);
+        let job = directory.file_system().spawn("spill", job)?.into();
+        Ok(Self { segments, cache_bytes_max, margin_bytes: sizes.spill_margin_bytes, job })
     }
 
     fn excess_bytes(&self) -> u64 {
@@ -101,16 +82,14 @@ impl AsRef<Arc<Segments>> for SpillStore {
 impl MessageStore for SpillStore {
     fn keep(&self, message: Arc<Message>) -> StoredMessage {
         let stored = self.segments.keep(message);
-        if self.excess_bytes() > 0
-            && let Some(handle) = &self.thread.handle
-        {
-            handle.thread().unpark();
+        if self.excess_bytes() > 0 {
+            self.job.wake();
         }
         stored
     }
 
     fn is_behind(&self) -> bool {
-        self.excess_bytes() > MARGIN_BYTES
+        self.excess_bytes() > self.margin_bytes
     }
 
     fn lost(&self, lost: &MessageLost) {
@@ -122,32 +101,23 @@ impl MessageStore for SpillStore {
     }
 }
 
-impl Drop for Thread {
-    fn drop(&mut self) {
-        self.is_closed.store(true, Ordering::Release);
-        let Some(handle) = self.handle.take() else { return };
-        handle.thread().unpark();
-        if handle.join().is_err() {
-            tracing::error!("the spill thread panicked");
-        }
-    }
-}
-
-fn run(segments: &Segments, cache_bytes_max: u64, is_closed: &AtomicBool) {
+fn spill_job(segments: Arc<Segments>, cache_bytes_max: u64) -> Job {
     let mut is_failing = false;
-    while !is_closed.load(Ordering::Acquire) {
+    Box::new(move |is_closing| {
+        if is_closing {
+            return Next::Done;
+        }
         // Spill below the limit, to avoid constant small writes.
         let Err(error) = segments.spill(cache_bytes_max / 4 * 3) else {
             is_failing = false;
-            thread::park();
-            continue;
+            return Next::Idle(None);
         };
         segments.stats.failures.fetch_add(1, Ordering::Relaxed);
         if !std::mem::replace(&mut is_failing, true) {
             tracing::warn!(%error, "cannot write queued messages to disk: keeping them in memory");
         }
-        thread::sleep(RETRY_PAUSE);
-    }
+        Next::Retry(RETRY_PAUSE)
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 use std::fs;
+use std::path::Path;
 use std::time::Instant;
 
 use broker_core::types::{Millis, QoS};
@@ -40,7 +41,7 @@ fn wait_for(what: impl Fn() -> bool) {
 }
 
 fn open(directory: &Path) -> SpillStore {
-    SpillStore::open(directory, 4 << 20, 0).unwrap()
+    SpillStore::open(&directory.into(), 4 << 20).unwrap()
 }
 
 fn fill(store: &SpillStore, count: u64) -> Vec<StoredMessage> {
@@ -92,8 +93,7 @@ fn messages_stay_in_memory_while_they_cant_be_written_and_leave_it_later() {
 #[test]
 fn more_segments_than_stay_open_can_be_read() {
     let directory = tempfile::tempdir().unwrap();
-    let segments =
-        Segments::open(Arc::new(SegmentDirectory::new(directory.path()).unwrap()), 1, 0).unwrap();
+    let segments = Segments::open(&directory.path().into(), 1).unwrap();
     let kept = (0..300).map(|number| segments.keep(message(number, 9)));
     let messages: Vec<_> = kept.inspect(|_| segments.spill(0).unwrap()).collect();
     assert_eq!(files(directory.path()), 300);

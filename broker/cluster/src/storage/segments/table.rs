@@ -17,7 +17,7 @@ const SYNC_BYTES: u64 = 8 << 20;
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) id: u64,
-    files: Arc<dyn SegmentFiles>,
+    files: Arc<SegmentFiles>,
 }
 
 impl ReadAt for Segment {
@@ -57,12 +57,12 @@ pub(super) struct Table {
     pub(super) erasures: u64,
     last_id: u64,
     has_sync_failed: bool,
-    files: Arc<dyn SegmentFiles>,
+    files: Arc<SegmentFiles>,
     stats: Arc<SpillStats>,
 }
 
 impl Table {
-    pub(super) fn new(files: Arc<dyn SegmentFiles>, stats: Arc<SpillStats>, random: u64) -> Self {
+    pub(super) fn new(files: Arc<SegmentFiles>, stats: Arc<SpillStats>, random: u64) -> Self {
         let (rows, active, committed, erasures, has_sync_failed) = Default::default();
         Self {
             rows,
