@@ -28,6 +28,7 @@ mod membership;
 mod messages;
 mod metrics;
 mod openapi;
+mod orphans;
 mod overview;
 mod paging;
 mod peer_query;

@@ -60,6 +60,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::live::routes(),
         super::messages::routes(),
         super::client_moves::routes(),
+        super::orphans::routes(),
         super::overview::routes(),
         super::personal_data::routes(),
         super::policy::routes(),

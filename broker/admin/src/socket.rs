@@ -23,7 +23,8 @@ pub fn socket_path(data_dir: &Path) -> PathBuf {
     data_dir.join("admin.sock")
 }
 
-/// Opens the socket with the console, or the first integration, schema or extension. Serves until it is dropped.
+/// Opens the socket with the console, or the first integration, schema, extension or orphan.
+/// Serves until it is dropped.
 pub async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
     if !has_console {
         context.kinds.any().await;

@@ -42,6 +42,7 @@ impl Kinds {
                 feeds: site.feeds,
                 cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
                 data_dir: site.config.data_dir.clone(),
+                orphan_retention_seconds: site.config.limits.orphan_retention(),
                 readings: Default::default(),
                 schemas: schemas.clone(),
                 records_in: table::records_in,

@@ -50,6 +50,22 @@ fn a_clean_session_delivers_no_command_of_an_outage_but_its_retained_values() {
 }
 
 #[test]
+fn the_orphaned_queue_of_a_removed_connection_is_sent_when_it_returns() {
+    let Some(far) = real_mosquitto("") else { return };
+    let (near, link) = connected(far.address, "topic a out 1");
+    let mut there = Watcher::new(far.address, "a");
+    link.cut();
+    until_state(near.address, "state", "0");
+    publish(near.address, &[message("a", "queued")]);
+    near.write("m.conf", "user root\nlistener PORT 127.0.0.1\nallow_anonymous true\n");
+    near.signal("HUP");
+    near.log("data is orphaned");
+    write(&near, far.address, "topic a out 1");
+    near.signal("HUP");
+    assert_eq!(there.next().text, "a queued");
+}
+
+#[test]
 fn a_lazy_reload_takes_effect_when_the_connection_has_ended() {
     let Some(far) = real_mosquitto("") else { return };
     let (near, link) = connected(far.address, "topic a out 1 \"\" old/");

@@ -112,7 +112,7 @@ fn a_viewer_gets_no_payload_of_a_stream_and_reads_and_rewinds_are_audited() {
 }
 
 #[test]
-fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_its_removal_empties_it() {
+fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_a_purge_empties_it() {
     let sized =
         |bytes| table("plant", &format!("when_full = \"refuse\"\nretention.bytes = {bytes}"));
     let broker = single(&sized(65_536));
@@ -137,9 +137,11 @@ fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_its_removal_em
     assert_eq!(state(1), ("stored".into(), false, false));
     broker.reload(&sized(1), "invalid configuration; keeping the previous one");
     assert_eq!(messages(), [1]);
-    broker.reload("", "deleted a stream");
+    broker.reload("", "data is orphaned");
     assert_eq!(messages().len(), 0);
     broker.alone.log("policy files applied");
+    broker.call::<Value>("POST", path::ORPHANS_PURGE, r#"{"name": "stream/plant"}"#);
+    broker.alone.log("deleted an orphan");
     broker.edit(&sized(65_536));
     assert_eq!(messages(), [0]);
 }

@@ -129,7 +129,7 @@ fn a_broken_rule_is_refused_with_its_place_and_the_old_one_stays() {
 }
 
 #[test]
-fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
+fn threads_and_metrics_end_with_the_rule_but_its_queue_and_dead_letters_are_orphaned() {
     let (broker, service) = (Single::started(""), Service::start(503));
     let threads = || {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.alone.id())).unwrap();
@@ -143,14 +143,20 @@ fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
         (0, false, false)
     );
     broker.edit(&service.tables(ALL, &[POST]));
+    service.answer(400);
+    broker.publish("in", &["rejected"]);
+    assert_eq!(broker.dead_letters("r").len(), 1);
+    service.answer(503);
     broker.publish("in", &["x"]);
     broker.until_problem("r", "503");
     assert_eq!((threads(), has_metrics()), (2, true));
     broker.edit("");
-    broker.alone.log("deleted a queue");
+    broker.alone.log("data is orphaned");
     eventually("the threads end", || threads() == 0 && !has_metrics());
     broker.edit(&service.tables(ALL, &[POST]));
-    broker.drained("r");
+    assert_eq!(broker.until_problem("r", "503").queue.unwrap().messages, 1);
+    service.answer(200);
+    assert_eq!(broker.dead_letters("r").len(), 1);
 }
 
 #[test]

@@ -183,5 +183,7 @@ fn diverted_and_flagged_messages_survive_a_kill_and_a_stricter_outcome() {
     assert_refused(&mut broker.client("pump"), "f", BAD, TOO_HOT);
     assert_eq!(flagged(&broker).messages[0].reason, TOO_HOT);
     broker.edit("");
-    broker.alone.log("deleted a queue");
+    broker.alone.log("data is orphaned");
+    broker.reload(&table("f", "", &[&first]), "adopted an orphan");
+    assert_eq!(flagged(&broker).total, 1);
 }

@@ -2,6 +2,7 @@
 
 mod acl;
 mod groups;
+mod orphans;
 mod reader;
 mod replay;
 pub(crate) mod rig;

@@ -69,8 +69,9 @@ fn a_durable_session_goes_on_at_another_broker_when_its_own_is_killed() {
 }
 
 #[test]
-fn a_refused_subscription_says_why_and_a_deleted_stream_disconnects_its_reader() {
-    let broker = single(&table("plant", ROOMY));
+fn a_refused_subscription_says_why_and_an_expired_orphan_disconnects_its_reader() {
+    let limits = "[limits]\norphan_retention_seconds = 1\n";
+    let broker = single(&(table("plant", ROOMY) + limits));
     let mut reader = Reader::connect(&broker, Options::new("reader"));
     for (filter, code, word) in [
         ("$stream/plnat/@first/#", 0x83, "plnat"),
@@ -83,7 +84,7 @@ fn a_refused_subscription_says_why_and_a_deleted_stream_disconnects_its_reader()
         assert!(answer.0 == code && answer.1.contains(word), "{filter}: {answer:?}");
     }
     let mut reader = reader.subscribed(FIRST, 1);
-    broker.edit("");
+    broker.edit(limits);
     let packet = reader.link.receive().unwrap().packet().unwrap();
     assert!(
         matches!(&packet, Packet::Disconnect(it) if it.reason_code.as_u8() == 0x83),

@@ -150,6 +150,9 @@ pub(super) enum Command {
     /// List streams and their groups, read messages, or rewind a group.
     #[command(subcommand, alias = "streams")]
     Stream(super::stream::StreamCommand),
+    /// List or purge streams, consumer groups and queues whose definitions were removed.
+    #[command(subcommand, alias = "orphan")]
+    Orphans(super::orphans::OrphanCommand),
 }
 
 #[derive(Debug, Args)]

@@ -26,6 +26,7 @@ mod live_view;
 mod log_source;
 mod logs;
 mod mqtt_connect;
+mod orphans;
 mod output;
 mod personal_data;
 mod platform;
@@ -140,6 +141,7 @@ async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
         Command::Logs(args) => logs::logs(session, args).await,
         Command::DeadLetters(command) => rule::dead_letters(session, command).await,
         Command::Stream(command) => stream::stream(session, command).await,
+        Command::Orphans(command) => orphans::orphans(session, command).await,
         Command::Whoami => roles::whoami(session).await,
         Command::Token(command) => roles::token(session, command).await,
         Command::Binding(command) => roles::binding(session, command).await,

@@ -85,3 +85,24 @@ fn a_queued_message_outlives_a_broken_edit_a_deleted_sink_and_a_restart() {
     env.until("the bridged row is there", || postgres.sql(bridged).contains("42"));
     assert!(!env.printed().contains("mistyped"));
 }
+
+#[test]
+fn a_stream_is_orphaned_when_its_cluster_returns_first_and_outlives_its_publisher() {
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    let stream = "topics: ['fleet/#'], retention: {bytes: 1Mi}";
+    apply(&env, "MqttStream", "plant", stream);
+    env.up_until_ready();
+    env.until_printed("MqttStream plant is Ready");
+    publish(&env);
+    let cluster = std::fs::read_to_string(env.manifest("cluster.yaml")).unwrap();
+    for name in ["cluster.yaml", "plant.yaml", "users.yaml"] {
+        env.write(name, "");
+    }
+    env.until_printed("deleted: stopping its brokers");
+    env.write("cluster.yaml", &cluster);
+    env.until_printed("stream/plant is orphaned (messages: 1)");
+    apply(&env, "MqttStream", "plant", stream);
+    env.until("the message is back", || {
+        env.ctl("stream read plant").output().unwrap().stdout.ends_with(b"flow 42\n")
+    });
+}

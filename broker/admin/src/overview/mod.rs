@@ -96,7 +96,9 @@ async fn overview(
     let (Config { cluster, console, .. }, broker) = (&*context.config, context.links.name());
     let now = i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX);
     let facts = facts(&reports, &silent, cluster.is_none(), now);
-    let (health, problems) = facts.evaluate(problems(&facts));
+    let [failures, mut warnings] = problems(&facts);
+    warnings.extend(context.kinds.integrations.orphans().iter().map(super::orphans::problem));
+    let (health, problems) = facts.evaluate([failures, warnings]);
     let feature_level = (*context.meta.feature_level().borrow()).into();
     let answer = Overview {
         cluster: cluster.as_ref().map_or(broker, |cluster| &cluster.name).to_owned(),

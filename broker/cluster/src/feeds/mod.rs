@@ -93,7 +93,7 @@ impl<E: Environment> Feeds<E> {
     /// `TooOld`, `Unavailable`, `TooLarge`.
     pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
         feeds.sort_by(|a, b| a.name.cmp(&b.name));
-        if feeds == self.specs() {
+        if feeds == self.store.declared_feeds() {
             return Ok(());
         }
         let declaration = FeedOperation::Declare { serial, feeds };
@@ -109,7 +109,7 @@ impl<E: Environment> Feeds<E> {
         self.store.feeds().site()
     }
 
-    /// The declared feeds, sorted by name.
+    /// All feeds, including orphans, sorted by name.
     #[must_use]
     pub fn specs(&self) -> Vec<FeedSpec> {
         self.store.feeds().specs()

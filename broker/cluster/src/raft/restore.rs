@@ -110,7 +110,7 @@ impl<E: Environment> RaftGroup<E> {
         let segments = Arc::clone(self.messages());
         let _erasures = Erasures { before: segments.erasures(), segments };
         let (log_id, state) = self.machine.copy()?;
-        let state = state.with_repairs(Arc::new(Repairs(self.state())));
+        let state = state.restart_orphans().with_repairs(Arc::new(Repairs(self.state())));
         Some(StateCopy {
             log_index: log_id.index,
             log_term: log_id.leader_id.term,

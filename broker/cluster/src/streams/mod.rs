@@ -43,7 +43,7 @@ impl<E: Environment> Streams<E> {
         mut streams: Vec<StreamSpec>,
     ) -> Result<(), FeedError> {
         streams.sort_by(|a, b| a.name.cmp(&b.name));
-        if streams == self.store().specs() {
+        if streams == self.state.declared_streams() {
             return Ok(());
         }
         let declaration = Operation::Stream(StreamOperation::Declare { serial, streams });

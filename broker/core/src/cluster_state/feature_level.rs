@@ -74,6 +74,8 @@ pub enum Feature {
     BoundedSearches,
     /// A stored user name may carry the ACL of its login. Older brokers would ignore it.
     LoginAcls,
+    /// A stream, consumer group or feed outlives its definition for a limited time.
+    Orphans,
 }
 
 impl Feature {
@@ -94,7 +96,7 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
-            Self::LoginAcls => 9,
+            Self::LoginAcls | Self::Orphans => 9,
         }
     }
 

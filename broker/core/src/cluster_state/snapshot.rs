@@ -146,6 +146,14 @@ impl StateSnapshot {
         self.write_to(&mut Sink::new(out)).map_err(|source| SnapshotError::Write { source })
     }
 
+    /// Restarts the retention of orphans, which would otherwise expire as soon as an old backup is
+    /// restored.
+    #[must_use]
+    pub fn restart_orphans(mut self) -> Self {
+        self.sessions.orphans.restart();
+        self
+    }
+
     /// Makes [`Self::write`] wait for a peer to repair damaged stream chunks.
     #[must_use]
     pub fn with_repairs(mut self, repairs: Arc<dyn AwaitRepair>) -> Self {

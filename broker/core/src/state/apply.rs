@@ -179,9 +179,7 @@ impl<'a> Applier<'a> {
                 seqs.iter().for_each(|seq| _ = record.receive(*seq));
             }),
             Operation::Release { session, packet_ids } => self.with_current(session, |record| {
-                packet_ids.iter().for_each(|id| {
-                    record.inbound.remove(id);
-                })
+                packet_ids.iter().for_each(|id| record.inbound.remove(id));
             }),
             Operation::Deliver { session, qos, retain, subscription_id, message } => {
                 self.deliver(session, qos, retain, subscription_id, message)
@@ -190,6 +188,7 @@ impl<'a> Applier<'a> {
             Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
             Operation::Will(operation) => self.change_wills(operation),
             Operation::Reading(operation) => self.change_reading(operation),
+            Operation::Orphan(operation) => self.change_orphans(operation),
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),

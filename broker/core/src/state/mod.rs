@@ -7,6 +7,7 @@
 //! | [`feeds`] | the queues of rules and bridges |
 //! | [`streams`] | the messages of streams |
 //! | `consumer_groups` | the positions of consumer groups and durable sessions in streams |
+//! | `orphans` | the streams, groups and feeds whose definitions were removed |
 //! | `wills` | the wills of in-memory sessions |
 //! | `delayed` | delayed messages, and due messages that await validation |
 //!
@@ -24,6 +25,7 @@ pub mod feeds;
 mod idempotency;
 mod message_format;
 mod operation;
+mod orphans;
 mod personal_data;
 mod publish;
 mod sessions;
@@ -55,6 +57,7 @@ pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,
 };
+pub use orphans::OrphanOperation;
 pub use personal_data::QueueSearch;
 pub use sessions::admin_scan::ShardTotals;
 pub use sessions::broadcast::SESSIONS_AT_ONCE;

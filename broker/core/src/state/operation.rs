@@ -332,6 +332,8 @@ pub enum Operation<'a> {
     Stream(#[serde(borrow)] crate::state::streams::StreamOperation<'a>),
     /// An operation on stream readers or consumer groups. Requires [`Feature::Streams`].
     Reading(#[serde(borrow)] super::ConsumerOperation<'a>),
+    /// An operation on orphans. Requires [`Feature::Orphans`].
+    Orphan(#[serde(borrow)] super::OrphanOperation<'a>),
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

@@ -8,6 +8,7 @@ use super::bookkeeping::{Bookkeeping, SessionTotals};
 use super::consumer_groups::ConsumerStore;
 use super::delayed::validated_topics::ValidatedTopics;
 use super::feeds::FeedStore;
+use super::orphans::Orphans;
 use super::sessions::index::Place;
 use super::sessions::record::SessionRecord;
 use super::streams::StreamStore;
@@ -33,6 +34,7 @@ pub struct ReplicatedState {
     pub(super) sessions: SessionStore,
     pub(super) wills: WillStore,
     pub(super) consumers: ConsumerStore,
+    pub(super) orphans: Mutex<Orphans>,
     feeds: FeedStore,
     streams: StreamStore,
     messages: Arc<dyn MessageStore>,
@@ -65,6 +67,7 @@ impl ReplicatedState {
             coverage: Mutex::default(),
             wills: WillStore::default(),
             consumers: ConsumerStore::default(),
+            orphans: Mutex::default(),
             feeds: FeedStore::default(),
             streams: StreamStore::default(),
             messages,
@@ -217,7 +220,8 @@ impl ReplicatedState {
             return Some(Millis(0));
         }
         let keys = self.control().keys.next_due();
-        let due = [keys, self.sessions.next_due(), self.streams.next_due()];
+        let orphans = lock(&self.orphans).next_due();
+        let due = [keys, orphans, self.sessions.next_due(), self.streams.next_due()];
         due.into_iter().flatten().chain(self.control().delayed.next()).min()
     }
 

@@ -11,6 +11,7 @@ mod explain;
 mod flagged;
 mod health;
 mod mosquitto_import;
+mod orphans;
 pub(crate) mod plan;
 mod rule;
 mod sink;
@@ -22,7 +23,7 @@ mod warnings;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_admin_api::{IntegrationKind, IntegrationStatus};
+use broker_admin_api::{IntegrationKind, IntegrationStatus, Orphan};
 use broker_core::feed::{FeedError, Publication, PublishOutcome};
 use broker_core::types::NodeId;
 use broker_policy::Policy;
@@ -52,6 +53,7 @@ pub(crate) struct IntegrationEnv {
     /// `None` for a stand-alone broker.
     pub(crate) cluster_name: Option<String>,
     pub(crate) data_dir: PathBuf,
+    pub(crate) orphan_retention_seconds: u32,
     pub(crate) readings: ParseCache,
     pub(crate) schemas: crate::schemas::ActiveSchemas,
     /// Lists the records of all declared kinds.
@@ -79,6 +81,7 @@ struct Entry {
 pub struct Integrations {
     pub(crate) site: Arc<IntegrationEnv>,
     entries: watch::Sender<Arc<[Entry]>>,
+    logged_orphans: watch::Sender<Vec<Orphan>>,
     changes: mpsc::Sender<FileChange>,
 }
 
@@ -86,7 +89,8 @@ impl Integrations {
     /// Nothing runs until the supervisor does.
     pub(crate) fn new(site: IntegrationEnv) -> (Self, Supervisor) {
         let (changes, receiver) = mpsc::channel(1);
-        let this = Self { site: Arc::new(site), entries: watch::Sender::default(), changes };
+        let (entries, logged_orphans) = Default::default();
+        let this = Self { site: Arc::new(site), entries, logged_orphans, changes };
         (this.clone(), Supervisor::new(this, receiver))
     }
 
@@ -106,9 +110,14 @@ impl Integrations {
         evaluating.await.map_err(|_| FeedError::Unavailable)?.await
     }
 
-    /// Waits until there is an integration.
+    /// Waits until there is an integration or an orphan.
     pub(crate) async fn any(&self) {
-        let _ = self.entries.subscribe().wait_for(|entries| !entries.is_empty()).await;
+        let (mut entries, mut orphans) =
+            (self.entries.subscribe(), self.logged_orphans.subscribe());
+        tokio::select! {
+            _ = entries.wait_for(|entries| !entries.is_empty()) => {}
+            _ = orphans.wait_for(|orphans| !orphans.is_empty()) => {}
+        }
     }
 
     /// Lets the threads finish their batches, for a few seconds. End the supervisor first.

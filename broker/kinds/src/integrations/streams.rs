@@ -25,7 +25,7 @@ impl Integrations {
         plan: &Plan,
     ) -> Result<Vec<StreamSpec>, String> {
         let streams = self.streams();
-        let before = streams.store().specs();
+        let before = self.site.meta.state().declared_streams();
         streams.declare(serial, plan.streams(&before)).await.map_err(in_words)?;
         for gone in before.iter().filter(|it| streams.store().bounds(&it.name).is_none()) {
             tracing::warn!(
@@ -33,7 +33,7 @@ impl Integrations {
                 "deleted a stream because its definition was removed"
             );
         }
-        Ok(streams.store().specs())
+        Ok(self.site.meta.state().declared_streams())
     }
 
     /// The status of each stream, ordered by name.
@@ -65,7 +65,7 @@ impl Integrations {
         })
     }
 
-    /// The groups of a stream, ordered by name.
+    /// The groups of a stream, except orphans, ordered by name.
     pub fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
         let state = self.site.meta.state();
         let time_of = |offset| state.streams().id_near(stream, offset).map(seconds);
@@ -79,7 +79,7 @@ impl Integrations {
             given_up: group.given_up,
             missed: group.missed,
         });
-        groups.collect()
+        groups.filter(|group| !state.is_orphaned_group(stream, &group.name)).collect()
     }
 
     /// How far a feed is behind its stream; `None` if it has none.

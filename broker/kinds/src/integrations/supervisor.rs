@@ -46,6 +46,8 @@ pub(crate) struct Supervisor {
     plan: Plan,
     deferred: Deferred,
     is_declared: bool,
+    /// Each process sets the retention of orphans once, so the last broker of a rollout decides.
+    is_retention_set: bool,
     units: BTreeMap<Key, Unit>,
     /// Stopping threads. Their replacements wait, because a feed has one member per broker.
     ending: BTreeMap<Key, Thread>,
@@ -62,6 +64,7 @@ impl Supervisor {
             plan: Plan::default(),
             deferred: Deferred::default(),
             is_declared: true,
+            is_retention_set: false,
             units: BTreeMap::new(),
             ending: BTreeMap::new(),
             warnings: Warnings::default(),
@@ -82,7 +85,7 @@ impl Supervisor {
             let change = tokio::select! {
                 change = self.changes.recv() => change,
                 Ok(()) = policies.changed(), if gate.is_some() => None,
-                _ = tick.tick(), if !self.records.is_empty() || !self.is_declared => {
+                _ = tick.tick(), if self.needs_ticks() => {
                     if let Some(file) = self.deferred.due(|name| connected(&self.units, name)) {
                         let policy = Arc::clone(&policies.borrow().policy);
                         self.replan(policy, file).await;
@@ -102,6 +105,12 @@ impl Supervisor {
             }
             self.settle().await;
         }
+    }
+
+    fn needs_ticks(&self) -> bool {
+        !self.records.is_empty()
+            || !self.is_declared
+            || !self.shared.logged_orphans.borrow().is_empty()
     }
 
     /// Computes a new plan, and stops the threads that no longer match it.
@@ -144,6 +153,7 @@ impl Supervisor {
 
     /// Declares the streams and the feeds, and starts the threads that are missing.
     async fn settle(&mut self) {
+        self.is_retention_set = self.is_retention_set || self.shared.set_orphan_retention().await;
         // Always redeclare, because an older declaration may have been committed late.
         let streams = self.shared.declare_streams(self.serial, &self.plan).await;
         let feeds = self.declare().await;
@@ -168,6 +178,7 @@ impl Supervisor {
                 unit.health.fail(reason);
             }
         }
+        self.shared.log_orphans();
         self.warnings.log(&self.shared);
     }
 

@@ -32,6 +32,7 @@ mod login;
 mod message_route;
 mod metrics_history;
 mod node_id;
+mod orphans;
 mod overview;
 mod payload;
 mod personal_data;
@@ -105,6 +106,7 @@ pub use message_route::{
 };
 pub use metrics_history::{HistoryRequest, HistorySeries, MetricsHistory};
 pub use node_id::{NodeId, NodeIdError};
+pub use orphans::{Orphan, OrphanList};
 pub use overview::{
     BrokerLoad, DiagnosisReport, Health, OperatorFinding, Overview, OverviewTotals, Problem,
     ProblemSeverity, ProblemSubject, ReceivedDiagnosis, TrafficRates,

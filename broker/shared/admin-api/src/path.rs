@@ -212,3 +212,7 @@ pub const STREAMS_SERIES: &str = "/v1/streams/series";
 pub const STREAM_GROUPS_REWIND: &str = "/v1/streams/groups/rewind";
 /// `POST` [`crate::StreamGroupRequest`]: [`crate::EntryDeleted`]. On any broker.
 pub const STREAM_GROUPS_DELETE: &str = "/v1/streams/groups/delete";
+/// `GET`: [`crate::OrphanList`].
+pub const ORPHANS: &str = "/v1/orphans";
+/// `POST` [`crate::NameRequest`]: [`crate::EntryDeleted`].
+pub const ORPHANS_PURGE: &str = "/v1/orphans/purge";

@@ -208,9 +208,22 @@ pub struct Limits {
     /// The memory budget in bytes. At 70 % the busiest publishers are paused; at 85 % new clients
     /// are rejected. 0 (default): 75 % of the machine's memory, or of the cgroup limit if lower.
     pub memory_bytes_max: u64,
+    /// How long a stream, consumer group or integration queue is kept after its definition is
+    /// removed; default: 86,400 (24 hours). With 0 it is deleted immediately.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orphan_retention_seconds: Option<u32>,
 }
 
 impl Limits {
+    /// The default of `orphan_retention_seconds`. A change requires a new feature level.
+    pub const ORPHAN_RETENTION_SECONDS: u32 = 24 * 3_600;
+
+    /// The configured or default retention period of orphans, in seconds.
+    #[must_use]
+    pub fn orphan_retention(&self) -> u32 {
+        self.orphan_retention_seconds.unwrap_or(Self::ORPHAN_RETENTION_SECONDS)
+    }
+
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         let min = if self.memory_bytes_max == 0 { 0 } else { MEMORY_BYTES_MIN };
         range("limits.memory_bytes_max", self.memory_bytes_max, min, u64::MAX)

@@ -73,6 +73,14 @@ fn a_stream_is_read_fills_a_later_rule_and_has_its_groups_moved() -> Result<()> 
         std::fs::write(&file, manifests(true))?;
         filled.prints("was one").await?;
         filled.prints("was three").await?;
+        std::fs::write(&file, "")?;
+        ctl.soon_says("orphans list", 0, &["stream/kept", "rule/kept"]).await?;
+        std::fs::write(&file, manifests(false))?;
+        ctl.soon_says("stream read kept", 0, &["a one", "a three"]).await?;
+        ctl.says("orphans purge rule/kept", 0, &["purged"])?;
+        ctl.soon_says("audit", 0, &["purged the orphan rule/kept"]).await?;
+        ctl.soon_says("orphans list", 0, &["no orphans"]).await?;
+        ctl.says("orphans purge stream/kept", 2, &["not orphaned"])?;
         std::fs::remove_file(&file)?;
         ctl.soon_says("stream list", 0, &["no stream"]).await.map(drop)
     })

@@ -9,7 +9,7 @@ use crate::reference::ClusterRef;
 use crate::schema;
 
 crate::crds::cluster_resource! {
-    /// A stream's topics and retention. Deleting the object deletes its messages.
+    /// A stream's topics and retention. By default, its messages outlive the object by 24 hours.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttStream",

@@ -142,6 +142,20 @@ mod tests {
     use crate::cluster::configuration::{Placement, render};
     use crate::cluster::fixture::validated;
 
+    #[test]
+    fn the_orphan_retention_reaches_only_brokers_that_know_it() {
+        for (level, expected) in [(8, None), (9, Some(60))] {
+            let mut cluster = validated(
+                "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max: 8},
+                  limits: {orphan_retention_seconds: 60}}}",
+            );
+            let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
+            assert_eq!(cluster.hold_back(&history).is_some(), expected.is_none());
+            let config = crate::cluster::configuration::effective(&cluster).unwrap();
+            assert_eq!(config.limits.orphan_retention_seconds, expected);
+        }
+    }
+
     /// Why a cluster with this `brokerConfig` is refused.
     fn refused(overlay: &str) -> String {
         let mut cluster = validated("{version: 0.1.0}");

@@ -14,6 +14,9 @@ const HTTP_LEVEL: u32 = 8;
 /// The feature level required for listener TLS settings and `certificates.identity`.
 const DEVICE_TLS_LEVEL: u32 = 9;
 
+/// The feature level required for `limits.orphan_retention_seconds`.
+const ORPHANS_LEVEL: u32 = 9;
+
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
@@ -47,7 +50,23 @@ impl ValidatedCluster {
         let level_4 = self.hold_back_level_4(history);
         let device_tls = self.hold_back_device_tls(history);
         let http = self.hold_back_http(history);
-        level_4.or(enrolment).or(certificates).or(checks).or(console).or(http).or(device_tls)
+        let orphans = self.hold_back_orphan_retention(history);
+        level_4
+            .or(enrolment)
+            .or(certificates)
+            .or(checks)
+            .or(console)
+            .or(http)
+            .or(device_tls)
+            .or(orphans)
+    }
+
+    fn hold_back_orphan_retention(&mut self, history: &History) -> Option<Problem> {
+        const KEY: &str = "orphan_retention_seconds";
+        self.broker_config.get("limits")?.get(KEY)?;
+        let problem = self.too_old(history, ORPHANS_LEVEL, &[KEY])?;
+        self.broker_config.get_mut("limits")?.as_object_mut()?.remove(KEY);
+        Some(problem)
     }
 
     /// Defers the whole identity provider: without `identity` it would accept more certificates,

@@ -82,6 +82,13 @@ fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u6
 }
 
 impl Engine {
+    /// `None` if the stream is orphaned, unless the session already has this subscription.
+    fn streams_for(&self, slot: SessionSlot, name: &str, text: &str) -> Option<&StreamStore> {
+        let store = self.durable.store()?;
+        let is_subscribed = || self.readers.of(slot).any(|reader| reader.tag.text() == text);
+        (!store.is_orphaned_stream(name) || is_subscribed()).then(|| store.streams())
+    }
+
     /// `inner` is the topic filter within `text`, after the hooks have run.
     pub(super) fn plan_reader(
         &mut self,
@@ -112,7 +119,7 @@ impl Engine {
             self.deliveries().tell_denied(slot, Action::Subscribe, text);
             return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));
         }
-        let streams = self.durable.store().map(|store| store.streams());
+        let streams = self.streams_for(slot, name, text);
         let Some((streams, stats)) = streams.and_then(|it| Some((it, it.stats(name)?))) else {
             let why = format!("there is no stream {name:?}: declare it, or correct the name");
             return Err((ReasonCode::ImplementationSpecificError, why));

@@ -256,6 +256,11 @@ impl ReplicatedState {
         of_stream.groups.iter().map(|(name, group)| group.status(name, bounds)).collect()
     }
 
+    pub(in crate::state) fn group_lag(&self, stream: &str, name: &str) -> Option<u64> {
+        let group = self.consumers.lock().groups.streams.get(stream)?.groups.get(name)?.clone();
+        Some(group.status(name, self.streams().bounds(stream)?).lag)
+    }
+
     /// A member's new work since lease `after`; `None` if its group no longer exists.
     pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<MemberWork> {
         let bounds = self.streams().bounds(&of.stream)?;

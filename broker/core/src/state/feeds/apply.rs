@@ -13,7 +13,12 @@ impl Applier<'_> {
         operation: FeedOperation<'_>,
     ) -> OperationOutcome {
         match operation {
-            FeedOperation::Declare { serial, feeds } => self.declare(serial, feeds),
+            FeedOperation::Declare { serial, feeds } => self.declare_feeds(serial, feeds),
+            FeedOperation::Fill { feed, .. } | FeedOperation::Join { feed }
+                if self.store.is_orphan(feed) =>
+            {
+                OperationOutcome::NoFeed
+            }
             FeedOperation::Fill { feed, fill } => self.fill_feed(feed, *fill),
             FeedOperation::Join { feed } => self.join(feed),
             FeedOperation::Leave { feed, attachment } => self.with_feed(feed, |feed, woken| {
@@ -75,11 +80,12 @@ impl Applier<'_> {
         }
     }
 
-    fn declare(&mut self, serial: u64, mut specs: Vec<FeedSpec>) -> OperationOutcome {
+    pub(in crate::state) fn replace_feeds(
+        &mut self,
+        serial: u64,
+        mut specs: Vec<FeedSpec>,
+    ) -> OperationOutcome {
         let mut state = self.store.feeds().state();
-        if serial < state.serial {
-            return OperationOutcome::Done;
-        }
         state.serial = serial;
         if state.site == 0 {
             state.site = self.origin.node.0;
@@ -90,7 +96,8 @@ impl Applier<'_> {
         let is_declared = |feed: &Feed| {
             specs.binary_search_by(|spec| spec.name.cmp(&feed.head.spec.name)).is_ok()
         };
-        state.feeds.retain(is_declared);
+        let removed = Vec::from_iter(state.feeds.extract_if(.., |feed| !is_declared(feed)));
+        self.control.garbage.push(Box::new(removed));
         for (position, spec) in specs.into_iter().enumerate() {
             if state.position(&spec.name).is_none() {
                 state.feeds.insert(position, Feed::default());
@@ -133,7 +140,7 @@ impl Applier<'_> {
         OperationOutcome::Attached { attachment, session_present: true }
     }
 
-    fn with_feed(
+    pub(in crate::state) fn with_feed(
         &mut self,
         name: &str,
         change: impl FnOnce(&mut Feed, &mut Vec<Waker>),
@@ -146,7 +153,7 @@ impl Applier<'_> {
 
     fn put(&mut self, name: &str, message: MessageForm<'_>, stamp: Stamp) -> OperationOutcome {
         let position = self.store.feeds().state().position(name);
-        match position {
+        match position.filter(|_| !self.store.is_orphan(name)) {
             None => OperationOutcome::NoFeed,
             Some(_) if message.topic().is_none() => OperationOutcome::Malformed,
             Some(position) if self.enqueue(&[position], message, stamp) => OperationOutcome::Done,

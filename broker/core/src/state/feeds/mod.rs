@@ -147,7 +147,7 @@ impl FeedStore {
         self.state().site
     }
 
-    /// The declared feeds, sorted by name.
+    /// All feeds, including orphans, sorted by name.
     #[must_use]
     pub fn specs(&self) -> Vec<FeedSpec> {
         self.state().feeds.iter().map(|feed| feed.head.spec.clone()).collect()

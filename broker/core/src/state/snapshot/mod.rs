@@ -7,7 +7,7 @@
 //! length][message]`. Length-prefixed parts are postcard. Level 5 appends the feeds (`feeds.rs`),
 //! and level 7 `[u32 length][broadcasts][u32 length][cleanups]` and the wills (`wills/table.rs`).
 //! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
-//! length][idempotency keys]` before the wills.
+//! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans]`.
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
@@ -27,6 +27,7 @@ use super::bookkeeping::Bookkeeping;
 use super::consumer_groups::ConsumerState;
 use super::delayed::Delayed;
 use super::feeds::FeedsState;
+use super::orphans::Orphans;
 use super::sessions::broadcast::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
 use super::sessions::index::{Index, Place};
@@ -34,7 +35,7 @@ use super::sessions::shard::Shard;
 use super::sessions::table::Records;
 use super::streams::StreamsState;
 use super::wills::Wills;
-use super::{Garbage, ReplicatedState, SessionTotals};
+use super::{Garbage, ReplicatedState, SessionTotals, lock};
 
 pub use import_export::PlainSession;
 use session_format::ControlForm;
@@ -50,6 +51,7 @@ pub struct ReplicatedSnapshot {
     sweeps: Cleanups,
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
+    pub(crate) orphans: Orphans,
     reading: ConsumerState,
     wills: Wills,
 }
@@ -60,6 +62,7 @@ pub(crate) struct PreparedSnapshot {
     control: Bookkeeping,
     shards: Vec<Shard>,
     index: Index,
+    orphans: Orphans,
     feeds: FeedsState,
     streams: StreamsState,
     reading: ConsumerState,
@@ -84,8 +87,10 @@ impl ReplicatedState {
         let records =
             Records(Arc::new(std::array::from_fn(|at| self.sessions.shard_at(at).table.clone())));
         let feeds = self.feeds().state().clone();
+        let orphans = lock(&self.orphans).clone();
         ReplicatedSnapshot {
             control: form,
+            orphans,
             records,
             delayed,
             keys: control.keys.clone(),
@@ -122,8 +127,8 @@ impl ReplicatedState {
                 group.last = Some(last);
             }
         }
-        let ReplicatedSnapshot { feeds, streams, reading, wills, .. } = snapshot;
-        PreparedSnapshot { control, shards, index, feeds, streams, reading, wills }
+        let ReplicatedSnapshot { orphans, feeds, streams, reading, wills, .. } = snapshot;
+        PreparedSnapshot { control, shards, index, orphans, feeds, streams, reading, wills }
     }
 
     /// Replaces the state and returns the old one. Concurrent route lookups see the old routes.
@@ -142,6 +147,7 @@ impl ReplicatedState {
         self.sessions.index_changed();
         drop(current);
         control.evaluate.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
+        *lock(&self.orphans) = prepared.orphans;
         let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
         let streams = self.streams().replace(prepared.streams, self.feeds());
         let feeds = self.feeds().replace(prepared.feeds);

@@ -67,6 +67,9 @@ impl ReplicatedSnapshot {
             super::feeds::read_places(&mut snapshot.feeds, reader)?;
             snapshot.reading = ConsumerState::read(reader)?;
         }
+        if Feature::Orphans.is_in(feature_level) {
+            snapshot.orphans = reader.take_part()?;
+        }
         Some(snapshot)
     }
 }

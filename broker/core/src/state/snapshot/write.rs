@@ -81,6 +81,9 @@ impl ReplicatedSnapshot {
             super::feeds::write_places(&self.feeds, sink)?;
             self.reading.write(sink)?;
         }
+        if Feature::Orphans.is_in(feature_level) {
+            sink.put_part(&self.orphans)?;
+        }
         Ok(())
     }
 

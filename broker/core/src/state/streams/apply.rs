@@ -35,9 +35,13 @@ impl Applier<'_> {
         }
     }
 
-    fn declare_streams(&mut self, serial: u64, specs: Vec<StreamSpec>) -> OperationOutcome {
+    pub(in crate::state) fn replace_streams(
+        &mut self,
+        serial: u64,
+        specs: Vec<StreamSpec>,
+    ) -> OperationOutcome {
         let earlier = self.store.streams().declare(serial, specs, self.store.feeds());
-        self.control.garbage.extend(earlier);
+        self.control.garbage.push(earlier);
         self.store.consumers.lock().groups.declare(self.store.streams(), self.now);
         OperationOutcome::Done
     }

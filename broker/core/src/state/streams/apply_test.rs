@@ -212,11 +212,12 @@ fn a_refused_message_is_kept_for_nobody_and_the_stream_drops_none_for_room() {
 }
 
 #[test]
-fn a_late_declaration_deletes_nothing_and_a_name_that_returns_is_a_new_stream() {
+fn a_late_declaration_deletes_nothing_and_a_purged_name_that_returns_is_a_new_stream() {
     let mut machine = filled(spec(64_000), 0..50);
     declare(&mut machine, 0, Vec::new());
     let before = stats(&machine).bounds;
     declare(&mut machine, 2, Vec::new());
+    machine.one(Operation::Orphan(OrphanOperation::Purge("stream/s")));
     assert!(matches!(machine.store.streams().read("s", 0, machine.now), Read::Gone));
     assert_eq!(machine.store.feeds().version(), 0);
     machine.restore();

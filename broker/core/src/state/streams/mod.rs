@@ -126,7 +126,7 @@ impl StreamStore {
         !self.has_streams.load(Ordering::Acquire)
     }
 
-    /// The declared streams, sorted by name.
+    /// All streams, including orphans, sorted by name.
     #[must_use]
     pub fn specs(&self) -> Vec<StreamSpec> {
         self.inner().state.streams.iter().map(|stream| stream.head.spec.clone()).collect()

@@ -18,14 +18,19 @@ use crate::types::{Millis, NodeId};
 const TRIMMED_MAX: usize = 1_024;
 
 impl StreamStore {
+    /// The serial of the latest declaration.
+    pub(crate) fn serial(&self) -> u64 {
+        self.inner().state.serial
+    }
+
     /// Replaces the set of streams, and returns the earlier state.
     pub(crate) fn declare(
         &self,
         serial: u64,
         mut specs: Vec<StreamSpec>,
         feeds: &FeedStore,
-    ) -> Option<Garbage> {
-        let earlier = Some(self.snapshot()).filter(|earlier| earlier.serial <= serial)?;
+    ) -> Garbage {
+        let earlier = self.snapshot();
         specs.sort_by(|a, b| a.name.cmp(&b.name));
         specs.dedup_by(|a, b| a.name == b.name);
         let mut incarnations = earlier.incarnations;
@@ -42,7 +47,7 @@ impl StreamStore {
             }
         });
         let streams = declared.collect();
-        Some(self.replace(StreamsState { serial, incarnations, streams, repairs: None }, feeds))
+        self.replace(StreamsState { serial, incarnations, streams, repairs: None }, feeds)
     }
 
     /// Replaces the state and returns the old one. The filters reach routes through `feeds`.

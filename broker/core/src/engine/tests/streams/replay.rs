@@ -243,13 +243,36 @@ fn a_reader_that_retention_overtakes_is_told_and_an_idle_one_is_not() {
 }
 
 #[test]
-fn readers_of_a_deleted_stream_are_disconnected_once_though_its_name_returns() {
+fn readers_of_an_orphaned_stream_keep_their_positions_but_not_a_removed_permission() {
+    for (filter, is_allowed) in
+        [FIRST, "$share/g/$stream/s/@first/#"].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let mut rig = broker();
+        rig.append("t/a", 0..2);
+        let reader = rig.reader(returning("r"), filter, AtLeastOnce);
+        assert_eq!(rig.consume(reader), [0, 1]);
+        rig.lose(reader);
+        rig.append("t/a", 2..3);
+        rig.declare_streams(Vec::new());
+        rig.reload_state();
+        rig.grant_replay(&[(AclType::PublishClientReceive, "#", is_allowed)]);
+        let reader = rig.come(returning("r"));
+        assert_eq!(rig.consume(reader), Vec::from_iter(is_allowed.then_some(2)));
+        rig.declare_streams(vec![spec()]);
+        rig.append("t/a", 3..4);
+        assert_eq!(rig.consume(reader), Vec::from_iter(is_allowed.then_some(3)));
+    }
+}
+
+#[test]
+fn readers_of_a_purged_stream_are_disconnected_once_though_its_name_returns() {
     for filter in [FIRST, "$share/g/$stream/s/#"] {
         let mut rig = broker();
         let here = rig.reader(connect("here"), filter, AtLeastOnce);
         let away = rig.reader(returning("away"), filter, AtLeastOnce);
         rig.lose(away);
         rig.declare_streams(Vec::new());
+        rig.commit(&Operation::Orphan(crate::state::OrphanOperation::Purge("stream/s")));
         rig.declare_streams(vec![spec()]);
         for reader in [here, rig.come(returning("away"))] {
             assert_eq!(rig.received(reader).last().unwrap(), "DISCONNECT 0x83");

@@ -1,0 +1,50 @@
+//! Routes that list and purge data whose definition was removed.
+
+use axum::Json;
+use broker_admin_api::AdminRole::{Administrator, Viewer};
+use broker_admin_api::{
+    EntryDeleted, NameRequest, Orphan, OrphanList, Problem, ProblemSeverity, ProblemSubject,
+    Reason, path,
+};
+use broker_core::state::{Operation, OrphanOperation};
+use broker_records::audit::cut;
+use jiff::Timestamp;
+
+use super::AdminContext;
+use super::api_error::ApiError;
+use super::messages::{audit, commit};
+use super::route::{Answer, Call, Route, get, post};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(Viewer, path::ORPHANS, list, "Lists data whose definition was removed."),
+        post(Administrator, path::ORPHANS_PURGE, purge, "Deletes an orphan."),
+    ]
+}
+
+async fn list(context: AdminContext) -> Json<OrphanList> {
+    Json(OrphanList { orphans: context.kinds.integrations.orphans() })
+}
+
+async fn purge(Call(context, actor, body): Call<NameRequest>) -> Answer<EntryDeleted> {
+    let orphans = context.kinds.integrations.orphans();
+    let Some(Orphan { name, messages, .. }) = orphans.iter().find(|it| it.name == body.name) else {
+        let name = cut(&body.name);
+        let message = format!("{name:?} is not orphaned: use a name from the list of orphans");
+        return Err(ApiError::new(Reason::NotFound, message));
+    };
+    audit(&actor, format!("purged the orphan {name} (messages: {messages})"));
+    let deleted = commit(&context, &Operation::Orphan(OrphanOperation::Purge(name))).await?;
+    Ok(Json(EntryDeleted { deleted }))
+}
+
+/// The overview's warning about an orphan.
+pub(super) fn problem(Orphan { name, messages, expires_at, .. }: &Orphan) -> Problem {
+    let deadline = Timestamp::from_second(*expires_at).unwrap_or(Timestamp::MAX);
+    let texts = [
+        &format!("The definition of {name} was removed"),
+        &format!("Its data is orphaned, and will be deleted at {deadline}. Messages: {messages}."),
+        "Restore the definition to keep the data, or purge the orphan with the plugin or admin API.",
+    ];
+    broker_problems::problem(ProblemSeverity::Warning, ProblemSubject::Cluster, Some(name), texts)
+}
