@@ -2,9 +2,10 @@
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, BrokerStatus, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus,
-    RaftStatus, Role, path,
+    BrokerState, Connects, Member, NodeId, PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    path,
 };
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
@@ -29,7 +30,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     let readings = || context.workers.iter().map(|worker| worker.counters.read().engine);
     let ready_message = readiness(context);
     let level = *context.meta.feature_level().borrow();
-    BrokerStatus {
+    let mut status = BrokerStatus::from(broker_admin_api::BrokerStatus {
         name: context.links.name().to_owned(),
         node_id: NodeId(context.links.node_id().0),
         cluster_id: context.identity.cluster_id.clone(),
@@ -61,7 +62,9 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         usage: Some(super::usage::read(context)),
         failing_sources: context.logins.failing(),
         integrations: context.kinds.statuses(),
-    }
+    });
+    status.health = context.meta.health_report();
+    status
 }
 
 fn connects(context: &AdminContext) -> Connects {

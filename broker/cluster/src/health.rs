@@ -2,13 +2,16 @@
 //! It only reports: callers decide whether the broker may serve.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use broker_admin_api::{BrokerHealth, Repair, RepairState};
+use broker_process::atomic_file::write_file_atomically;
 use broker_process::sync::lock;
+use tokio::sync::Notify;
 
-/// Maximum entries listed in each state. Older ones are only logged and counted.
+/// Maximum entries listed in each state. The broker's log output has all.
 const LISTED_MAX: usize = 16;
 
 /// How long a finished repair or a loss is listed.
@@ -59,6 +62,7 @@ struct Record {
     /// Repairs in progress: at most one for each file.
     open: BTreeMap<(Part, String), Repair>,
     finished: Vec<Repair>,
+    has_finished: Arc<Notify>,
     clock: (i64, bool),
 }
 
@@ -115,6 +119,27 @@ impl Health {
         (report.clock_offset_ms, report.clock_skewed) = record.clock;
         report
     }
+
+    /// Loads the finished repairs of earlier processes, and returns a task that saves new ones. The
+    /// file is only a report, so errors are ignored.
+    pub fn persist(&self, path: PathBuf) -> impl Future<Output = ()> + Send + use<> {
+        let stored = std::fs::read(&path).unwrap_or_default();
+        let mut record = lock(&self.0);
+        let earlier = serde_json::from_slice(&stored).unwrap_or_default();
+        for repair in std::mem::replace(&mut record.finished, earlier) {
+            record.finish(repair);
+        }
+        let (health, has_finished) = (self.clone(), Arc::clone(&record.has_finished));
+        async move {
+            loop {
+                has_finished.notified().await;
+                let json = serde_json::to_vec(&lock(&health.0).finished).unwrap_or_default();
+                let path = path.clone();
+                let _ =
+                    tokio::task::spawn_blocking(move || write_file_atomically(&path, &json)).await;
+            }
+        }
+    }
 }
 
 impl Record {
@@ -126,6 +151,7 @@ impl Record {
             self.finished.remove(oldest);
         }
         self.finished.push(repair);
+        self.has_finished.notify_one();
     }
 }
 
@@ -139,4 +165,31 @@ fn entry(part: Part, name: &str, state: RepairState, detail: &str) -> Repair {
 
 fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_loss_stays_listed_after_many_repairs_and_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let (health, path) = (Health::default(), directory.path().join("repairs.json"));
+        (0..100).for_each(|file| health.damaged(Part::Segment, &file.to_string(), "bad checksum"));
+        assert_eq!(health.report().repairs.len(), LISTED_MAX);
+        health.lost(Part::Segment, "7", "1 message");
+        health.repaired_all(Part::Segment);
+        tokio::spawn(health.persist(path.clone()));
+        let saved = async {
+            while !path.exists() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(std::time::Duration::from_secs(60), saved).await.unwrap();
+        let restarted = Health::default();
+        drop(restarted.persist(path));
+        let states = Vec::from_iter(restarted.report().repairs.iter().map(|it| it.state));
+        assert_eq!(states[0], RepairState::Lost);
+        assert_eq!(states[1..], [RepairState::Repaired; LISTED_MAX]);
+    }
 }

@@ -125,6 +125,16 @@
   minute: 40
   quiet: [MqttDiskFilling]
 - {name: a full disk, series: ['0 disk_low{} 1x5'], minute: 2, fires: [MqttDiskFull]}
+- name: a repair completes quickly
+  series: ['0 storage_repairs{state="repairing"} 1 0x9', '0 storage_repairs{state="repaired"} 0 1x9', '0 storage_repairs{state="lost"} 0x9', '0 clock_skewed{} 1 0x9']
+  minute: 7
+  fires: [MqttStorageRepaired]
+  quiet: [MqttStorageDamaged, MqttDataLost, MqttClockSkew]
+- name: a stalled repair, a loss and a wrong clock
+  series: ['0 storage_repairs{state="repairing"} 1x9', '0 storage_repairs{state="repaired"} 0x9', '1 storage_repairs{state="lost"} 1x9', '2 clock_skewed{} 1x9']
+  minute: 7
+  fires: [MqttStorageDamaged, MqttDataLost, MqttClockSkew]
+  quiet: [MqttStorageRepaired]
 
 - name: a queue overflows once
   series: ['0,1 messages_dropped_total{reason="queue_full"} 0 0 1x30']

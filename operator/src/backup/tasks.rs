@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_admin_api::{BrokerStatus, Restored, Role};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{Restored, Role};
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

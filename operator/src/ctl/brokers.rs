@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use broker_admin_api::{BrokerState, BrokerStatus, RaftStatus, Reason};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, RaftStatus, Reason};
 use futures::future::{BoxFuture, join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt as _};

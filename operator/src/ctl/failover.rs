@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use broker_admin_api::{BrokerStatus, LoginMethods, path};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{LoginMethods, path};
 use broker_certificates::{CertificateFields, pem};
 use bytes::Bytes;
 use futures::future::join_all;

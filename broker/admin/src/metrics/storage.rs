@@ -1,6 +1,9 @@
-//! Metrics for segment files and free disk space.
+//! Metrics for segment files, repairs, the clock and free disk space.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use broker_admin_api::{BrokerHealth, RepairState};
+use broker_cluster::health::Part;
 
 use super::Metrics;
 use super::exposition::{Kind, Page, Written};
@@ -40,13 +43,7 @@ impl Metrics {
             "Failed segment file writes; the messages stay in memory.",
             read(&spill.failures),
         )?;
-        let is_low = u64::from(*meta.is_disk_low().borrow());
-        page.single(
-            Kind::Gauge,
-            "disk_low",
-            "1 while durable messages are rejected because disk space is low.",
-            is_low,
-        )?;
+        health(page, &meta.health_report())?;
         match meta.disk_free_bytes() {
             Some(free) => page.single(
                 Kind::Gauge,
@@ -57,4 +54,24 @@ impl Metrics {
             None => Ok(()),
         }
     }
+}
+
+fn health(page: &mut Page, health: &BrokerHealth) -> Written {
+    use RepairState::{Lost, Repaired, Repairing};
+    let states = [(Repairing, "repairing"), (Repaired, "repaired"), (Lost, "lost")];
+    let repairs = Part::ALL.map(Part::as_str).into_iter().flat_map(|part| {
+        states.map(|(state, label)| {
+            let listed = health.repairs.iter().filter(|it| it.part == part && it.state == state);
+            ([part, label], listed.count() as u64)
+        })
+    });
+    let help = "Repairs in progress, and the repairs and losses of the last 24 hours.";
+    page.labelled(Kind::Gauge, "storage_repairs", help, ["part", "state"], repairs)?;
+    let help = "This broker's clock minus the cluster time.";
+    let offset = std::iter::once(([], health.clock_offset_ms as f64 / 1e3));
+    page.real(Kind::Gauge, "clock_offset_seconds", help, [], offset)?;
+    let help = "1 while this broker's clock offset exceeds the tolerance.";
+    page.single(Kind::Gauge, "clock_skewed", help, health.clock_skewed.into())?;
+    let help = "1 while this broker's disk is nearly full.";
+    page.single(Kind::Gauge, "disk_low", help, health.disk_pressure.into())
 }

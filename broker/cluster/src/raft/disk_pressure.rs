@@ -50,3 +50,14 @@ async fn hand_over<E: Environment>(meta: &RaftGroup<E>) {
         Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
     }
 }
+
+impl<E: Environment> RaftGroup<E> {
+    /// This node's repairs, clock offset and disk pressure.
+    #[must_use]
+    pub fn health_report(&self) -> broker_admin_api::BrokerHealth {
+        let mut report = self.health.report();
+        report.disk_pressure = *self.is_disk_low().borrow();
+        report.rejects_data = self.state().is_disk_low();
+        report
+    }
+}

@@ -5,13 +5,15 @@ use std::io;
 use super::{DataDirectory, DiskPath};
 
 /// Entries that a broker may create before joining a cluster. None is replicated state.
-const LOCAL_ENTRIES: [&str; 9] = [
+const LOCAL_ENTRIES: [&str; 11] = [
     "admin.sock",
     "claimed",
     "history",
     "identity.json",
     "identity.json.new",
     "lock",
+    "repairs.json",
+    "repairs.json.new",
     "revocation-lists",
     "starts",
     "starts.new",

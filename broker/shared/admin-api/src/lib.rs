@@ -50,6 +50,7 @@ mod topic_tree;
 mod trace;
 mod usage;
 
+pub mod latest;
 pub mod path;
 
 pub use access_check::{

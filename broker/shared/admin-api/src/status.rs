@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DrainStatus, NodeId};
 
-/// Response to `GET /v1/status`: this broker's current view.
+/// The fields of [`crate::latest::BrokerStatus`] that version 0.2.0 has.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerStatus {
     /// Name of the broker, e.g. `fleet-0`; the common name of its peer certificate.

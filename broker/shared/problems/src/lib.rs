@@ -1,14 +1,19 @@
 //! Derives cluster problems from broker statuses, for the console and the kubectl plugin. Pure.
 
+mod host;
 mod resources;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
+use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, BrokerStatus, DiagnosisReport, Health, Problem, ProblemSeverity, ProblemSubject,
+    BrokerState, DiagnosisReport, Health, Problem, ProblemSeverity, ProblemSubject,
     ReceivedDiagnosis, SilentBroker,
 };
+
+use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
+pub use host::{HostFault, HostReport};
 
 /// The maximum number of problems reported at once.
 const PROBLEMS_MAX: usize = 100;
@@ -84,10 +89,12 @@ impl HealthInputs<'_> {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
         let groups = [
+            self.hosts(Critical, &[DiskPressure, DataLost]),
             Vec::from_iter(self.quorum()),
             self.silent.iter().map(|silent| self.silence(silent)).collect(),
             self.expired_certificates(),
             self.limits(Critical),
+            self.hosts(Warning, &[Diverged, Repairing, ClockSkew]),
             self.unready(),
             self.links(),
             self.sources(),
@@ -100,13 +107,32 @@ impl HealthInputs<'_> {
             self.expiring_certificates(),
             warnings,
         ];
-        let problems: Vec<_> = groups.into_iter().flatten().take(PROBLEMS_MAX).collect();
+        let mut problems: Vec<_> = groups.into_iter().flatten().collect();
         let health = match problems.is_empty() {
             _ if !self.has_quorum || !self.may_serve() => Health::Down,
             true => Health::Well,
             false => Health::Degraded,
         };
+        // A completed repair is listed, but does not degrade the cluster.
+        problems.extend(self.hosts(Warning, &[Repaired]));
+        problems.truncate(PROBLEMS_MAX);
         (health, problems)
+    }
+
+    fn hosts(&self, severity: ProblemSeverity, faults: &[HostFault]) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for status in self.statuses() {
+            for report in HostReport::of(status).iter().filter(|it| faults.contains(&it.fault)) {
+                let title = format!("Broker {}", report.summary);
+                let detail = match report.fault {
+                    DiskPressure | ClockSkew => format!("As a result, {}.", report.detail),
+                    _ => format!("Details: {}.", report.detail),
+                };
+                let texts = [&title, &detail, report.fault.advice()];
+                problems.push(problem(severity, ProblemSubject::Broker, Some(&status.name), texts));
+            }
+        }
+        problems
     }
 
     fn statuses(&self) -> impl Iterator<Item = &BrokerStatus> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
-use broker_admin_api::{BrokerStatus, Fill, Problem, ProblemSeverity, ProblemSubject, Usage};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{Fill, Problem, ProblemSeverity, ProblemSubject, Usage};
 
 use super::{HealthInputs, cause, problem};
 
@@ -60,7 +61,12 @@ impl HealthInputs<'_> {
     /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
     pub(super) fn limits(&self, severity: ProblemSeverity) -> Vec<Problem> {
         let one = |(what, fill, effect, next_step): Limit| {
-            let percent = |of: &BrokerStatus| fill(of.usage.as_ref()?).percent();
+            let percent = |of: &BrokerStatus| {
+                let usage = of.usage?;
+                // Disk pressure is a problem of its own.
+                let disk = if of.health.disk_pressure { Fill::default() } else { usage.disk };
+                fill(&Usage { disk, ..usage }).percent()
+            };
             let full = self.statuses().filter_map(|of| Some((&of.name, percent(of)?)));
             let full: Vec<_> =
                 full.filter(|(_, percent)| *percent >= NEARLY_FULL_PERCENT).collect();

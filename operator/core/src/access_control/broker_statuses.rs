@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use broker_admin_api::{BrokerState, BrokerStatus, Role};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, Role};
 use broker_policy::Revision;
 
 /// The result of polling every broker's status.

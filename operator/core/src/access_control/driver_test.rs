@@ -4,7 +4,8 @@ use std::collections::HashSet;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use broker_admin_api::{BrokerState, BrokerStatus, Role};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, Role};
 use broker_policy::{Action, Policy, RecordKey, Revision};
 use jiff::Timestamp;
 use operator_api::{MqttAcl, MqttUser};

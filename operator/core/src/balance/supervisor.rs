@@ -1,6 +1,7 @@
 //! Decides when to rebalance a cluster, and checkpoints the progress. Pure.
 
-use broker_admin_api::{BrokerStatus, MoveRequest};
+use broker_admin_api::MoveRequest;
+use broker_admin_api::latest::BrokerStatus;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 

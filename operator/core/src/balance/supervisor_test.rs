@@ -1,6 +1,7 @@
 //! Tests of when the operator rebalances a cluster.
 
-use broker_admin_api::{BrokerStatus, MoveStatus};
+use broker_admin_api::MoveStatus;
+use broker_admin_api::latest::BrokerStatus;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{BalanceInput, Decision};
@@ -28,7 +29,10 @@ impl Brokers {
                 is_terminating: false,
                 failure: None,
             };
-            let status = broker.status.map(|status| BrokerStatus { connections, moves, ..status });
+            let status = broker.status.map(|mut status| {
+                (status.connections, status.moves) = (connections, moves);
+                status
+            });
             Observed { name: broker.name, instance: Some(instance), status }
         });
         Self { observed: observed.collect(), rollout: "{}", is_settled: true, now }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use broker_admin_api::{BrokerState, BrokerStatus, Role};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, Role};
 
 use super::failure_status::certificates_invalid;
+use super::host_conditions::{self, DISK_SPACE_AVAILABLE};
 use super::status::{SOURCES_ANSWER, StatusInput, short_revision};
 use crate::condition::{ConditionStatus, Finding};
 use crate::membership::{Step, majority};
@@ -96,18 +98,21 @@ impl<'a> ConditionBuilder<'a> {
             self.certificates_valid(),
         ];
         let upgrading = self.upgrading();
-        let mut findings = vec![self.ready(&others, &upgrading)];
+        let hosts = host_conditions::findings(&self.input.before.conditions, self.input.brokers);
+        let disks = hosts.iter().find(|finding| finding.type_ == DISK_SPACE_AVAILABLE);
+        let mut findings = vec![self.ready(disks, &others, &upgrading)];
         findings.extend(others);
         findings.push(upgrading);
         findings.push(self.paused());
         findings.extend(self.sources_answer());
         findings.extend(self.links_stable());
+        findings.extend(hosts);
         findings.extend(super::revocation_checks::finding(self.input.cluster, self.answers()));
         findings
     }
 
     /// `Ready`: every broker is serving, with no failure and no change in progress.
-    fn ready(&self, others: &[Finding], upgrading: &Finding) -> Finding {
+    fn ready(&self, disks: Option<&Finding>, others: &[Finding], upgrading: &Finding) -> Finding {
         let wanted = usize::from(self.input.cluster.replicas);
         let because = |finding: &Finding| {
             Finding::new("Ready", false, finding.reason.clone(), finding.message.clone())
@@ -115,7 +120,9 @@ impl<'a> ConditionBuilder<'a> {
         if let Some(cause) = self.cannot_start() {
             return cause;
         }
-        let mut failing = others.iter().filter(|finding| finding.verdict != true.into());
+        // Full disks come first, because they can cause the other failures.
+        let mut failing =
+            disks.into_iter().chain(others).filter(|finding| finding.verdict != true.into());
         // An unreachable broker is reported as not serving, unless it is being removed.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
             return because(failing);

@@ -15,6 +15,7 @@ mod console;
 mod enrolment;
 pub mod failure_status;
 mod feature_gates;
+pub mod host_conditions;
 #[cfg(test)]
 mod http_test;
 pub mod names;

@@ -1,8 +1,9 @@
 //! Tests of a cluster's status.
 
+use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, BrokerStatus, CertificateStatus, Member, NodeId, PolicyCounts, PolicyStatus,
-    RaftStatus, Role, ServedCertificate,
+    BrokerState, CertificateStatus, Member, NodeId, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    ServedCertificate,
 };
 use jiff::Timestamp;
 use operator_api::{Condition, MqttClusterStatus};
@@ -36,7 +37,7 @@ fn broker(ordinal: u64) -> Observed {
             is_terminating: false,
             failure: None,
         }),
-        status: Ok(BrokerStatus {
+        status: Ok(BrokerStatus::from(broker_admin_api::BrokerStatus {
             name: format!("fleet-{ordinal}"),
             node_id: NodeId(ordinal + 1),
             cluster_id: "01KABCDEF".into(),
@@ -84,7 +85,7 @@ fn broker(ordinal: u64) -> Observed {
             failing_sources: Default::default(),
             unstable_links: Vec::new(),
             integrations: Vec::new(),
-        }),
+        })),
     }
 }
 
@@ -356,4 +357,82 @@ fn a_link_that_keeps_closing_is_named_until_it_holds() {
     let unstable = condition(&before, "LinksStable");
     assert!(unstable.status == "False" && unstable.message.ends_with("from fleet-1 to fleet-2"));
     assert_eq!(condition(&Case { before, ..well() }.status(), "LinksStable").status, "True");
+}
+
+impl Case {
+    /// Publishes the status after `fleet-2` reports this health. Returns the Events.
+    fn report_health(&mut self, health: &str) -> Vec<String> {
+        self.brokers[2] = broker(2);
+        self.brokers[2].status.as_mut().unwrap().health = serde_yaml::from_str(health).unwrap();
+        let after = self.status();
+        let before = std::mem::replace(&mut self.before, after);
+        let events = self.before.conditions.iter().flat_map(|it| {
+            let entries = super::host_conditions::new_entries(&before.conditions, it).into_iter();
+            entries.map(move |entry| format!("{} {} {}: {entry}", it.type_, it.status, it.reason))
+        });
+        events.collect()
+    }
+}
+
+#[test]
+fn each_host_fault_names_its_broker_in_a_condition_an_event_the_plugin_and_the_console() {
+    use crate::diagnosis::{BrokerEvidence, Evidence, diagnose};
+    for (health, state, summary) in [
+        ("disk_pressure: true", "DiskSpaceAvailable False DiskPressure", "has a nearly full disk"),
+        (
+            "{clock_skewed: true, clock_offset_ms: -7199990}",
+            "ClocksInSync False ClockSkew",
+            "has a clock that is 2 h behind",
+        ),
+        ("repairs: [{part: log, state: repairing}]", "DataIntact False Repairing", "is repairing"),
+        ("repairs: [{part: state, state: repairing}]", "DataIntact False Diverged", "has diverged"),
+        ("repairs: [{part: log, state: lost}]", "DataIntact False DataLost", "lost data"),
+        ("repairs: [{part: log, state: repaired}]", "DataIntact True Repaired", "repaired its log"),
+    ] {
+        let (mut case, summary) = (well(), format!("fleet-2 {summary}"));
+        let events = case.report_health(health);
+        assert!(events.concat().starts_with(&format!("{state}: {summary}")), "{events:?}");
+        let ready = condition(&case.before, "Ready");
+        assert_eq!(ready.status == "False", state.ends_with("DiskPressure"), "{ready:?}");
+
+        let answer = case.brokers[2].status.clone();
+        let console = broker_problems::HealthInputs {
+            statuses: answer.iter().collect(),
+            silent: &[],
+            has_quorum: true,
+            is_losing: false,
+            diagnosis: None,
+            is_alone: false,
+            now: now().as_second(),
+        };
+        let (overall, problems) = console.evaluate(Default::default());
+        assert!(problems[0].title.contains(&summary), "{problems:?}");
+        assert_eq!(overall == broker_admin_api::Health::Well, state.contains("True"));
+
+        let mut object = super::fixture::cluster("{version: 0.1.0}");
+        object.status = Some(case.before.clone());
+        let mut evidence = Evidence::new(object, String::new(), now());
+        evidence.brokers.push(BrokerEvidence {
+            name: "fleet-2".into(),
+            answer: Some(answer),
+            pod: None,
+        });
+        let mut symptoms = diagnose(&evidence).symptoms;
+        symptoms.retain(|symptom| symptom.message.contains(&summary));
+        assert_eq!((symptoms.len(), symptoms[0].is_problem()), (1, state.contains("False")));
+
+        assert!(case.report_health("{}").is_empty());
+        assert_eq!(condition(&case.before, state.split(' ').next().unwrap()).status, "True");
+    }
+}
+
+#[test]
+fn each_repair_causes_one_event_even_across_a_restart() {
+    let repair = |at| format!("{{part: log, state: repaired, detail: 'a; b', at: {at}}}");
+    let mut case = well();
+    assert_eq!(case.report_health(&format!("repairs: [{}]", repair(1))).len(), 1);
+    case.brokers[2].status = Err("connection refused".into());
+    case.before = case.status();
+    let all = format!("repairs: [{}]", [1, 2, 3].map(repair).join(", "));
+    assert_eq!([case.report_health(&all).len(), case.report_health(&all).len()], [2, 0]);
 }

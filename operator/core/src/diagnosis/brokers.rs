@@ -1,11 +1,12 @@
 //! Diagnoses one broker: volume, pod, process, peer links and certificates. Pure.
 
-use broker_admin_api::BrokerStatus;
-use broker_problems::BrokerProblem;
+use broker_admin_api::latest::BrokerStatus;
+use broker_problems::{BrokerProblem, HostFault, HostReport};
 use jiff::{SignedDuration, Timestamp};
 
 use super::objects::certificate;
 use super::{Area, BrokerEvidence, Evidence, PodEvidence, Symptom};
+use crate::cluster::host_conditions::entry;
 
 /// A crash is mentioned for this long.
 const CRASH_REMEMBERED: SignedDuration = SignedDuration::from_hours(1);
@@ -105,6 +106,11 @@ fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus
     };
     let problems = BrokerProblem::of(status, &responding);
     let mut symptoms = Vec::from_iter(problems.into_iter().filter_map(symptom));
+    symptoms.extend(HostReport::of(status).iter().map(|report| {
+        let message = format!("{:?}: {}", report.fault, entry(report));
+        let symptom = Symptom::problem(Area::Host, &object, message, report.fault.advice());
+        if report.fault == HostFault::Repaired { symptom.into_warning() } else { symptom }
+    }));
     let served = [&status.certificates.server, &status.certificates.peer];
     let end = served.into_iter().flatten().map(|served| served.not_after).min();
     let end = end.and_then(|end| Timestamp::from_second(end).ok());

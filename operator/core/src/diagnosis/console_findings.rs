@@ -55,9 +55,10 @@ impl Findings {
     /// The report, with causes before effects. The same findings give the same report.
     #[must_use]
     pub fn report(mut self) -> DiagnosisReport {
-        // Brokers report their own readiness, and the operator is about to process the latest edit.
+        // Brokers report their own health, and the operator is about to process the latest edit.
         self.symptoms.retain(|one| {
-            !matches!(one.area, Area::Quorum | Area::Readiness) && one.advice != CHECK_OPERATOR
+            !matches!(one.area, Area::Quorum | Area::Readiness | Area::Host)
+                && one.advice != CHECK_OPERATOR
         });
         self.symptoms
             .sort_by(|a, b| (a.severity, a.area, &a.object).cmp(&(b.severity, b.area, &b.object)));

@@ -67,6 +67,10 @@ fn each_condition_has_its_weight() {
         (("MembersAligned", "False", "LearnerCatchingUp"), Health::Degraded, Area::Membership),
         (("CertificatesValid", "False", "Expired"), Health::Degraded, Area::Certificate),
         (("Ready", "False", "InvalidPodTemplate"), Health::Degraded, Area::Spec),
+        (("DiskSpaceAvailable", "False", "DiskPressure"), Health::Degraded, Area::Host),
+        (("ClocksInSync", "False", "ClockSkew"), Health::Degraded, Area::Host),
+        (("DataIntact", "False", "DataLost"), Health::Degraded, Area::Host),
+        (("DataIntact", "True", "Repaired"), Health::Healthy, Area::Host),
         (("QueuesFit", "False", "TooSmall"), Health::Healthy, Area::Capacity),
         (("Paused", "True", "PausedBySpec"), Health::Healthy, Area::Rollout),
     ] {

@@ -48,6 +48,8 @@ pub enum Area {
     Spec,
     /// A broker's volume.
     Volume,
+    /// A broker's free disk space, stored data or clock.
+    Host,
     /// A broker's pod.
     Pod,
     /// A certificate.
@@ -127,6 +129,9 @@ pub struct Diagnosis {
 #[must_use]
 pub fn diagnose(evidence: &Evidence) -> Diagnosis {
     let mut symptoms = conditions::symptoms(evidence);
+    if !evidence.brokers.is_empty() && evidence.brokers.iter().all(|one| one.status().is_some()) {
+        symptoms.retain(|symptom| symptom.area != Area::Host);
+    }
     symptoms.extend(evidence.brokers.iter().flat_map(|one| brokers::symptoms(evidence, one)));
     // A broken user or backup does not keep the cluster from serving.
     let dependents = evidence.dependents.iter().flat_map(|one| one.symptoms(evidence.now));

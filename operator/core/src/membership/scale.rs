@@ -1,6 +1,7 @@
 //! The replica count during scaling. Pure.
 
-use broker_admin_api::{BrokerStatus, Role};
+use broker_admin_api::Role;
+use broker_admin_api::latest::BrokerStatus;
 
 use crate::cluster::ValidatedCluster;
 

@@ -1,8 +1,9 @@
 //! A simulated Raft cluster for tests, with disks, membership and elections.
 
+use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{
-    BrokerState, BrokerStatus, CertificateStatus, DrainRequest, DrainStatus, Member, NodeId,
-    PeerLink, PolicyCounts, PolicyStatus, RaftStatus, Role,
+    BrokerState, CertificateStatus, DrainRequest, DrainStatus, Member, NodeId, PeerLink,
+    PolicyCounts, PolicyStatus, RaftStatus, Role,
 };
 use jiff::SignedDuration;
 
@@ -248,7 +249,7 @@ impl SimulatedCluster {
                 member.matched_index = known.map(|b| b.matched).filter(|matched| *matched > 0);
             }
         }
-        BrokerStatus {
+        BrokerStatus::from(broker_admin_api::BrokerStatus {
             name: broker.name.clone(),
             node_id: broker.node_id,
             cluster_id: CLUSTER_ID.to_owned(),
@@ -289,7 +290,7 @@ impl SimulatedCluster {
             failing_sources: Default::default(),
             unstable_links: Vec::new(),
             integrations: Vec::new(),
-        }
+        })
     }
 
     fn raft(&self, broker: &SimulatedBroker, role: Role, members: Vec<Member>) -> RaftStatus {

@@ -1,6 +1,7 @@
 //! The input and output types of the membership planner. Pure.
 
-use broker_admin_api::{BrokerStatus, NodeId};
+use broker_admin_api::NodeId;
+use broker_admin_api::latest::BrokerStatus;
 use jiff::SignedDuration;
 
 /// The desired membership.

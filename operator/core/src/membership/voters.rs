@@ -1,6 +1,7 @@
 //! Chooses the members and voters while the cluster has a leader. Pure.
 
-use broker_admin_api::{BrokerStatus, Member, PromoteRequest};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{Member, PromoteRequest};
 use jiff::SignedDuration;
 
 use super::planner::{View, majority, ordinal, wait};

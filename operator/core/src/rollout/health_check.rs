@@ -100,7 +100,7 @@ impl<'a> Roll<'a> {
             let counters = |(old, _): (&Observed, _)| Some((old.name.clone(), old.connects()?));
             history.baseline = self.outdated().filter_map(counters).collect();
         }
-        let troubled = self.replaced().filter_map(|broker| {
+        let troubled = self.replaced().filter(|it| !it.has_disk_pressure()).filter_map(|broker| {
             if self.turns_clients_away(broker, &history.baseline) {
                 let what = "rejects clients that the old brokers accept".to_owned();
                 return Some((broker, HaltReason::ClientsRefused, what));

@@ -1,6 +1,7 @@
 //! The input types of the rollout planner. Pure data.
 
-use broker_admin_api::{BrokerState, BrokerStatus, Role};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, Role};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::cluster::ValidatedCluster;
@@ -155,6 +156,11 @@ impl Observed {
     pub(crate) fn is_ready_for_platform(&self) -> bool {
         let readiness = self.instance.as_ref().map(|instance| instance.readiness);
         matches!(readiness, Some(Readiness::Ready(_)))
+    }
+
+    /// Whether its disk is nearly full. It may then be unready with any release.
+    pub(super) fn has_disk_pressure(&self) -> bool {
+        self.status.as_ref().is_ok_and(|status| status.health.disk_pressure)
     }
 
     pub(super) fn is_leader(&self) -> bool {

@@ -312,7 +312,10 @@ impl<'a> Roll<'a> {
     }
 
     fn is_stuck(&self, broker: &Observed) -> bool {
-        if broker.outdated(self.wanted).is_some() || broker.is_draining() {
+        if broker.outdated(self.wanted).is_some()
+            || broker.is_draining()
+            || broker.has_disk_pressure()
+        {
             return false;
         }
         broker.instance.as_ref().is_some_and(|instance| match instance.readiness {
@@ -366,7 +369,7 @@ impl<'a> Roll<'a> {
         outdated
     }
 
-    /// The next leader: a settled voter, preferably updated and with the most recent log.
+    /// The next leader: a settled voter, preferably with free disk space, updated and with the most recent log.
     pub(super) fn heir(&self, leader: &Observed) -> Option<NodeId> {
         let members = &leader.status.as_ref().ok()?.raft.members;
         self.observed
@@ -375,9 +378,10 @@ impl<'a> Roll<'a> {
             .filter_map(|broker| {
                 let id = broker.status.as_ref().ok()?.node_id;
                 let member = members.iter().find(|m| m.voter && m.node_id == id)?;
-                Some((broker.outdated(self.wanted).is_none(), member.matched_index, id))
+                let is_updated = broker.outdated(self.wanted).is_none();
+                Some((!broker.has_disk_pressure(), is_updated, member.matched_index, id))
             })
             .max()
-            .map(|(_, _, id)| id)
+            .map(|(.., id)| id)
     }
 }

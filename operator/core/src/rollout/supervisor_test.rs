@@ -267,3 +267,15 @@ fn the_plan_warns_of_a_rising_feature_level_unless_that_is_held() {
     it.step();
     assert_eq!((it.status.plan.len(), &*warning(&it)), (2, ""), "the way back raises nothing");
 }
+
+#[test]
+fn disk_pressure_neither_causes_a_rollback_nor_blocks_a_rollout() {
+    let mut it = Supervised::begun(3, NEXT);
+    it.has_disk_pressure = true;
+    it.roll.becomes_ready(2);
+    let matched = std::mem::replace(&mut it.roll.cluster.brokers[2].matched, 3);
+    assert_eq!([it.after(309), it.after(3_600)], ["BrokerNotSettled"; 2]);
+    says(&it.reverted(), "NotReverted");
+    it.roll.cluster.brokers[2].matched = matched;
+    assert_eq!(it.after(10), "restart b-1");
+}

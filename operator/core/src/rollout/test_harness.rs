@@ -20,6 +20,7 @@ pub(super) struct Supervised {
     pub(super) other: History,
     pub(super) connects: [Connects; 3],
     pub(super) certificate: Option<ServedCertificate>,
+    pub(super) has_disk_pressure: bool,
 }
 
 impl Supervised {
@@ -34,6 +35,7 @@ impl Supervised {
             other: History::default(),
             connects: Default::default(),
             certificate: None,
+            has_disk_pressure: false,
         };
         it.roll.cluster.feature_level = 1;
         for broker in &mut it.roll.brokers {
@@ -112,6 +114,7 @@ impl Supervised {
             let Ok(status) = &mut broker.status else { continue };
             status.version.clone_from(&self.roll.brokers[at].version);
             status.feature_level = if status.version == "0.1.0" { 1 } else { 2 };
+            status.health.disk_pressure = self.has_disk_pressure;
             status.connects = Some(self.connects[at]);
             status.certificates.server.clone_from(&self.certificate);
         }

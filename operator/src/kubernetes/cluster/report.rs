@@ -7,6 +7,7 @@ use operator_api::latest::MqttCluster;
 use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
 use operator_core::cluster::failure_status;
+use operator_core::cluster::host_conditions::new_entries;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
 use operator_core::condition::{Finding, is_stalled, keep_transition_times, set_conditions, stall};
@@ -151,7 +152,12 @@ pub(super) async fn write_passing(
     write_status(scope, cluster, after).await?;
     for condition in &after.conditions {
         let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
+        let faults = new_entries(&before.conditions, condition);
+        for fault in &faults {
+            events::host_fault(scope, cluster, &condition.reason, fault).await;
+        }
         let is_news = match was {
+            _ if !faults.is_empty() => false,
             // It repeats `Ready`.
             _ if condition.type_ == operator_core::condition::STALLED => false,
             // Each of its certificates has an Event of its own.

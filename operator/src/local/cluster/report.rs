@@ -8,6 +8,7 @@ use operator_api::cluster::Endpoint;
 use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::failure_status::refuse_spec;
+use operator_core::cluster::host_conditions::new_entries;
 use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
 use operator_core::condition::{is_true, keep_transition_times, stall};
 use operator_core::membership::Step;
@@ -88,7 +89,7 @@ impl ClusterTask {
             now,
         });
         self.tell_queues(queue_warning(&status.conditions));
-        self.tell_sources(&before, &status);
+        self.tell_warnings(&before, &status);
         found.rollout.report(&mut status, now);
         let generation = self.desired.cluster.metadata.generation;
         if !self.problems.is_empty() {
@@ -160,7 +161,10 @@ impl ClusterTask {
         self.told.queue_warning = warning.map(str::to_owned);
     }
 
-    fn tell_sources(&self, before: &MqttClusterStatus, after: &MqttClusterStatus) {
+    fn tell_warnings(&self, before: &MqttClusterStatus, after: &MqttClusterStatus) {
+        for fault in after.conditions.iter().flat_map(|it| new_entries(&before.conditions, it)) {
+            self.say(&format!("warning: {fault}"));
+        }
         let types = [SOURCES_ANSWER, status::REVOCATION_CURRENT];
         let found = after.conditions.iter().filter(|condition| types.contains(&&*condition.type_));
         for new in found.filter(|c| c.status == "False" && !before.conditions.contains(c)) {

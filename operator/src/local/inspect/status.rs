@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use operator_api::Condition;
+use operator_core::cluster::host_conditions;
 
 use super::super::manifest::{Identity, Kind, ManifestObject, Objects};
 use super::super::state::StateDir;
@@ -68,6 +69,9 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
         missing.extend(found.iter().filter_map(|(id, stored)| not_ready(id, &stored.object)));
         objects.extend(found);
         if !missing.is_empty() {
+            let unready = missing.concat();
+            missing
+                .extend(host_faults(&objects).filter(|it| !unready.contains(it)).map(Into::into));
             return Err(missing);
         }
     }
@@ -75,10 +79,20 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
         missing.push(format!("{} contains no objects", session.manifests));
     }
     if missing.is_empty() {
-        Ok(format!("all {} are Ready{}", counted(&objects), budgets(&objects)))
+        let warnings = String::from_iter(host_faults(&objects).flat_map(|it| ["\nwarning: ", it]));
+        Ok(format!("all {} are Ready{warnings}{}", counted(&objects), budgets(&objects)))
     } else {
         Err(missing)
     }
+}
+
+/// The brokers' full disks, repairs, losses and skewed clocks.
+fn host_faults(objects: &Objects) -> impl Iterator<Item = &str> {
+    let statuses = objects.values().filter_map(|stored| match &stored.object {
+        ManifestObject::Cluster(cluster) => cluster.status.as_ref(),
+        _ => None,
+    });
+    statuses.flat_map(|status| &status.conditions).flat_map(host_conditions::entries)
 }
 
 /// One line per cluster, stating how long its certificates last without the operator.

@@ -92,6 +92,7 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     }
     alerts.extend(certificates(subject.leaf_lifetime));
     alerts.extend(disk(subject.volume_bytes));
+    alerts.extend(hosts());
     alerts.extend(messages());
     alerts.push(sources());
     alerts.extend(revocation_checks());
@@ -247,6 +248,42 @@ fn disk(volume_bytes: u64) -> [Alert; 2] {
             expression: "max by (pod) (mqtt_broker_disk_low{$brokers}) == 1".into(),
             pending_seconds: MINUTE,
             summary: "The disk is nearly full, so durable and retained messages are refused.",
+        },
+    ]
+}
+
+fn hosts() -> [Alert; 4] {
+    let repairs = |state: &str| {
+        format!(r#"max by (pod) (mqtt_broker_storage_repairs{{$brokers,state="{state}"}}) > 0"#)
+    };
+    [
+        Alert {
+            name: "MqttStorageRepaired",
+            severity: WARNING,
+            expression: repairs("repaired"),
+            pending_seconds: MINUTE,
+            summary: "A broker repaired damaged data in the last 24 hours. Its disk may be failing.",
+        },
+        Alert {
+            name: "MqttStorageDamaged",
+            severity: WARNING,
+            expression: repairs("repairing"),
+            pending_seconds: 5 * MINUTE,
+            summary: "A broker has damaged or diverged data, and the repair has not completed.",
+        },
+        Alert {
+            name: "MqttDataLost",
+            severity: CRITICAL,
+            expression: repairs("lost"),
+            pending_seconds: MINUTE,
+            summary: "A broker lost stored data in the last 24 hours.",
+        },
+        Alert {
+            name: "MqttClockSkew",
+            severity: WARNING,
+            expression: "max by (pod) (mqtt_broker_clock_skewed{$brokers}) == 1".into(),
+            pending_seconds: 5 * MINUTE,
+            summary: "A broker's clock differs from the cluster time.",
         },
     ]
 }

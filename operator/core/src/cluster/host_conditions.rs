@@ -1,0 +1,87 @@
+//! The conditions and Events for the brokers' disks, stored data and clocks. Pure.
+//!
+//! A condition is absent until its first fault. Its message lists one entry per fault, so comparing
+//! two messages yields the Events.
+
+use broker_problems::{HostFault, HostReport};
+use jiff::Timestamp;
+use operator_api::Condition;
+
+use crate::condition::Finding;
+use crate::rollout::Observed;
+
+/// False while a broker's disk is nearly full. `Ready` then has the same reason.
+pub const DISK_SPACE_AVAILABLE: &str = "DiskSpaceAvailable";
+/// False during a repair, and after a loss.
+pub const DATA_INTACT: &str = "DataIntact";
+/// False while a broker's clock differs from the cluster time.
+pub const CLOCKS_IN_SYNC: &str = "ClocksInSync";
+
+/// Each condition, and its reason without a fault.
+const HEALTHY: [(&str, &str); 3] = [
+    (DISK_SPACE_AVAILABLE, "NoDiskPressure"),
+    (DATA_INTACT, "NoDamage"),
+    (CLOCKS_IN_SYNC, "NoClockSkew"),
+];
+
+const SEPARATOR: &str = "; ";
+
+const fn type_of(fault: HostFault) -> &'static str {
+    match fault {
+        HostFault::DiskPressure => DISK_SPACE_AVAILABLE,
+        HostFault::ClockSkew => CLOCKS_IN_SYNC,
+        HostFault::DataLost | HostFault::Diverged | HostFault::Repairing | HostFault::Repaired => {
+            DATA_INTACT
+        }
+    }
+}
+
+/// Describes one fault.
+pub(crate) fn entry(report: &HostReport) -> String {
+    let at = report.at.and_then(|at| Timestamp::from_second(at).ok());
+    let at = at.map(|at| format!(" ({at})")).unwrap_or_default();
+    format!("{}{at}: {}", report.summary, report.detail).replace(SEPARATOR, ", ")
+}
+
+/// The faults that a condition lists; none for conditions of other types.
+pub fn entries(condition: &Condition) -> impl Iterator<Item = &str> {
+    let is_own = HEALTHY.iter().any(|(type_, _)| *type_ == condition.type_);
+    condition.message.split(SEPARATOR).filter(move |entry| is_own && !entry.is_empty())
+}
+
+/// The faults that a condition lists for the first time. Each is reported as an Event.
+#[must_use]
+pub fn new_entries<'a>(before: &[Condition], condition: &'a Condition) -> Vec<&'a str> {
+    entries(condition).filter(|entry| !is_listed(before, entry)).collect()
+}
+
+fn is_listed(conditions: &[Condition], entry: &str) -> bool {
+    conditions.iter().flat_map(entries).any(|listed| listed == entry)
+}
+
+pub(super) fn findings(before: &[Condition], brokers: &[Observed]) -> Vec<Finding> {
+    let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
+    let mut reports: Vec<_> = statuses.flat_map(HostReport::of).collect();
+    reports.sort_by_key(|report| report.fault);
+    let is_unreachable = |entry: &str| {
+        brokers.iter().any(|it| it.status.is_err() && entry.split(' ').next() == Some(&*it.name))
+    };
+    let finding = |(type_, healthy): (&'static str, &str)| {
+        let was = before.iter().find(|condition| condition.type_ == type_);
+        let mut own = reports.iter().filter(|report| type_of(report.fault) == type_);
+        let listed: Vec<_> = own.clone().map(entry).collect();
+        // A restart neither clears a broker's faults nor repeats their Events.
+        if let Some(was) = was
+            && entries(was).any(is_unreachable)
+            && listed.iter().all(|entry| is_listed(before, entry))
+        {
+            return Some(Finding::new(type_, was.status == "True", &was.reason, &was.message));
+        }
+        let Some(HostReport { fault, .. }) = own.next() else {
+            return was.map(|_| Finding::new(type_, true, healthy, ""));
+        };
+        let is_met = *fault == HostFault::Repaired;
+        Some(Finding::new(type_, is_met, format!("{fault:?}"), listed.join(SEPARATOR)))
+    };
+    HEALTHY.into_iter().filter_map(finding).collect()
+}
