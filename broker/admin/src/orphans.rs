@@ -15,6 +15,9 @@ use super::api_error::ApiError;
 use super::messages::{audit, commit};
 use super::route::{Answer, Call, Route, get, post};
 
+/// Maximum orphans in a status.
+const RECENT_MAX: usize = 100;
+
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Viewer, path::ORPHANS, list, "Lists data whose definition was removed."),
@@ -36,6 +39,14 @@ async fn purge(Call(context, actor, body): Call<NameRequest>) -> Answer<EntryDel
     audit(&actor, format!("purged the orphan {name} (messages: {messages})"));
     let deleted = commit(&context, &Operation::Orphan(OrphanOperation::Purge(name))).await?;
     Ok(Json(EntryDeleted { deleted }))
+}
+
+/// The orphans for a status, newest first.
+pub(super) fn recent(context: &AdminContext) -> Vec<Orphan> {
+    let mut orphans = context.kinds.integrations.orphans();
+    orphans.sort_by_key(|orphan| std::cmp::Reverse(orphan.orphaned_at));
+    orphans.truncate(RECENT_MAX);
+    orphans
 }
 
 /// The overview's warning about an orphan.

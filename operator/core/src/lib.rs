@@ -21,6 +21,7 @@ pub mod expiry;
 pub mod kinds;
 pub mod membership;
 pub mod monitoring;
+pub mod orphans;
 pub mod policy;
 pub mod rollout;
 pub mod schedule;

@@ -83,6 +83,14 @@ pub(super) async fn host_fault(scope: &Scope, cluster: &MqttCluster, reason: &st
     publish(scope, &cluster.object_ref(&()), event).await;
 }
 
+/// Publishes the Event for data whose definition was removed.
+pub(super) async fn orphaned(scope: &Scope, cluster: &ValidatedCluster, note: &str) {
+    let event = event(EventType::Warning, None, "DataOrphaned", note);
+    // Each orphan has its own Event.
+    let action = format!("Orphan {:.8}", super::apply::digest(&note.into()));
+    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+}
+
 /// Publishes one Event for a batch of replaced credentials, which starts with `user`.
 pub(super) async fn credentials_replaced(
     scope: &Scope,

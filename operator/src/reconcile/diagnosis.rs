@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use operator_api::MqttClusterStatus;
 use operator_core::condition::is_true;
 use operator_core::diagnosis::Findings;
+use operator_core::orphans::ReportedOrphans;
 
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 
@@ -28,6 +29,7 @@ pub(crate) struct Diagnosed {
     /// The brokers that received it, and when the first one did.
     told: Vec<String>,
     told_at: Timestamp,
+    pub(crate) orphans: ReportedOrphans,
 }
 
 impl Diagnosed {
@@ -48,7 +50,7 @@ impl Diagnosed {
     ) {
         let (blames_cluster, report) = (!findings.is_cluster_ready(), findings.report());
         if report != self.report || now.duration_since(self.told_at).abs() >= REPEAT_EVERY {
-            *self = Self { report, told_at: now, ..Self::default() };
+            (self.report, self.told, self.told_at) = (report, Vec::new(), now);
         }
         (self.looked_at, self.blames_cluster) = (now, blames_cluster);
         self.told.retain(|name| answering.iter().any(|broker| broker.name == *name));

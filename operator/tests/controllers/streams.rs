@@ -1,4 +1,4 @@
-//! MqttStreams, and rules that read them. A removed record is a lost stream.
+//! MqttStreams, and rules that read them.
 
 use broker_admin_api::{StreamGroupStatus, StreamStatus};
 use serde_json::json;
@@ -43,7 +43,7 @@ async fn started(level: u32) -> (World, Running) {
 }
 
 #[tokio::test]
-async fn a_stream_outlives_a_broken_edit_and_a_restart_but_not_its_deletion() {
+async fn a_stream_outlives_a_broken_edit_and_a_restart_and_orphans_get_events() {
     let (world, running) = started(8).await;
     let expected = json!({"name": "plant", "topics": ["line/#"], "when_full": "refuse",
         "retention": {"age_seconds": 604_800, "bytes": 1 << 30},
@@ -56,8 +56,16 @@ async fn a_stream_outlives_a_broken_edit_and_a_restart_but_not_its_deletion() {
     let running = world.start();
     push(&world, "after/restart").await;
     assert_eq!(record(&world, PLANT), expected);
+    let orphans = [PLANT, FILL].map(|name| {
+        json!({"name": name, "messages": 7, "bytes": 9, "orphaned_at": 0, "expires_at": 86_400})
+    });
+    world.brokers.report_orphans(serde_json::from_value(json!(orphans)).unwrap());
     world.delete(&path(PLANT));
     world.until("the stream is gone", |world| record(world, PLANT).is_null()).await;
+    for name in [PLANT, FILL] {
+        let event = format!("Warning DataOrphaned: {name} is orphaned (messages: 7)");
+        world.until("an Event has the count", |world| world.has_event(&event)).await;
+    }
     running.stop().await;
 }
 

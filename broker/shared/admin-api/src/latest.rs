@@ -75,6 +75,9 @@ pub struct BrokerStatus {
     /// Repairs, disk pressure and the clock offset. Older brokers omit it.
     #[serde(default)]
     pub health: BrokerHealth,
+    /// The cluster's 100 most recent orphans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub orphans: Vec<crate::Orphan>,
 }
 
 impl BrokerStatus {
@@ -115,6 +118,7 @@ impl From<crate::BrokerStatus> for BrokerStatus {
             failing_sources: released.failing_sources,
             integrations: released.integrations,
             health: BrokerHealth::default(),
+            orphans: Vec::new(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the console's diagnosis from the caches, without API server requests. IO.
+//! Builds the console's diagnosis from the caches, and reports orphans. IO.
 
 use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
@@ -19,6 +19,9 @@ pub(super) async fn tell(
 ) {
     let (cluster, now) = (&prepared.cluster, scope.now());
     let mut diagnosed = scope.diagnosed.lock().remove(key).unwrap_or_default();
+    for note in diagnosed.orphans.update(brokers) {
+        super::super::events::orphaned(scope, cluster, &note).await;
+    }
     if diagnosed.is_due(status, now) {
         let answering = brokers.iter().filter(|broker| broker.status.is_ok());
         let answering: Vec<_> = answering

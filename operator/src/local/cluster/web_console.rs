@@ -24,8 +24,11 @@ impl ClusterTask {
         })
     }
 
-    /// Sends manifest and object problems to the brokers.
+    /// Sends manifest and object problems to the brokers, and prints new orphans.
     pub(super) async fn diagnose(&mut self, admin: &HttpsAdmin, found: &Observation) {
+        for note in self.diagnosed.orphans.update(&found.observed) {
+            self.say(&note);
+        }
         if !self.statuses.cluster.as_ref().is_some_and(|it| self.diagnosed.is_due(it, now())) {
             return;
         }

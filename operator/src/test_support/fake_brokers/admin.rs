@@ -29,7 +29,9 @@ impl BrokerAdmin for FakeBrokers {
     fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, BrokerStatus> {
         self.answer(broker, |state| {
             let missing = || ErrorBody::new(Reason::NotFound, "no such broker");
-            state.status(&broker.name).ok_or_else(missing)
+            let mut status = state.status(&broker.name).ok_or_else(missing)?;
+            status.orphans.clone_from(&state.orphans);
+            Ok(status)
         })
     }
 

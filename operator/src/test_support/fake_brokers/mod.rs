@@ -56,6 +56,7 @@ impl FakeBrokers {
                 diagnoses: Vec::new(),
                 is_policy_refused: false,
                 spreads_clients: false,
+                orphans: Vec::new(),
                 feature_level: 1,
                 integration: IntegrationStatus {
                     state: IntegrationState::Running,
@@ -114,6 +115,11 @@ impl FakeBrokers {
     /// Edits the status reported for every integration: initially running and connected.
     pub fn report_integrations(&self, change: impl FnOnce(&mut IntegrationStatus)) {
         change(&mut self.lock().integration);
+    }
+
+    /// Sets the orphans in every status.
+    pub fn report_orphans(&self, orphans: Vec<broker_admin_api::Orphan>) {
+        self.lock().orphans = orphans;
     }
 
     /// Crashes or restarts a broker.
