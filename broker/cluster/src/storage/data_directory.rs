@@ -129,6 +129,9 @@ impl DataDirectory {
     /// # Errors
     /// `Io`.
     pub fn unlocked(root: DiskPath) -> Result<Self, DataDirectoryError> {
+        if root.free_bytes().is_ok_and(|free| free < super::ballast_bytes(&root)) {
+            super::set_ballast(&root, false);
+        }
         let this = Self { health: Default::default(), root, _lock: None };
         for path in [&this.root, &this.log_path(), &this.snapshots_path(), &this.segments_path()] {
             path.create_dir().map_err(failed(path))?;

@@ -1,23 +1,29 @@
-//! Monitors free disk space for the log and the next snapshot. IO: one system call.
+//! Monitors free disk space for the log and the next snapshot. IO.
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::DiskPath;
+use super::log_segment::zeros;
 
 /// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Log segments to reserve space for, in addition to a snapshot.
+/// Log segments to reserve space for, in addition to a snapshot. The ballast is part of them.
 const SEGMENTS_RESERVED: u64 = 2;
+
+/// Checks per log segment written, however little time has passed.
+const LOOKS_PER_SEGMENT: u64 = 16;
 
 /// Disk space state, shared between threads.
 #[derive(Debug)]
 pub(super) struct FreeSpace {
     is_low: watch::Sender<bool>,
+    /// Whether a log write is waiting for space.
+    pub(super) is_stalled: AtomicBool,
     /// Estimated size of the next snapshot.
     snapshot_bytes: AtomicU64,
     /// Free bytes at the last check.
@@ -27,7 +33,12 @@ pub(super) struct FreeSpace {
 impl Default for FreeSpace {
     fn default() -> Self {
         let (snapshot_bytes, free_bytes) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));
-        Self { is_low: watch::Sender::new(false), snapshot_bytes, free_bytes }
+        Self {
+            is_low: watch::Sender::new(false),
+            is_stalled: false.into(),
+            snapshot_bytes,
+            free_bytes,
+        }
     }
 }
 
@@ -43,6 +54,10 @@ impl FreeSpace {
     /// Reserves space for a snapshot of this size.
     pub(super) fn reserve(&self, snapshot_bytes: u64) {
         self.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.load(Ordering::Relaxed)
     }
 
     /// Free bytes at the last check; `None` before the first.
@@ -72,11 +87,20 @@ impl FreeSpace {
 pub(super) struct SpaceWatch {
     directory: DiskPath,
     looked_at: Option<Duration>,
+    /// Log bytes written since then.
+    written: u64,
 }
 
 impl SpaceWatch {
     pub(super) fn new(directory: &DiskPath) -> Self {
-        Self { directory: directory.clone(), looked_at: None }
+        Self { directory: directory.clone(), looked_at: None, written: 0 }
+    }
+
+    /// Accounts for a log write. Its messages need space again in the next snapshot or in segments.
+    pub(super) fn wrote(&mut self, space: &FreeSpace, bytes: u64) {
+        space.is_stalled.store(false, Ordering::Relaxed);
+        space.snapshot_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.written += bytes;
     }
 
     /// Marks disk space as low after a failed write, regardless of the reported free space.
@@ -84,30 +108,48 @@ impl SpaceWatch {
         if let Ok(free) = self.directory.free_bytes() {
             space.free_bytes.store(free, Ordering::Relaxed);
         }
+        space.is_stalled.store(true, Ordering::Relaxed);
         space.set_low(true);
     }
 
     /// Checks free space, unless checked recently. `ready_bytes` is the preallocated space.
     pub(super) fn look(&mut self, space: &FreeSpace, ready_bytes: u64) {
         let now = self.directory.file_system().now();
-        if self.looked_at.is_some_and(|at| now.saturating_sub(at) < LOOK_INTERVAL) {
+        let segment = self.directory.file_system().sizes().log_segment_bytes;
+        if self.written < segment / LOOKS_PER_SEGMENT
+            && self.looked_at.is_some_and(|at| now.saturating_sub(at) < LOOK_INTERVAL)
+        {
             return;
         }
-        self.looked_at = Some(now);
+        (self.looked_at, self.written) = (Some(now), 0);
         match self.directory.free_bytes() {
             Ok(free) => {
                 space.free_bytes.store(free, Ordering::Relaxed);
-                let snapshot = space.snapshot_bytes.load(Ordering::Relaxed);
-                let segment = self.directory.file_system().sizes().log_segment_bytes;
+                let (snapshot, ballast) = (space.snapshot_bytes(), ballast_bytes(&self.directory));
                 // Hysteresis: leaving the low state requires extra space.
                 let more = if space.is_low() { segment } else { 0 };
-                let needed = SEGMENTS_RESERVED * segment + snapshot + more;
+                let needed = SEGMENTS_RESERVED * segment - ballast + snapshot + more;
                 space.set_low(free.saturating_add(ready_bytes) < needed);
             }
             // Free space is unknown, so rely on write errors.
             Err(_) => space.set_low(false),
         }
     }
+}
+
+/// A file that holds space for a start or a snapshot after another process has filled the disk.
+const BALLAST: &str = "ballast";
+
+/// The size of the ballast file.
+pub(crate) fn ballast_bytes(path: &DiskPath) -> u64 {
+    path.file_system().sizes().log_segment_bytes / 2
+}
+
+/// Creates or removes a data directory's ballast file. The broker also works without it.
+pub(crate) fn set_ballast(root: &DiskPath, is_held: bool) {
+    let path = root.join(BALLAST);
+    let _ =
+        if is_held { zeros(&path, ballast_bytes(root), u64::MAX).map(drop) } else { path.remove() };
 }
 
 /// Whether an error means that the disk is full.

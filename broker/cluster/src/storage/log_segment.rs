@@ -96,7 +96,7 @@ fn spare_path(directory: &DiskPath) -> DiskPath {
 }
 
 /// A file of zeros, synced.
-fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
+pub(super) fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
     let file = path.open(OpenMode::Truncate)?;
     let zeros = vec![0u8; 128 << 10];
     let is_reserved = batch_bytes >= LARGE_BATCH_BYTES && file.allocate(bytes).is_ok();

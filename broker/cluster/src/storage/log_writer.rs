@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -68,6 +68,7 @@ struct Shared {
     room: Notify,
     stats: LogWriterStats,
     space: FreeSpace,
+    is_rotation_due: AtomicBool,
     index: Arc<Mutex<EntryIndex>>,
 }
 
@@ -102,6 +103,7 @@ impl LogWriter {
             room: Notify::new(),
             stats: LogWriterStats::default(),
             space: FreeSpace::default(),
+            is_rotation_due: AtomicBool::default(),
             index: file.index(),
         });
         let watch = SpaceWatch::new(directory);
@@ -189,6 +191,23 @@ impl LogWriter {
     /// Includes a snapshot of this size in the low-disk threshold.
     pub fn reserve(&self, snapshot_bytes: u64) {
         self.shared.space.reserve(snapshot_bytes);
+    }
+
+    /// The space reserved for the next snapshot.
+    #[must_use]
+    pub fn reserved_bytes(&self) -> u64 {
+        self.shared.space.snapshot_bytes()
+    }
+
+    /// Whether a write is waiting for disk space.
+    #[must_use]
+    pub fn is_stalled(&self) -> bool {
+        self.shared.space.is_stalled.load(Ordering::Relaxed)
+    }
+
+    /// Makes the next append, even an empty one, start a new file if the disk has space for it.
+    pub fn rotate(&self) {
+        self.shared.is_rotation_due.store(true, Ordering::Relaxed);
     }
 
     /// Free disk space at the last check, if known.
@@ -304,12 +323,18 @@ impl BatchWriter {
 
     /// Writes a batch. On a full disk, it first removes purged segments.
     fn write(&mut self, records: &[LogRecord]) -> Result<(), WriteError> {
-        let Self { shared, file, .. } = self;
+        let Self { shared, file, watch, .. } = self;
+        if shared.is_rotation_due.swap(false, Ordering::Relaxed)
+            && let Err(error @ WriteError::Failed(_)) = file.seal()
+        {
+            return Err(error);
+        }
         loop {
             let started = Instant::now();
             match file.write(records) {
                 Ok(0) => return Ok(()),
                 Ok(bytes) => {
+                    watch.wrote(&shared.space, bytes as u64);
                     shared.stats.syncs.fetch_add(1, Ordering::Relaxed);
                     shared.stats.sync.note(started.elapsed());
                     shared.stats.records.fetch_add(records.len() as u64, Ordering::Relaxed);

@@ -8,6 +8,8 @@
 //! - `identity.json`: the directory's identity (see [`crate::node_identity`]).
 //! - `damaged-<number>`: corrupt data quarantined by a stand-alone broker: the log, snapshots and
 //!   segments, or `identity.json` or `starts`.
+//! - `ballast`: space that is released when the disk is completely full.
+//! - `repairs.json`: the recent repairs and losses (see [`crate::health`]).
 //! - `starts`: the process start counter.
 //! - `log/<sequence>.log`: write-ahead log segments; `log/spare`: the preallocated next one.
 //! - `snapshots/<group>.snapshot`: one per group; `….unfinished`: being written or received.
@@ -30,8 +32,8 @@ mod unused_directory;
 
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
 pub use file_system::{DiskPath, File, FileSystem, Job, JobHandle, Next, OpenMode, Sizes};
-pub(crate) use free_space::into_io;
 pub use free_space::is_full;
+pub(crate) use free_space::{ballast_bytes, into_io, set_ballast};
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
 pub use record::{GroupId, LogRecord, RecordKind};

@@ -171,6 +171,20 @@ impl SegmentFile {
         Ok(())
     }
 
+    /// Starts a new segment early, so that the current one can be deleted once it is purged.
+    pub(super) fn seal(&mut self) -> Result<(), WriteError> {
+        if self.active.is_some() {
+            if self.spare.is_none() {
+                // Zero-filling a file that may stay nearly empty would wear out flash storage.
+                let spare = Spare::create(&self.directory, u64::MAX);
+                self.spare = Some(spare.map_err(WriteError::before_sync)?);
+            }
+            self.rotate(0)?;
+            self.retire_purged();
+        }
+        Ok(())
+    }
+
     /// Writes and syncs one batch; returns its bytes.
     pub(super) fn write(&mut self, records: &[LogRecord]) -> Result<usize, WriteError> {
         if records.is_empty() {
