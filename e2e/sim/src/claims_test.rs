@@ -30,7 +30,7 @@ fn a_discard_that_a_partition_held_up_does_not_end_the_session_that_was_begun_me
         let network = Network::new(Random::new(1, "network"), Tally::default());
         let history = History::new(Vec::new(), Tally::default());
         let random = &mut Random::new(1, "places");
-        let cluster = Cluster::new(network, history, 3, false, random);
+        let cluster = Cluster::new(network, history, 3, Default::default(), random);
         for place in 0..3 {
             start(&cluster, place).await;
         }

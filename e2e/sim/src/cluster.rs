@@ -5,9 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use broker_core::state::streams::StreamSpec;
 use broker_core::types::NodeId;
+use tokio::sync::watch;
 
 use crate::counters::Count;
+use crate::disk::Disk;
+use crate::features::Features;
 use crate::history::History;
 use crate::network::Network;
 use crate::node::{Host, Node};
@@ -34,10 +38,11 @@ pub(crate) struct Cluster {
     pub(crate) history: History,
     places: Arc<Mutex<Vec<Host>>>,
     placement: Arc<Mutex<Placement>>,
-    /// Whether sessions are in-memory instead of durable.
-    pub(crate) is_in_memory: bool,
-    /// The maximum number of sessions that the state machine processes per batch.
-    pub(crate) sessions_at_once: u64,
+    pub(crate) features: Features,
+    /// The desired definition of the archive stream.
+    pub(crate) archive: watch::Sender<Option<StreamSpec>>,
+    /// Held from a fault that destroys data until the cluster has repaired it.
+    pub(crate) damaging: Arc<tokio::sync::Mutex<()>>,
     /// Held while records are edited.
     pub(crate) editing: Arc<tokio::sync::Mutex<()>>,
     /// Set when publishers must stop sending new messages.
@@ -52,7 +57,7 @@ impl Cluster {
         network: Network,
         history: History,
         brokers: usize,
-        is_in_memory: bool,
+        features: Features,
         random: &mut Random,
     ) -> Self {
         let place = |number| Host::new(number, Random::new(random.number(), "place"));
@@ -64,8 +69,9 @@ impl Cluster {
             history,
             places: Arc::new(Mutex::new(places)),
             placement: Arc::new(Mutex::new(placement)),
-            is_in_memory,
-            sessions_at_once: broker_core::state::SESSIONS_AT_ONCE,
+            features,
+            archive: watch::Sender::default(),
+            damaging: Arc::default(),
             editing: Arc::default(),
             is_ending: Arc::default(),
             publishers: Arc::default(),
@@ -80,7 +86,7 @@ impl Cluster {
         act(&mut self.places.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The clock skew between the brokers.
+    /// The skew between the clocks that are right.
     pub(crate) fn clocks_apart(&self) -> Duration {
         self.with(|places| {
             let clocks = places.iter().map(|place| place.clock.ahead);
@@ -102,6 +108,11 @@ impl Cluster {
     /// The running node in a slot.
     pub(crate) fn node(&self, place: usize) -> Option<Arc<Node>> {
         self.with(|places| places.get(place)?.node.clone())
+    }
+
+    /// The disk in a slot.
+    pub(crate) fn disk(&self, place: usize) -> Disk {
+        self.place(place, |host| host.disk.clone())
     }
 
     /// Modifies the host in a slot.

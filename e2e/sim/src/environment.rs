@@ -1,6 +1,7 @@
-//! The simulated replacements for Tokio, TLS links, files and the system clock.
+//! The simulated replacements for Tokio, TLS links and the system clock.
 
 use std::io;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use broker_cluster::{Environment, WallClock};
@@ -8,7 +9,6 @@ use broker_core::types::Millis;
 use openraft::{AsyncRuntime, Instant};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 
-use crate::disk::{SimLog, SimSnapshots};
 use crate::network::SimLinks;
 use crate::random::Random;
 
@@ -24,9 +24,6 @@ pub(crate) struct Simulated;
 impl Environment for Simulated {
     type Runtime = SimRuntime;
     type Links = SimLinks;
-    type Log = SimLog;
-    type Snapshots = SimSnapshots;
-    type Messages = crate::segments::SimMessages;
     type Clock = SimClock;
 
     /// Derives the bytes from virtual time: they must be reproducible, not unpredictable.
@@ -44,16 +41,36 @@ impl Environment for Simulated {
     }
 }
 
-/// A node's clock, with a fixed offset.
+/// A host's system clock, and the monotonic clock that its process has derived from it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimClock {
-    /// Milliseconds ahead of the slowest possible clock.
+    /// Ordinary skew: milliseconds ahead of the slowest possible right clock.
     pub(crate) ahead: u64,
+    /// How wrong the system clock is, in milliseconds. Leaked, because a clock must be `Copy`.
+    error: &'static AtomicI64,
+    error_at_start: i64,
+}
+
+impl SimClock {
+    pub(crate) fn new(ahead: u64) -> Self {
+        Self { ahead, error: Box::leak(Box::default()), error_at_start: 0 }
+    }
+
+    /// Makes the system clock jump, and returns its previous error.
+    pub(crate) fn set_error(&self, millis: i64) -> i64 {
+        self.error.swap(millis, Ordering::Relaxed)
+    }
+
+    /// The clock of a process that starts now.
+    pub(crate) fn restarted(self) -> Self {
+        Self { error_at_start: self.error.load(Ordering::Relaxed), ..self }
+    }
 }
 
 impl WallClock for SimClock {
     fn now(&self) -> Millis {
-        Millis(EPOCH_MILLIS + self.ahead + elapsed().as_millis() as u64)
+        let right = EPOCH_MILLIS + self.ahead + elapsed().as_millis() as u64;
+        Millis(right.saturating_add_signed(self.error_at_start))
     }
 }
 

@@ -34,6 +34,12 @@ pub(crate) enum ExpectedSession {
 /// An event in the simulation history.
 #[derive(Debug, Clone)]
 pub(crate) enum Event {
+    /// The seed's choice of features or faults.
+    Chosen(String),
+    /// A process cannot start or continue.
+    Failed { name: String, error: String },
+    /// A node's state checksum, as of a log index.
+    Applied { node: NodeId, index: u64, checksum: u64 },
     /// A node started. `start` counts the starts with this disk.
     Started { node: NodeId, start: u64 },
     /// A node's process exited.
@@ -116,6 +122,9 @@ impl fmt::Display for MessageId {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Chosen(what) => f.write_str(what),
+            Self::Failed { name, error } => write!(f, "{name} fails: {error}"),
+            Self::Applied { node, index, checksum } => write!(f, "{node} at {index}: {checksum:x}"),
             Self::Started { node, start } => write!(f, "{node} starts ({start})"),
             Self::Ended { node, why } => write!(f, "{node} ends: {why}"),
             Self::Fault { what, .. } => write!(f, "fault: {what}"),

@@ -18,6 +18,8 @@ pub(crate) fn count(event: &Event, oracle: &Oracle, tally: &Tally) {
     match event {
         Event::Fault { kind, .. } => tally.count(*kind),
         Event::Started { start, .. } if *start > 1 => tally.count(Count::StartedAgain),
+        Event::Applied { .. } => tally.count(Count::StatesCompared),
+        Event::Failed { .. } => tally.count(Count::ConsensusStopped),
         Event::Leads { .. } => tally.count(Count::Elections),
         Event::Connected { session_present: true, .. } => tally.count(Count::Resumed),
         Event::Subscribed { client, .. } if is_late(client) => {

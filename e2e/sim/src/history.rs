@@ -68,6 +68,13 @@ impl History {
         });
     }
 
+    /// Records the failure of a scenario that checks itself.
+    pub(crate) fn check(&self, name: &str, result: Result<(), String>) {
+        if let Err(what) = result {
+            self.violate(format!("{name}: {what}"));
+        }
+    }
+
     /// The condition that an invariant is still waiting for.
     pub(crate) fn awaited(&self) -> Option<String> {
         self.with(|state| state.invariants.iter().find_map(|invariant| invariant.awaited()))

@@ -1,14 +1,14 @@
 //! Deterministic simulation of a broker cluster in one thread, with virtual time, a simulated
 //! network and disks, seeded faults, and clients that check the delivery guarantees.
 //!
-//! The engines, the hub (claims, interest, forwarding, readiness) and consensus on openraft
-//! (proposer, replicated state, snapshots, membership) are production code. The runtime, clock,
-//! links, disk and worker sockets are simulated. The real peer links, log file, worker loop and
-//! listeners do not run here; `broker/tests` and `e2e` cover them.
+//! The engines, the hub, consensus on openraft and storage (log, snapshots, segments, recovery) are
+//! production code. The runtime, clocks, links, file system and worker sockets are simulated. The
+//! real peer links, worker loop and listeners do not run here; `broker/tests` and `e2e` cover them.
 //!
 //! [`run`] runs one simulation. The seed determines all faults, delays and choices, so it
 //! reproduces a failure.
 
+mod archive;
 mod client;
 mod cluster;
 mod counters;
@@ -18,6 +18,7 @@ mod environment;
 mod event;
 mod event_counts;
 mod faults;
+mod features;
 mod feeds;
 mod history;
 mod invariant;
@@ -31,8 +32,8 @@ mod process_state;
 mod random;
 mod scenario;
 mod schemas;
-mod segments;
 mod simulation;
+mod standalone;
 mod streams;
 mod worker;
 

@@ -50,7 +50,8 @@ pub(crate) async fn serving(cluster: &Cluster) -> Option<String> {
 /// Waits until the cluster is quiescent. On timeout, returns the unmet condition.
 pub(crate) async fn rest(cluster: &Cluster) -> Option<String> {
     within(REST, || {
-        not_serving(cluster).or_else(|| unanswered(cluster)).or_else(|| not_arrived(cluster))
+        let missing = not_serving(cluster).or_else(|| not_repaired(cluster));
+        missing.or_else(|| unanswered(cluster)).or_else(|| not_arrived(cluster))
     })
     .await
 }
@@ -80,21 +81,30 @@ fn not_received(cluster: &Cluster, message: &MessageId) -> Option<String> {
     (!has_come).then(|| format!("{message} has not reached {RECEIVER}"))
 }
 
-fn not_serving(cluster: &Cluster) -> Option<String> {
+pub(crate) fn not_serving(cluster: &Cluster) -> Option<String> {
     let nodes = cluster.nodes();
-    if nodes.len() < cluster.size() {
-        return Some("a broker does not run".to_owned());
+    if let Some(place) = (0..cluster.size()).find(|place| cluster.node(*place).is_none()) {
+        let error = cluster.place(place, |host| host.last_error.clone());
+        return Some(format!("place {place} does not run: {error}"));
     }
     if !membership::is_settled(cluster) {
         let statuses: Vec<_> = nodes.iter().map(|node| (node.id, node.meta.status())).collect();
-        return Some(format!("the membership is not what it is to be: {statuses:#?}"));
+        return Some(format!("the membership is not what it is to be: {statuses:?}"));
     }
     let closed = nodes
         .iter()
         .find(|node| node.meta.status().phase != RaftPhase::Serving || !node.gate.is_open());
     closed.map(|node| {
         let (gate, status) = (node.gate.state(), node.meta.status());
-        format!("{} does not serve: {gate:?}, {status:#?}", node.id)
+        format!("{} does not serve: {gate:?}, {status:?}", node.id)
+    })
+}
+
+fn not_repaired(cluster: &Cluster) -> Option<String> {
+    let nodes = cluster.nodes();
+    nodes.iter().find_map(|node| node.loss()).or_else(|| {
+        let open = nodes.iter().find_map(|node| node.repair());
+        open.or(cluster.damaging.try_lock().err().map(|_| "damage is not repaired".to_owned()))
     })
 }
 

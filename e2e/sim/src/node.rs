@@ -1,17 +1,22 @@
 //! A simulated broker node: its disk, and the successive processes that run on it.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_admin_api::RepairState;
+use broker_cluster::WallClock;
 use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::raft::{
-    COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftParts, RaftRole, RaftTiming,
+    COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, identify,
 };
+use broker_cluster::storage::DataDirectory;
 use broker_cluster::threads::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_config::Config;
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
-use broker_core::state::SessionLimits;
+use broker_core::state::{SESSIONS_AT_ONCE, SessionLimits};
 use broker_core::types::NodeId;
+use broker_process::telemetry::ErrorChain;
 use tokio::sync::mpsc;
 
 use crate::cluster::Cluster;
@@ -19,13 +24,15 @@ use crate::counters::Count;
 use crate::disk::Disk;
 use crate::environment::{SimClock, Simulated, elapsed, sleep, spawn};
 use crate::event::Event;
+use crate::features::Features;
 use crate::process_state::ProcessState;
 use crate::random::Random;
 use crate::schemas::entry_of;
-use crate::segments::SimMessages;
 use crate::worker::{self, FromClient, WorkerParts};
 
 pub(crate) const WORKERS: u8 = 2;
+
+const CLUSTER_ID: &str = "simulated";
 
 /// The capacity of a worker's client input queue, in chunks.
 const CLIENT_QUEUE_MAX: usize = 4096;
@@ -50,6 +57,10 @@ pub(crate) struct Host {
     pub(crate) starts_at: Duration,
     /// Whether its first disk was lost.
     pub(crate) is_replaced: bool,
+    /// The starts with this disk.
+    starts: u64,
+    /// Why a process has last failed.
+    pub(crate) last_error: String,
 }
 
 /// A running process of a broker.
@@ -78,11 +89,13 @@ impl Host {
             name: format!("sim-{number}"),
             id: NodeId(random.number()),
             disk: Disk::new(Random::new(random.number(), "disk")),
-            clock: SimClock { ahead: random.below(5000) },
+            clock: SimClock::new(random.below(5000)),
             random,
             node: None,
             starts_at: Duration::ZERO,
             is_replaced: false,
+            starts: 0,
+            last_error: String::new(),
         }
     }
 
@@ -90,56 +103,88 @@ impl Host {
     pub(crate) fn lose_disk(&mut self) {
         self.disk = Disk::new(Random::new(self.random.number(), "disk"));
         self.id = NodeId(self.random.number());
-        self.is_replaced = true;
+        (self.is_replaced, self.starts) = (true, 0);
+    }
+}
+
+impl Node {
+    /// Whether the broker reports that it accepts durable messages.
+    pub(crate) fn is_ready(&self) -> bool {
+        !self.life.is_over() && self.gate.is_open() && !self.meta.state().is_disk_low()
+    }
+
+    /// A repair that the broker reports as in progress.
+    pub(crate) fn repair(&self) -> Option<String> {
+        self.reported(RepairState::Repairing)
+    }
+
+    /// A permanent loss that the broker reports.
+    pub(crate) fn loss(&self) -> Option<String> {
+        self.reported(RepairState::Lost)
+    }
+
+    fn reported(&self, state: RepairState) -> Option<String> {
+        let it = self.meta.health().report().repairs.into_iter().find(|it| it.state == state)?;
+        Some(format!("{} reports {state:?}: {:?} {} ({})", self.name, it.part, it.name, it.detail))
     }
 }
 
 /// Starts the broker in a slot.
 pub(crate) async fn start(cluster: &Cluster, place: usize) {
     let life = ProcessState::default();
-    let (name, id, disk, clock, mut random) = cluster.place(place, |place| {
-        let random = Random::new(place.random.number(), "process");
-        (place.name.clone(), place.id, place.disk.clone(), place.clock, random)
+    if let Err(error) = try_start(cluster, place, life.clone()).await {
+        exit(cluster, place, &life, ErrorChain(&*error).to_string());
+    }
+}
+
+/// Ends a process that has failed. Only a faulty disk excuses that.
+fn exit(cluster: &Cluster, place: usize, life: &ProcessState, error: String) {
+    if !life.is_over() {
+        let name = cluster.place(place, |host| host.name.clone());
+        if !cluster.disk(place).volume().was_faulty {
+            cluster.history.violate(format!("{name} fails on an intact disk: {error}"));
+        }
+        cluster.place(place, |host| host.last_error.clone_from(&error));
+        cluster.history.note(Event::Failed { name, error });
+    }
+    crash(cluster, place, true, "it cannot go on", Duration::from_secs(1));
+}
+
+async fn try_start(
+    cluster: &Cluster,
+    place: usize,
+    life: ProcessState,
+) -> Result<(), Box<dyn Error + Send + Sync>> {
+    let (name, disk, clock, mut random) = cluster.place(place, |host| {
+        host.clock = host.clock.restarted();
+        let random = Random::new(host.random.number(), "process");
+        (host.name.clone(), host.disk.clone(), host.clock, random)
+    });
+    let directory = DataDirectory::unlocked(disk.mount(&life))?;
+    let has_cluster = !cluster.features.standalone;
+    let id = identify(&directory, has_cluster.then_some(CLUSTER_ID), &name, clock.now())?.node_id;
+    let start = cluster.place(place, |host| {
+        (host.id, host.starts) = (id, host.starts + 1);
+        host.starts
     });
     let links = cluster.network.join(id, &name, &life);
-    let (writer, recovered, snapshots, start) = disk.open();
     cluster.history.note(Event::Started { node: id, start });
     if start == 1 && cluster.place(place, |place| place.is_replaced) {
         cluster.history.count(Count::StartedEmpty);
     }
-    let seed = random.number();
-    let messages = SimMessages::open(&snapshots, disk.random());
-    let parts = RaftParts {
-        links: links.clone(),
-        writer,
-        recovered,
-        snapshots,
-        messages,
-        clock,
-        start,
-        seed,
-    };
-    let meta = match RaftGroup::start_with(
-        meta_config(&mut random, cluster.sessions_at_once),
-        parts,
-    )
-    .await
-    {
-        Ok(meta) => meta,
-        Err(error) => return cluster.history.violate(format!("{id} does not start: {error}")),
-    };
+    let config = meta_config(&mut random, cluster.features, &directory);
+    let meta = RaftGroup::<Simulated>::start(config, links.clone(), &directory, clock).await;
+    let meta = meta.inspect_err(|_| cluster.network.leave(id, true))?;
     let (to_hub, queue) = mpsc::channel(HUB_QUEUE_MESSAGES_MAX);
     let (gate_handle, gate) = GateHandle::closed("the broker starts");
     let process = Process { node: id, life: &life, clock };
     let (handles, workers) = start_workers(cluster, process, &meta, &to_hub, &mut random);
-    let durability = if cluster.is_in_memory { "memory" } else { "quorum" };
+    let durability = if cluster.features.in_memory { "memory" } else { "quorum" };
     let configuration = format!("durability = '{durability}'\n{CONFIGURATION}");
-    let Ok(config) = Config::parse(&configuration) else {
-        return cluster.history.violate("the hub's configuration can't be read".to_owned());
-    };
+    let config = Config::parse(&configuration)?;
     let hub = Hub::start(HubParts {
         config: Arc::new(config),
-        has_cluster: true,
+        has_cluster,
         links,
         meta: meta.clone(),
         clock,
@@ -153,6 +198,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     let (evaluating, life) = (entry_of(&node, clock).evaluate_due(), node.life.clone());
     spawn(async move { life.during(evaluating).await });
     spawn(watch(cluster.clone(), place, node));
+    Ok(())
 }
 
 /// One run of a broker, from its start to its end.
@@ -187,7 +233,7 @@ fn start_workers(
             policy: Arc::clone(&policy),
             retained: meta.retained(),
             sessions: meta.state(),
-            is_in_memory: cluster.is_in_memory,
+            is_in_memory: cluster.features.in_memory,
             hub: hub.clone(),
             workers: Arc::clone(&handles),
             inbox,
@@ -197,23 +243,24 @@ fn start_workers(
     (handles, workers)
 }
 
-fn meta_config(random: &mut Random, sessions_at_once: u64) -> RaftConfig {
+fn meta_config(random: &mut Random, features: Features, directory: &DataDirectory) -> RaftConfig {
     let timing = RaftTiming {
         // Small, so that nodes that were offline need a snapshot.
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
-        sessions_at_once,
+        sessions_at_once: if features.small_batches { 3 } else { SESSIONS_AT_ONCE },
         ..RaftTiming::default()
     };
     RaftConfig {
-        cluster_id: "simulated".to_owned(),
+        cluster_id: CLUSTER_ID.to_owned(),
+        is_standalone: features.standalone,
+        health: directory.health.clone(),
         retained_limits: RetainedLimits::default(),
         session_limits: SessionLimits::default(),
-        cache_bytes_max: u64::MAX,
+        cache_bytes_max: 2_000,
         feature_level_max: FEATURE_LEVEL_MAX,
         command_bytes_max: COMMAND_BYTES_MAX,
-        is_view_followed: true,
-        health: Default::default(),
+        is_view_followed: !features.standalone,
         timing,
     }
 }
@@ -230,31 +277,37 @@ pub(crate) fn crash(
         place.starts_at = elapsed() + pause;
         place.node.take()
     });
+    // This also ends a process that is still starting.
+    cluster.disk(place).crash();
     let Some(node) = node else { return };
-    node.life.end();
-    node.disk.crash();
     cluster.network.leave(node.id, are_peers_told);
     cluster.history.note(Event::Ended { node: node.id, why });
     // The remaining tasks shut down without visible effects.
     spawn(async move { node.meta.abandon().await });
 }
 
-/// Records leadership, and stops the node if Raft has stopped.
+/// Records leadership, and ends the process when a real one would exit.
 async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
-    let mut last_term = 0;
-    while !node.life.is_over() {
-        let status = node.meta.status();
-        if status.role == RaftRole::Leader && status.term != last_term {
-            last_term = status.term;
-            cluster.history.note(Event::Leads { node: node.id, term: status.term });
+    let leadership = async {
+        let mut last_term = 0;
+        loop {
+            let status = node.meta.status();
+            if status.role == RaftRole::Leader && status.term != last_term {
+                last_term = status.term;
+                cluster.history.note(Event::Leads { node: node.id, term: status.term });
+            }
+            sleep(LOOK).await;
         }
-        if status.failure.is_some() {
-            // The disk is repaired before the restart.
-            cluster.history.count(Count::ConsensusStopped);
-            crash(&cluster, place, true, "its consensus has stopped", Duration::from_secs(1));
-            return;
-        }
-        sleep(LOOK).await;
+    };
+    let error = tokio::select! {
+        biased;
+        () = node.life.ended() => String::new(),
+        error = node.meta.failure() => error,
+        error = node.meta.messages().failure() => error,
+        never = leadership => never,
+    };
+    if cluster.node(place).is_some_and(|running| Arc::ptr_eq(&running, &node)) {
+        exit(&cluster, place, &node.life, error);
     }
 }
 

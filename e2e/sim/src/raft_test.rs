@@ -27,7 +27,8 @@ const TIME: Duration = Duration::from_secs(30);
 async fn brokers(count: usize) -> (Cluster, Vec<Arc<Node>>) {
     let network = Network::new(Random::new(1, "network"), Tally::default());
     let history = History::new(Vec::new(), Tally::default());
-    let cluster = Cluster::new(network, history, count, false, &mut Random::new(1, "places"));
+    let cluster =
+        Cluster::new(network, history, count, Default::default(), &mut Random::new(1, "places"));
     for place in 0..count {
         start(&cluster, place).await;
     }
@@ -205,7 +206,7 @@ fn a_broker_has_a_snapshot_when_what_it_covers_is_on_its_disk() {
         sleep(Duration::from_secs(1)).await;
         let last = slow.meta.status().last_log_index;
         // It still receives entries, and applies those that the others have committed.
-        slow.disk.hang();
+        slow.disk.volume().is_hung = true;
         for _ in 0..400 {
             assert!(leader.meta.propose(&command()).await.is_ok());
             let (status, own) = (leader.meta.status(), slow.meta.status());

@@ -4,8 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker_cluster::SnapshotStorage;
-use broker_cluster::storage::{GroupId, Segments, SnapshotContent};
+use broker_cluster::storage::{DataDirectory, GroupId, Segments, SnapshotContent, SnapshotStore};
 use broker_core::cluster_state::{ClusterState, Command, CommandBatch, FEATURE_LEVEL_MAX};
 use broker_core::codec::packet::Publish;
 use broker_core::message_store::{MessageLost, MessageStore};
@@ -15,9 +14,8 @@ use broker_core::state::{
 };
 use broker_core::types::{Millis, NodeId, QoS};
 
-use crate::disk::{Disk, SimSnapshots};
+use crate::disk::{Disk, Failure, Image, SIZES};
 use crate::random::Random;
-use crate::segments::SimMessages;
 
 const ENTRIES: u64 = 40;
 const SESSION: SessionRef<'_> = SessionRef { client_id: "device", attachment: 1 };
@@ -65,7 +63,7 @@ fn entry(index: u64) -> CommandBatch {
 
 /// A process whose log is [`entry`].
 struct Node {
-    access: SimSnapshots,
+    access: SnapshotStore,
     segments: Arc<Segments>,
     state: ClusterState,
     applied: u64,
@@ -73,11 +71,13 @@ struct Node {
 
 impl Node {
     fn start(disk: &Disk) -> io::Result<Self> {
-        let access = disk.access();
-        let messages = SimMessages::open(&access, disk.random());
-        let segments = Arc::clone(messages.as_ref());
-        let (mut state, mut applied) = (ClusterState::new(1, Arc::new(messages)), 0);
-        if let Some(file) = access.read(GroupId::META).unwrap() {
+        let directory =
+            DataDirectory::unlocked(disk.mount(&Default::default())).map_err(io::Error::other)?;
+        let access = SnapshotStore::new(&directory.snapshots_path());
+        let segments =
+            Arc::new(Segments::open(&directory.segments_path(), SIZES.message_segment_bytes)?);
+        let (mut state, mut applied) = (ClusterState::new(1, segments.clone()), 0);
+        if let Some(file) = access.read(GroupId::META).map_err(io::Error::other)? {
             state.install(segments.read_state(&segments.recover(file.content)?)?);
             applied = file.meta[0].into();
         }
@@ -88,12 +88,15 @@ impl Node {
     fn apply(&mut self) {
         self.applied += 1;
         self.state.apply(self.applied, &entry(self.applied)).unwrap();
+        // After a failure the messages stay in memory.
+        let _ = self.segments.spill(2_000);
     }
 
     /// Takes a snapshot while further entries are applied.
     fn snapshot(&mut self) -> io::Result<SnapshotContent> {
         let (copy, moment) = (self.state.snapshot(), self.segments.moment());
-        let file = self.access.begin(GroupId::META, &[self.applied as u8]).unwrap();
+        let file =
+            self.access.begin(GroupId::META, &[self.applied as u8]).map_err(io::Error::other)?;
         if self.applied < ENTRIES {
             self.apply();
         }
@@ -125,9 +128,10 @@ impl Node {
             }
             self.segments.sweep()?;
         }
-        let mut file = self.access.begin(GroupId::META, &[ENTRIES as u8]).unwrap();
+        let mut file =
+            self.access.begin(GroupId::META, &[ENTRIES as u8]).map_err(io::Error::other)?;
         file.write_all(&peer.range().read(0, usize::MAX)?)?;
-        let content = self.segments.complete(file.finish().unwrap())?;
+        let content = self.segments.complete(file.finish().map_err(io::Error::other)?)?;
         let state = self.segments.read_state(&content)?;
         self.segments.commit(&content)?;
         self.state.install(state);
@@ -170,8 +174,9 @@ fn finished(disk: &Disk) -> Node {
 fn crash_at_every_write(work: impl Fn(&Disk) -> io::Result<()>) -> u64 {
     let is_undisturbed = |writes: &u64| {
         let disk = disk(*writes);
-        disk.allow_writes(*writes);
+        disk.volume().failure = Some((Failure::Crash, *writes));
         let is_done = work(&disk).is_ok();
+        disk.volume().failure = None;
         for _ in 0..2 {
             disk.crash();
             finished(&disk);
@@ -206,7 +211,7 @@ fn a_join_goes_on_where_it_stopped_and_fetches_no_byte_twice() {
     let (mut node, mut came) = (Node::start(&disk).unwrap(), 0);
     assert!(node.segments.complete(peer.clone()).is_err(), "segments are missing");
     for writes in [2, 3, u64::MAX, u64::MAX] {
-        disk.allow_writes(writes);
+        disk.volume().failure = Some((Failure::Full, writes));
         assert_eq!(node.join(&peer, &mut came).is_ok(), writes == u64::MAX);
     }
     node.assert_whole();
@@ -219,9 +224,9 @@ fn a_full_disk_at_any_write_loses_nothing_and_only_a_failed_sync_is_final() {
     for writes in 0..50 {
         let disk = disk(writes);
         let mut node = Node::start(&disk).unwrap();
-        disk.allow_writes(writes);
+        disk.volume().failure = Some((Failure::Full, writes));
         node.run_to(ENTRIES).unwrap_err();
-        disk.allow_writes(u64::MAX);
+        disk.volume().failure = None;
         match node.run_to(ENTRIES) {
             Ok(()) => node.assert_whole(),
             Err(error) => {
@@ -235,10 +240,16 @@ fn a_full_disk_at_any_write_loses_nothing_and_only_a_failed_sync_is_final() {
     assert!((1..25).contains(&finals), "{finals}");
 }
 
+fn segment_files(disk: &Disk) -> Image {
+    let mut files = disk.volume().image();
+    files.retain(|path, _| path.ends_with(".segment"));
+    files
+}
+
 /// Counts the occurrences of `text` in the segments.
 fn copies(disk: &Disk, text: &str) -> usize {
     let count = |bytes: &[u8]| String::from_utf8_lossy(bytes).matches(text).count();
-    disk.files(|files| files.values().map(|file| count(&file.bytes)).sum())
+    segment_files(disk).values().map(|bytes| count(bytes)).sum()
 }
 
 #[test]

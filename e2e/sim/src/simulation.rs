@@ -12,11 +12,16 @@ use crate::cluster::Cluster;
 use crate::counters::{Count, Counts, Tally};
 use crate::digest::Digest;
 use crate::environment::{elapsed, sleep, spawn};
+use crate::event::Event;
+use crate::features::Features;
 use crate::history::History;
 use crate::network::Network;
 use crate::node::keep_running;
 use crate::random::Random;
-use crate::{faults, feeds, invariant, liveness, membership, policy, scenario, schemas, streams};
+use crate::{
+    archive, faults, feeds, invariant, liveness, membership, policy, scenario, schemas, standalone,
+    streams,
+};
 
 /// Cluster sizes, chosen by seed. Brokers beyond the three voters are learners.
 const BROKERS: [usize; 6] = [3, 3, 3, 4, 4, 5];
@@ -27,27 +32,8 @@ const HARM: Duration = Duration::from_secs(25);
 /// How long publishers continue after the faults.
 const AFTER: Duration = Duration::from_secs(2);
 
-/// The percentage of simulations with in-memory sessions.
-const IN_MEMORY_PERCENT: u64 = 25;
-
-/// The percentage of simulations that wait for a session to expire, which is slow.
-const LEAVES_PERCENT: u64 = 25;
-
-/// One in this many seeds has feeds, unless its sessions are in memory.
-const FEEDS_EVERY: u64 = 4;
-
-/// Of every sixteen seeds, these have streams, unless their sessions are in memory. They take about
-/// twice as long.
-const STREAMS_AT: [u64; 2] = [2, 3];
-
-/// One in this many seeds checks wills.
-const PRESENCE_EVERY: u64 = 3;
-
-/// One in this many seeds uses tiny batches, so that a few sessions exercise batching.
-const SLICED_EVERY: u64 = 5;
-
-/// Of every eight seeds, these have schemas.
-const SCHEMAS_AT: [u64; 3] = [5, 6, 7];
+/// The time limit for a whole run, which otherwise ends at its first violation.
+const RUN_MAX: Duration = Duration::from_secs(600);
 
 /// The result of a simulation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,44 +85,54 @@ fn note_panics() {
 async fn simulate(seed: u64, tally: Tally) -> (History, Digest) {
     let network = Network::new(Random::new(seed, "network"), tally.clone());
     let history = History::new(invariant::all(&network, &tally), tally);
-    play(seed, network.clone(), &history).await;
+    let violation = async {
+        while history.violation().is_none() && elapsed() < RUN_MAX {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = play(seed, network.clone(), &history) => {}
+        () = violation => history.violate("liveness: the run does not end".to_owned()),
+    }
     (history, network.digest())
 }
 
 async fn play(seed: u64, network: Network, history: &History) {
     let mut random = Random::new(seed, "world");
-    let brokers = BROKERS[random.place(BROKERS.len())];
-    let is_in_memory = Random::new(seed, "durability").percent(IN_MEMORY_PERCENT);
-    if is_in_memory {
+    let features = Features::of(seed);
+    history.note(Event::Chosen(format!("{features:?}")));
+    let brokers = if features.standalone { 1 } else { BROKERS[random.place(BROKERS.len())] };
+    if features.in_memory {
         history.count(Count::InMemory);
     }
-    let mut cluster = Cluster::new(network, history.clone(), brokers, is_in_memory, &mut random);
-    if seed.is_multiple_of(SLICED_EVERY) {
-        cluster.sessions_at_once = 3;
-    }
+    let cluster = Cluster::new(network, history.clone(), brokers, features, &mut random);
     let numbers = Numbers::default();
     spawn(keep_running(cluster.clone()));
     spawn(membership::keep(cluster.clone()));
-    let has_feeds = seed % FEEDS_EVERY == FEEDS_EVERY - 1 && !is_in_memory;
-    let has_streams = STREAMS_AT.contains(&(seed % 16)) && !is_in_memory;
-    if let Some(missing) = begin(&cluster, &mut random, &numbers, has_feeds, has_streams).await {
+    if let Some(missing) = begin(&cluster, &mut random, &numbers).await {
         return history.violate(format!("liveness, at the beginning: {missing}"));
     }
+    if features.standalone {
+        return history
+            .check("standalone", standalone::play(&cluster, &mut random, &numbers).await);
+    }
     let mut ledger = None;
-    if SCHEMAS_AT.contains(&(seed % 8)) {
+    if features.schemas {
         match schemas::start(&cluster, Random::new(seed, "schemas"), &numbers).await {
             Ok(started) => ledger = Some(started),
             Err(missing) => return history.violate(format!("liveness, for schemas: {missing}")),
         }
     }
-    let has_presence = seed % PRESENCE_EVERY == PRESENCE_EVERY - 1;
-    if has_presence {
+    if features.wills {
         presence::start(&cluster, Random::new(seed, "presence"), &numbers).await;
     }
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
     sleep(AFTER).await;
     cluster.end();
-    if has_presence && let Some(missing) = presence::rest(&cluster).await {
+    if features.wills
+        && let Some(missing) = presence::rest(&cluster).await
+    {
         history.violate(format!("liveness: {missing}"));
     }
     if let Some(missing) = liveness::rest(&cluster).await {
@@ -151,10 +147,12 @@ async fn play(seed: u64, network: Network, history: &History) {
     if let Some(missing) = liveness::working(&cluster, &mut random, &numbers).await {
         history.violate(format!("liveness: {missing}"));
     }
-    if has_streams && let Some(missing) = streams::rest(&cluster, seed, &numbers).await {
+    if features.streams
+        && let Some(missing) = streams::rest(&cluster, seed, &numbers).await
+    {
         history.violate(missing);
     }
-    if random.percent(LEAVES_PERCENT) {
+    if features.session_expiry {
         leave(&cluster, &mut random, &numbers).await;
     }
     for node in cluster.nodes() {
@@ -162,31 +160,49 @@ async fn play(seed: u64, network: Network, history: &History) {
             history.violate(format!("liveness: {} lets nobody read", node.id));
         }
     }
+    if features.archive {
+        history.check("archive", archive::read(&cluster, &mut random, &numbers).await);
+    }
     history.end();
+    if features.small_disks {
+        history.check("full_disks", archive::fill_disks(&cluster, &mut random, &numbers).await);
+    }
 }
 
 /// Bootstraps the cluster, applies the policy and starts the clients. On timeout, returns the unmet
 /// condition.
-async fn begin(
-    cluster: &Cluster,
-    random: &mut Random,
-    numbers: &Numbers,
-    has_feeds: bool,
-    has_streams: bool,
-) -> Option<String> {
+async fn begin(cluster: &Cluster, random: &mut Random, numbers: &Numbers) -> Option<String> {
     let missing = liveness::serving(cluster).await;
     if missing.is_some() {
         return missing;
     }
     policy::establish(cluster).await;
-    if has_feeds && let missing @ Some(_) = feeds::start(cluster).await {
+    let features = cluster.features;
+    if features.standalone {
+        return None;
+    }
+    if features.streams || features.archive {
+        policy::allow_replay(cluster).await;
+        spawn(streams::declare(cluster.clone()));
+    }
+    if features.archive
+        && let Err(missing) = archive::write(cluster, random, numbers).await
+    {
+        return Some(missing);
+    }
+    if features.feeds
+        && let missing @ Some(_) = feeds::start(cluster).await
+    {
         return missing;
     }
-    if has_streams
+    if features.streams
         && let missing @ Some(_) = streams::start(cluster, random.number(), numbers).await
     {
         return missing;
     }
+    spawn(invariant::sample_states(cluster.clone()));
+    let canary = Random::new(random.number(), "canary");
+    spawn(invariant::probe_ready_brokers(cluster.clone(), canary, numbers.clone()));
     spawn(policy::keep_changing(cluster.clone(), Random::new(random.number(), "policy")));
     scenario::start_subscribers(cluster, random, numbers);
     // All are subscribed before anything is published.

@@ -8,9 +8,9 @@ use test_kit::stream_checker::{GROUP, Role, SHORT, WHOLE};
 
 use crate::client::{Numbers, Replayer};
 use crate::cluster::Cluster;
-use crate::environment::{sleep, spawn};
+use crate::environment::sleep;
+use crate::features::LIFETIME_SECONDS;
 use crate::liveness::within;
-use crate::policy;
 
 /// The streams' topic prefixes. Sessions subscribe to the first from the start, the second later.
 pub(crate) const PREFIXES: [&str; 2] = ["t/", "late/0/"];
@@ -23,13 +23,11 @@ const WHOLE_BYTES: u64 = 64 << 10;
 /// The time limit for the streams to become active, and for the readers to catch up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Activates the streams and starts the readers. On timeout, returns the unmet condition.
+/// Waits for the streams and starts the readers. On timeout, returns the unmet condition.
 pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
-    spawn(declare(cluster.clone()));
     let without = || cluster.nodes().into_iter().find(|it| it.meta.state().streams().is_empty());
     let missing = within(PATIENCE, || Some(format!("{} has no streams", without()?.id))).await;
     if missing.is_none() {
-        policy::allow_replay(cluster).await;
         for (number, role) in Role::CAST.into_iter().enumerate() {
             Replayer::new(cluster, role, number, seed).start(None, numbers);
         }
@@ -46,7 +44,8 @@ pub(crate) async fn rest(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Opt
     within(PATIENCE, || cluster.history.awaited()).await
 }
 
-async fn declare(cluster: Cluster) {
+/// Keeps the declared streams as desired.
+pub(crate) async fn declare(cluster: Cluster) {
     let group = GroupSpec {
         name: GROUP.to_owned(),
         start: GroupStart::First,
@@ -57,16 +56,23 @@ async fn declare(cluster: Cluster) {
         name: name.to_owned(),
         filters: PREFIXES.map(|prefix| format!("{prefix}#")).into(),
         bytes_max,
-        age_millis_max: None,
+        age_millis_max: cluster
+            .features
+            .message_expiry
+            .then_some(u64::from(LIFETIME_SECONDS) * 1000),
         refuses: false,
         groups,
     };
-    let specs = vec![spec(SHORT, SHORT_BYTES, Vec::new()), spec(WHOLE, WHOLE_BYTES, vec![group])];
-    while let Some(node) = cluster.node(0) {
-        let feeds = Feeds::new(node.meta.clone(), cluster.place(0, |host| host.clock));
-        if feeds.streams().declare(1, specs.clone()).await.is_ok() {
-            return;
+    let mut live =
+        vec![spec(SHORT, SHORT_BYTES, Vec::new()), spec(WHOLE, WHOLE_BYTES, vec![group])];
+    live.retain(|_| cluster.features.streams);
+    for serial in 1.. {
+        let place = serial as usize % cluster.size();
+        if let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) {
+            let specs = live.iter().cloned().chain(cluster.archive.borrow().clone()).collect();
+            let feeds = Feeds::new(node.meta.clone(), cluster.place(place, |host| host.clock));
+            node.life.during(async { drop(feeds.streams().declare(serial, specs).await) }).await;
         }
-        sleep(Duration::from_millis(100)).await;
+        sleep(Duration::from_millis(200)).await;
     }
 }

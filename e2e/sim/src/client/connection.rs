@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_core::codec::packet::Will;
+use broker_core::codec::packet::{Publish, PublishProperties, Will};
 use broker_core::types::{NodeId, PacketId, QoS};
 use bytes::Bytes;
 use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Ack, Error, Input, Message, Options, Session, request};
+use mqtt_client::{Ack, Error, Input, Options, Session, request};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::mpsc;
@@ -18,6 +18,7 @@ use super::packet::Incoming;
 use crate::cluster::Cluster;
 use crate::environment::{now, sleep, sleep_until, spawn};
 use crate::event::{Client, Event};
+use crate::features::LIFETIME_SECONDS;
 use crate::node::Node;
 use crate::random::Random;
 use crate::worker::FromClient;
@@ -179,10 +180,20 @@ impl Connection {
     }
 
     pub(super) fn publish(&mut self, publish: &Outgoing<'_>) {
-        let Outgoing { topic, seq, qos, is_retained, dup, packet_id } = *publish;
-        let payload = seq.to_string();
-        let message = Message { topic, payload: payload.as_bytes(), qos, retain: is_retained, dup };
-        self.send(|out| request::publish(V5, packet_id, message, out));
+        self.publish_padded(publish, 0);
+    }
+
+    /// Pads the payload with zeros to `bytes`.
+    pub(super) fn publish_padded(&mut self, publish: &Outgoing<'_>, bytes: usize) {
+        let Outgoing { topic, seq, qos, is_retained: retain, dup, packet_id } = *publish;
+        let payload = format!("{seq:0bytes$}");
+        let (payload, packet_id) =
+            (payload.as_bytes(), (qos != QoS::AtMostOnce).then_some(packet_id));
+        let message_expiry_seconds =
+            self.cluster.features.message_expiry.then_some(LIFETIME_SECONDS);
+        let properties = PublishProperties { message_expiry_seconds, ..Default::default() };
+        let publish = Publish { dup, qos, retain, topic, packet_id, properties, payload };
+        self.send(|out| Ok(publish.encode(V5, out)?));
     }
 
     /// Subscribes to all topics with these prefixes.

@@ -67,7 +67,7 @@ async fn come_and_go(cluster: Cluster, number: u64, mut random: Random, numbers:
         let opening =
             Connection::open_with(&cluster, &node, &identity, will, &mut random, &numbers);
         let Some(mut connection) = opening.await else { continue };
-        if !returns && !cluster.is_in_memory {
+        if !returns && !cluster.features.in_memory {
             let message = MessageId { topic: topic.into(), seq: seq + 1 };
             cluster.history.note(Event::WillOwed { message });
         }

@@ -1,21 +1,26 @@
-//! The simulation's invariants, one per file. Pure, except for one that queries reachability.
+//! The simulation's invariants, one per file. Most only read the history.
 
 mod acknowledged_is_delivered;
 mod acknowledgement_order;
 mod acl_removal;
 mod denied_is_not_delivered;
 mod durable_session_stays;
+mod equal_state;
 mod last_value;
 mod live_is_delivered;
 mod one_connection;
 mod one_leader;
 mod order;
 mod qos2_once;
+mod ready_is_writable;
 mod refused_is_not_delivered;
 mod retained_is_committed;
 mod session_expiry;
 mod streams;
 mod wills;
+
+pub(crate) use equal_state::sample_states;
+pub(crate) use ready_is_writable::probe_ready_brokers;
 
 use crate::counters::Tally;
 use crate::event::Event;
@@ -55,6 +60,7 @@ pub(crate) trait Invariant: Send {
 pub(crate) fn all(network: &Network, tally: &Tally) -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(one_leader::OneLeader::default()),
+        Box::new(equal_state::EqualState::default()),
         Box::new(one_connection::OneConnection::new(network.clone())),
         Box::new(durable_session_stays::DurableSessionStays),
         Box::new(session_expiry::SessionExpiry),

@@ -99,7 +99,7 @@ impl Ledger {
     pub(crate) async fn rest(&self, cluster: &Cluster) -> Option<String> {
         let missing = || {
             let lost = self.with(|state| state.promised.difference(&state.arrived).next().copied());
-            let lost = lost.filter(|_| !cluster.is_in_memory);
+            let lost = lost.filter(|_| !cluster.features.in_memory);
             let mut nodes = cluster.nodes().into_iter();
             let waiting = nodes.find(|node| node.meta.state().unjudged_numbers().is_some());
             lost.map(|seq| format!("{STEADY}:{seq} was acknowledged and has not arrived"))

@@ -1,46 +1,101 @@
 //! Seeded fault injection.
 
+mod storage;
+
 use std::time::Duration;
 
 use broker_core::types::NodeId;
 
 use crate::cluster::Cluster;
 use crate::counters::Count;
+use crate::disk::LARGE_BYTES;
 use crate::environment::{elapsed, sleep, spawn};
 use crate::event::Event;
 use crate::membership;
 use crate::node::crash;
 use crate::random::Random;
 
-/// Injects faults until `until`, then repairs those that remain.
+pub(crate) use storage::damage;
+
+/// The faults, each named by one of its counters, with its weight.
+const FAULTS: [(Count, usize); 22] = [
+    (Count::Killed, 4),
+    (Count::KilledInWrite, 3),
+    (Count::AllKilled, 1),
+    (Count::CutOff, 4),
+    (Count::PairCut, 2),
+    (Count::LinksSlow, 1),
+    (Count::HandedOver, 1),
+    (Count::VoteMoved, 2),
+    (Count::TakenOut, 1),
+    (Count::ClockAhead, 4),
+    (Count::DefinitionRemoved, 1),
+    (Count::DiskSlow, 1),
+    (Count::DiskFull, 2),
+    (Count::DiskLost, 2),
+    (Count::DamageDuringJoin, 2),
+    (Count::WriteFailed, 2),
+    (Count::SyncFailed, 2),
+    (Count::BitFlipped, 2),
+    (Count::FileTruncated, 2),
+    (Count::FileMissing, 2),
+    (Count::FileStale, 2),
+    (Count::SectorUnreadable, 2),
+];
+
+/// Injects a random subset of the faults until `until`, then ends those that remain. Damage is left
+/// for the cluster to repair, and a wrong clock stays wrong.
 pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration) {
-    if cluster.is_in_memory {
-        // Faults would lose in-memory sessions, so these runs rely on client churn.
-        return sleep(until.saturating_sub(elapsed())).await;
-    }
+    let share = 15 + random.below(70);
+    // Faults would lose in-memory sessions, so those runs rely on client churn.
+    let is_chosen = |_: &(Count, usize)| !cluster.features.in_memory && random.percent(share);
+    let chosen: Vec<_> = FAULTS.into_iter().filter(is_chosen).collect();
+    cluster.history.note(Event::Chosen(format!("Faults {chosen:?}")));
+    let chosen: Vec<_> = chosen.into_iter().flat_map(|(kind, weight)| vec![kind; weight]).collect();
+    let wrong_clock = random.place(cluster.size());
     while elapsed() < until {
-        sleep(random.millis(200, 3000)).await;
+        sleep(random.millis(100, 2200)).await;
         let place = random.place(cluster.size());
-        match random.below(20) {
-            0..5 => kill(cluster, random, place),
-            5 => kill_all(cluster, random),
-            6 => lose_disk(cluster, random, place),
-            7..11 => isolate(cluster, random, place),
-            11..13 => split_pair(cluster, random, place),
-            13 => slow_links(cluster, random, place),
-            14 => slow_disk(cluster, random, place),
-            15 => fail_disk(cluster, place),
-            16 => transfer(cluster),
-            17..19 => move_vote(cluster, random),
-            _ => take_out(cluster, random),
+        let Some(&kind) = chosen.get(random.place(chosen.len())) else { continue };
+        match kind {
+            Count::Killed => kill(cluster, random, place),
+            Count::KilledInWrite => storage::crash_in_write(cluster, random, place),
+            Count::AllKilled => kill_all(cluster, random),
+            Count::CutOff => isolate(cluster, random, place),
+            Count::PairCut => split_pair(cluster, random, place),
+            Count::LinksSlow => slow_links(cluster, random, place),
+            Count::HandedOver => transfer(cluster),
+            Count::VoteMoved => move_vote(cluster, random),
+            Count::TakenOut => take_out(cluster, random),
+            Count::ClockAhead => set_clock(cluster, random, wrong_clock),
+            Count::DefinitionRemoved => crate::archive::remove_definition(cluster, random),
+            Count::DiskSlow => storage::slow_disk(cluster, random, place),
+            Count::DiskFull => storage::fill_disk(cluster, random, place),
+            _ => {
+                let random = Random::new(random.number(), "damage");
+                spawn(storage::destroy(cluster.clone(), random, place, kind));
+            }
         }
     }
     cluster.network.heal();
     cluster.take_all_in();
-    for place in 0..cluster.size() {
-        cluster.place(place, |place| place.disk.set_slow(false));
+    for disk in (0..cluster.size()).map(|place| cluster.disk(place)) {
+        let mut volume = disk.volume();
+        (volume.is_slow, volume.failure, volume.capacity) = (false, None, LARGE_BYTES);
     }
     cluster.history.note(Event::Healed);
+}
+
+/// Corrects a system clock, or sets it wrong by seconds to twelve days, possibly across a restart.
+fn set_clock(cluster: &Cluster, random: &mut Random, place: usize) {
+    let scale = 1000 << (4 + random.below(17));
+    let error = random.below(scale) as i64 * [-1, -1, 0, 1, 1][random.place(5)];
+    let before = cluster.place(place, |host| host.clock.set_error(error));
+    let kind = if error > before { Count::ClockAhead } else { Count::ClockBack };
+    note(cluster, kind, format!("the clock of place {place} is off by {error} ms"));
+    if random.percent(30) {
+        kill(cluster, random, place);
+    }
 }
 
 fn note(cluster: &Cluster, kind: Count, what: String) {
@@ -59,19 +114,6 @@ fn kill_all(cluster: &Cluster, random: &mut Random) {
         let pause = random.millis(50, 3000);
         crash(cluster, place, true, "all are killed", pause);
     }
-}
-
-/// Wipes a disk, but only if all brokers run with their desired roles, so that committed data has
-/// another replica.
-fn lose_disk(cluster: &Cluster, random: &mut Random, place: usize) {
-    let are_all_up = cluster.nodes().len() == cluster.size();
-    if !are_all_up || !membership::is_settled(cluster) {
-        return;
-    }
-    let pause = random.millis(200, 4000);
-    cluster.history.count(Count::DiskLost);
-    crash(cluster, place, random.percent(70), "its disk is lost", pause);
-    cluster.place(place, crate::node::Host::lose_disk);
 }
 
 /// Restores these link directions after a delay.
@@ -146,24 +188,6 @@ fn slow_links(cluster: &Cluster, random: &mut Random, place: usize) {
     }
     note(cluster, Count::LinksSlow, format!("links of {} are slow by {millis} ms", node.id));
     repair_later(cluster, pause, directions);
-}
-
-fn slow_disk(cluster: &Cluster, random: &mut Random, place: usize) {
-    let disk = cluster.place(place, |place| place.disk.clone());
-    disk.set_slow(true);
-    note(cluster, Count::DiskSlow, format!("the disk of place {place} is slow"));
-    let pause = random.millis(500, 5000);
-    spawn(async move {
-        sleep(pause).await;
-        disk.set_slow(false);
-    });
-}
-
-fn fail_disk(cluster: &Cluster, place: usize) {
-    if let Some(node) = cluster.node(place) {
-        note(cluster, Count::DiskFailing, format!("the disk of {} fails", node.id));
-        node.disk.fail();
-    }
 }
 
 fn transfer(cluster: &Cluster) {
