@@ -151,13 +151,10 @@ pub enum RunError {
         /// The cause.
         reason: String,
     },
-    /// A queued message is unreadable. A restart recovers it from the Raft log and snapshot.
-    #[error(
-        "{reason}: its segment file is damaged. Restart this broker to reload its messages; if the \
-         error recurs, the disk is failing"
-    )]
-    MessageLost {
-        /// The read error.
+    /// A segment's fsync failed. A restart recovers its messages from the Raft log.
+    #[error("{reason}. Restart this broker; if the error recurs, the disk is failing")]
+    SegmentSync {
+        /// The file and the error.
         reason: String,
     },
     /// A listener, the admin API or the TLS file watcher exited unexpectedly.

@@ -238,7 +238,7 @@ async fn serve(
             },
             reason = broker.cluster.meta.failure() => break Err(RunError::Consensus { reason }),
             reason = broker.cluster.meta.messages().failure() => {
-                break Err(RunError::MessageLost { reason });
+                break Err(RunError::SegmentSync { reason });
             }
             reason = broker.workers.failure() => break Err(RunError::Worker { reason }),
             Some(_) = broker.tasks.join_next() => break Err(RunError::Task),

@@ -175,9 +175,10 @@ impl<E: Environment> FeedMember for Member<E> {
         let read = self.wait(|_| {
             let cursor = &mut lock(&self.cursor);
             let read = store.read(&self.feed, self.attachment, cursor, count_max, bytes_max);
-            (!read.as_ref().is_ok_and(Vec::is_empty)).then_some(read)
+            // A damaged message is read again after its repair.
+            read.ok().filter(|read| !read.is_empty())
         });
-        read.await?.map_err(|lost| self.feeds.unreadable(&lost))
+        read.await
     }
 
     fn acknowledge(&self, numbers: &[u64]) {

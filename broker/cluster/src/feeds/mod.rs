@@ -14,7 +14,6 @@ use broker_core::engine::CommitLevel;
 use broker_core::feed::{
     FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp,
 };
-use broker_core::message_store::MessageLost;
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, ReplicatedState};
@@ -132,7 +131,7 @@ impl<E: Environment> Feeds<E> {
     /// # Errors
     /// `Unreadable`.
     pub fn peek(&self, feed: &str, after: u64, count_max: usize) -> Result<Vec<Queued>, FeedError> {
-        self.store.feeds().peek(feed, after, count_max).map_err(|lost| self.unreadable(&lost))
+        self.store.feeds().peek(feed, after, count_max).or(Err(FeedError::Unreadable))
     }
 
     /// Removes messages by their numbers, and waits until this broker has applied that.
@@ -236,12 +235,6 @@ impl<E: Environment> Feeds<E> {
             }
             Ok(outcomes)
         }
-    }
-
-    /// Reports a corrupt file. The broker then stops, and detects the damage again at startup.
-    fn unreadable(&self, lost: &MessageLost) -> FeedError {
-        self.store.messages().lost(lost);
-        FeedError::Unreadable
     }
 }
 

@@ -58,6 +58,10 @@ pub struct RaftTiming {
     pub sessions_at_once: u64,
     /// How often the leader checks whether all members support the next feature level.
     pub feature_interval: Duration,
+    /// Minimum pause between two passes of the scrub.
+    pub scrub_interval: Duration,
+    /// Minimum interval between two comparisons of state checksums.
+    pub checksum_interval: Duration,
 }
 
 impl Default for RaftTiming {
@@ -72,6 +76,8 @@ impl Default for RaftTiming {
             session_interval: Duration::from_millis(500),
             sessions_at_once: SESSIONS_AT_ONCE,
             feature_interval: Duration::from_secs(1),
+            scrub_interval: Duration::from_secs(30),
+            checksum_interval: Duration::from_secs(60),
         }
     }
 }

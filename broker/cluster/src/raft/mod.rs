@@ -3,7 +3,6 @@
 //! Runs on the cluster thread. Only an explicit [`RaftGroup::bootstrap`] or [`RaftGroup::restore`]
 //! creates a cluster; a node with an empty disk waits to be added.
 
-mod chunk_repair;
 mod config;
 mod disk_pressure;
 mod encoding;
@@ -14,6 +13,8 @@ mod log_store;
 mod log_tail;
 mod maintenance;
 mod membership;
+mod message_copies;
+mod message_repair;
 mod network;
 mod policy_barrier;
 mod proposal_stats;
@@ -22,11 +23,13 @@ mod proposer;
 mod read_lease;
 mod record_edits;
 mod restore;
+mod scrub;
 mod service;
 mod sessions;
 mod snapshot_builder;
 mod snapshot_timing;
 mod start;
+mod state_checksums;
 mod state_machine;
 mod status;
 mod type_config;

@@ -43,11 +43,12 @@ pub(super) mod kind {
     /// `[u64 segment][u64 offset][bytes]`. Returns the length of the peer's copy of the segment.
     /// Since feature level 7.
     pub(in crate::raft) const SEGMENT: u8 = APPEND + 10;
+    /// Returns the node's newest state checksum. Since feature level 9.
+    pub(in crate::raft) const CHECKSUM: u8 = APPEND + 11;
     /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
     pub(in crate::raft) const ROUTED: u8 = APPEND + 12;
-    /// Requests a stream chunk by key. The response is empty if the peer's copy is also corrupt.
-    /// Since feature level 8.
-    pub(in crate::raft) const CHUNK: u8 = APPEND + 13;
+    /// Requests copies of damaged messages (`message_copies.rs`). Since feature level 8.
+    pub(in crate::raft) const COPIES: u8 = APPEND + 13;
 }
 
 /// Content bytes of one part of a snapshot.
@@ -151,12 +152,7 @@ impl<E: Environment> Network<E> {
             let (segment, segments) = (segment.clone(), Arc::clone(&self.segments));
             part = E::blocking(move || {
                 // Corrupt data must not replace a peer's good copy.
-                if part.is_empty()
-                    && let Err(source) = segment.check()
-                {
-                    if source.raw_os_error().is_none() {
-                        segments.suspect(segment.id);
-                    }
+                if part.is_empty() && !segments.is_intact(&segment) {
                     return Err(io::ErrorKind::InvalidData.into());
                 }
                 segment.range.read(offset, SNAPSHOT_PART_BYTES)

@@ -10,9 +10,9 @@ use broker_core::message_store::{FileRange, MessageStore};
 use openraft::Membership;
 
 use super::RaftGroup;
-use super::chunk_repair::Repairs;
 use super::encoding::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
+use super::message_repair::Repairs;
 use super::status::{GroupStatus, RaftRole};
 use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
 use crate::environment::{Environment, PeerLinks};
@@ -39,9 +39,15 @@ pub struct StateCopy {
 /// Triggers compaction after a state copy is dropped, because the copy pins erased messages in
 /// their segments.
 #[derive(Debug, Clone)]
-struct Erasures {
+pub(super) struct Erasures {
     segments: Arc<Segments>,
     before: u64,
+}
+
+impl Erasures {
+    pub(super) fn new(segments: &Arc<Segments>) -> Self {
+        Self { segments: Arc::clone(segments), before: segments.erasures() }
+    }
 }
 
 impl Drop for Erasures {
@@ -107,10 +113,9 @@ impl<E: Environment> RaftGroup<E> {
     /// The state as of the last entry that this node has applied; `None` before the first.
     #[must_use]
     pub fn copy_state(&self) -> Option<StateCopy> {
-        let segments = Arc::clone(self.messages());
-        let _erasures = Erasures { before: segments.erasures(), segments };
+        let _erasures = Erasures::new(self.messages());
         let (log_id, state) = self.machine.copy()?;
-        let state = state.restart_orphans().with_repairs(Arc::new(Repairs(self.state())));
+        let state = state.restart_orphans().with_repairs(Arc::new(Repairs));
         Some(StateCopy {
             log_index: log_id.index,
             log_term: log_id.leader_id.term,

@@ -95,9 +95,12 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             let take = move || take_segment(&segments, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
         }
-        if kind == kind::CHUNK {
+        if kind == kind::CHECKSUM {
+            return reply(replier, self.meta.machine.checksums.serve());
+        }
+        if kind == kind::COPIES {
             let state = self.meta.state();
-            let serve = move || super::chunk_repair::serve_chunk(&state, &body);
+            let serve = move || super::message_copies::serve(&state, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
         }
         let raft = self.raft.clone();

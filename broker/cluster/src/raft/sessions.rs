@@ -128,7 +128,7 @@ pub struct SessionUpdates {
     pub echoes: Vec<oneshot::Sender<()>>,
     /// Dropped messages.
     pub drops: Drops,
-    /// A snapshot has replaced the state: every session may have something to send.
+    /// After a snapshot install or a repair, every session may have something to send.
     pub is_everything: bool,
 }
 

@@ -33,7 +33,6 @@ impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E>> for SnapshotBuilder<E> {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let built = self.build().await;
         self.machine.snapshot_ended();
-        self.machine.state().streams().look_for_damage();
         built
     }
 }

@@ -7,16 +7,17 @@ use broker_core::message_store::MessageStore;
 use broker_core::types::NodeId;
 use tokio::sync::watch;
 
-use super::chunk_repair::repair_chunks;
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
 use super::disk_pressure::follow_disk;
 use super::feature_level::{FeatureLevel, announce};
 use super::joint_consensus::finish_joint;
 use super::log_store::LogStore;
 use super::maintenance::{expire_retained, follow_leadership, give_secret, keep_sessions};
+use super::message_repair::Repairer;
 use super::network::NetworkFactory;
 use super::proposer::Proposer;
 use super::read_lease::ReadLeases;
+use super::scrub::scrub;
 use super::service::{IncomingSnapshots, LeaderContact, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
@@ -219,7 +220,10 @@ impl<E: Environment> RaftGroup<E> {
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         spawn::<E>(follow_disk(self.clone()));
         self.spawn_while_running(load_chunks::<E>(self.state()));
-        self.spawn_while_running(repair_chunks(self.clone()));
+        self.spawn_while_running(Repairer::run(self.clone(), timing.sessions_at_once));
+        self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));
+        self.spawn_while_running(self.clone().propose_checksums(timing.checksum_interval));
+        self.spawn_while_running(self.clone().compare_checksums(timing.checksum_interval));
         spawn::<E>(expire_retained(
             raft.clone(),
             clock,

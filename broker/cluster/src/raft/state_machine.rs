@@ -10,7 +10,7 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{
-    ClusterState, Effect, FEATURE_LEVEL_FIRST, PreparedState, RetainedStore, SharedSecret,
+    ClusterState, Effect, FEATURE_LEVEL_FIRST, Outcome, PreparedState, RetainedStore, SharedSecret,
     StateSnapshot,
 };
 use broker_core::message_store::FileRange;
@@ -25,8 +25,10 @@ use tokio::sync::watch;
 
 use super::encoding::{decode, encode};
 use super::record_edits::EditQueue;
+use super::restore::Erasures;
 use super::sessions::{AppliedIndex, SessionEvents};
 use super::snapshot_builder::SnapshotBuilder;
+use super::state_checksums::Checksums;
 use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -87,6 +89,7 @@ pub(super) struct StateMachine<E: Environment = Process> {
     policy: watch::Sender<AppliedPolicy>,
     pub(super) trail: watch::Sender<Trail>,
     pub(super) turns: Arc<EditQueue>,
+    pub(super) checksums: Arc<Checksums>,
     feature_level: watch::Sender<u16>,
     applied: Arc<AppliedIndex>,
     /// This node's ID and start counter.
@@ -122,6 +125,7 @@ impl<E: Environment> StateMachine<E> {
             policy: watch::Sender::new(AppliedPolicy::default()),
             trail: watch::Sender::default(),
             turns: Arc::default(),
+            checksums: Arc::default(),
             feature_level: watch::Sender::new(FEATURE_LEVEL_FIRST),
             applied: Arc::default(),
             this,
@@ -131,7 +135,10 @@ impl<E: Environment> StateMachine<E> {
         if let Some(SnapshotFile { meta, content }) = found {
             let meta: SnapshotMeta = decode("snapshot meta", &meta)?;
             let content = machine.segments.recover(content)?;
-            let state = machine.segments.read_state(&content)?;
+            let state = match meta.last_membership.nodes().count() {
+                1 => machine.segments.salvage_state(&content)?,
+                _ => machine.segments.read_state(&content)?,
+            };
             machine
                 .install(Snapshot { meta, snapshot: content }, state.prepare(&machine.replicated));
         }
@@ -251,6 +258,7 @@ impl<E: Environment> StateMachine<E> {
         self.announce_policy(&inner);
         self.trail.send_replace(inner.state.trail().clone());
         self.events.everything();
+        self.segments.damage().rescan();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
         earlier
     }
@@ -312,6 +320,10 @@ impl<E: Environment> StateMachine<E> {
                 }
                 outcome.outcomes = applied.outcomes;
             }
+        }
+        if outcome.outcomes.contains(&Outcome::Checksum) {
+            let copy = (entry.log_id, inner.state.snapshot(), Erasures::new(&self.segments));
+            self.checksums.offer(copy).into_iter().for_each(drop_elsewhere::<E>);
         }
         inner.applied = Some(entry.log_id);
         inner.growth.entries += 1;

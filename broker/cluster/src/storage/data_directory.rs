@@ -210,9 +210,13 @@ impl DataDirectory {
 
     /// Creates a quarantine directory.
     fn new_aside(&self) -> Result<DiskPath, DataDirectoryError> {
-        let names = (1u64..).map(|number| self.root.join(format!("{ASIDE}{number}")));
+        Self::new_aside_in(&self.root)
+    }
+
+    pub(super) fn new_aside_in(root: &DiskPath) -> Result<DiskPath, DataDirectoryError> {
+        let names = (1u64..).map(|number| root.join(format!("{ASIDE}{number}")));
         let mut free = names.skip_while(|path| path.exists());
-        let aside = free.next().unwrap_or_else(|| self.root.join(ASIDE));
+        let aside = free.next().unwrap_or_else(|| root.join(ASIDE));
         aside.create_dir().map_err(failed(&aside))?;
         Ok(aside)
     }

@@ -179,6 +179,12 @@ impl DiskPath {
         self.at(self.path.join(name))
     }
 
+    /// The directory that contains this path.
+    #[must_use]
+    pub fn parent(&self) -> Self {
+        self.at(self.path.parent().unwrap_or(&self.path).to_owned())
+    }
+
     fn at(&self, path: PathBuf) -> Self {
         Self::new(Arc::clone(&self.file_system), path)
     }

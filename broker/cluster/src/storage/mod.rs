@@ -37,6 +37,9 @@ pub(crate) use free_space::{ballast_bytes, into_io, set_ballast};
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
 pub use record::{GroupId, LogRecord, RecordKind};
-pub use segments::{SegmentDamaged, SegmentRef, Segments, SpillStats, SpillStore, Watermark};
+pub(crate) use segments::segment_name;
+pub use segments::{
+    Damage, SegmentDamaged, SegmentRef, Segments, SpillStats, SpillStore, Watermark,
+};
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 pub use snapshot_store::SnapshotStore;

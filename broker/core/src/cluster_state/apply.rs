@@ -171,6 +171,7 @@ impl ClusterState {
                 Command::Records(command) => {
                     self.records.apply(log_index, *command, &self.replicated, &mut effects)
                 }
+                Command::Checksum => Outcome::Checksum,
                 Command::Retain(change) => retain(&mut retained, change, limits),
                 Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {

@@ -34,6 +34,8 @@ const KIND_RAISE_FEATURE_LEVEL: u8 = 6;
 const KIND_RECORDS: u8 = 7;
 /// Since feature level 6.
 const KIND_DELETE_RETAINED: u8 = 8;
+/// Since feature level 9.
+const KIND_CHECKSUM: u8 = 20;
 
 /// A change to the replicated state. All commands are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +56,8 @@ pub enum Command {
         /// Maximum messages to drop.
         messages_max: u32,
     },
+    /// Change nothing, but have every broker compute the checksum of its state after this entry.
+    Checksum,
     /// Change durable sessions.
     Sessions(SessionBatch),
     /// Set the cluster secret, unless it is already set.
@@ -114,6 +118,8 @@ pub enum Outcome {
     },
     /// Another change came first: plan the edit again.
     RecordsConflict,
+    /// The brokers compute their checksums.
+    Checksum,
 }
 
 /// Retained message limits. Each batch carries them, so that nodes agree even while their
@@ -199,6 +205,7 @@ impl Command {
                 let body = postcard::to_stdvec(change).map_err(|e| failed(e.to_string()))?;
                 (KIND_RETAIN, body)
             }
+            Self::Checksum => (KIND_CHECKSUM, Vec::new()),
             Self::DeleteRetained(topic) => (KIND_DELETE_RETAINED, topic.as_bytes().to_vec()),
             Self::ExpireRetained { now, messages_max } => {
                 let mut body = now.0.to_le_bytes().to_vec();
@@ -246,6 +253,7 @@ impl Command {
                 }
                 _ => Err(CommandError::Damaged { what: "expiry" }),
             },
+            KIND_CHECKSUM => Ok(Self::Checksum),
             KIND_SESSIONS => SessionBatch::decode(content)
                 .map(Self::Sessions)
                 .ok_or(CommandError::Damaged { what: "session batch" }),

@@ -76,6 +76,8 @@ pub enum Feature {
     LoginAcls,
     /// A stream, consumer group or feed outlives its definition for a limited time.
     Orphans,
+    /// Brokers compare checksums of their state at a log entry.
+    StateChecksums,
 }
 
 impl Feature {
@@ -96,7 +98,7 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
-            Self::LoginAcls | Self::Orphans => 9,
+            Self::LoginAcls | Self::Orphans | Self::StateChecksums => 9,
         }
     }
 

@@ -6,6 +6,7 @@
 //! inputs (time, configured limits) into the batch.
 
 mod apply;
+mod checksum;
 mod command;
 mod feature_level;
 mod import_export;
@@ -18,6 +19,7 @@ mod snapshot;
 mod testing;
 
 pub use apply::{BatchResult, ClusterState, Effect};
+pub use checksum::majority_checksum;
 pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 pub use import_export::PlainState;

@@ -12,7 +12,6 @@
 //! Version 5 is for a node's own disk, from level 7. Its queues link to messages in segments. A
 //! backup embeds its messages, and remains version 4.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -26,10 +25,9 @@ use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 use super::records::RecordsState;
 use super::retained_store::{Content, Item, RetainedStore};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
-use crate::message_store::{Block, FileRange, RangeReader, Sink, Source};
+use crate::message_store::{AwaitRepair, Block, FileRange, RangeReader, Sink, Source};
 use crate::retained::RetainedMessage;
 use crate::sorted_list::Sorted;
-use crate::state::streams::AwaitRepair;
 use crate::state::{Garbage, PreparedSnapshot, ReplicatedSnapshot, ReplicatedState};
 
 /// Newest version of the layout.
@@ -154,16 +152,17 @@ impl StateSnapshot {
         self
     }
 
-    /// Makes [`Self::write`] wait for a peer to repair damaged stream chunks.
+    /// Makes [`Self::write`] wait for a peer to repair damaged messages.
     #[must_use]
     pub fn with_repairs(mut self, repairs: Arc<dyn AwaitRepair>) -> Self {
         self.sessions.streams.repairs = Some(repairs);
         self
     }
 
-    /// Verifies the stream chunks in these segments. Later snapshots do not link to damaged ones.
-    pub fn check_streams(&self, segments: &BTreeSet<u64>) {
-        self.sessions.streams.check(segments);
+    /// The sessions, feeds and streams.
+    #[must_use]
+    pub const fn replicated(&self) -> &ReplicatedSnapshot {
+        &self.sessions
     }
 
     /// Whether [`Self::write_local`] writes links in place of messages.
@@ -184,6 +183,7 @@ impl StateSnapshot {
     }
 
     fn write_to(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+        sink.repairs.clone_from(&self.sessions.streams.repairs);
         let is_first_level = !Feature::StreamedSnapshots.is_in(self.feature_level);
         if is_first_level {
             sink.put(&[FIRST_LEVEL_VERSION])?;

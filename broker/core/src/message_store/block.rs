@@ -1,8 +1,10 @@
 //! Blocks: groups of messages that arrive together and move to disk together. Pure.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::damage::Fault;
 use super::file_range::ReadAt;
 use super::record::MessageHead;
 use super::slots::Slots;
@@ -22,6 +24,10 @@ pub struct Block(Mutex<Content>);
 pub(super) struct Content {
     pub(super) slots: Slots,
     pub(super) bodies: Bodies,
+    /// Indexed by number. Empty until a read fails.
+    pub(super) faults: Vec<Option<Fault>>,
+    /// Repaired messages that are not on disk yet, by number.
+    pub(super) patches: BTreeMap<u16, Arc<Message>>,
 }
 
 #[derive(Debug)]
@@ -58,7 +64,8 @@ impl Block {
     }
 
     pub(super) fn new(slots: Slots, bodies: Bodies) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Content { slots, bodies })))
+        let (faults, patches) = Default::default();
+        Arc::new(Self(Mutex::new(Content { slots, bodies, faults, patches })))
     }
 
     #[inline]
@@ -74,7 +81,7 @@ impl Block {
 
     /// Adds a message with one reference, and returns its number, or the message if full.
     pub(super) fn push(&self, message: Arc<Message>) -> Result<u16, Arc<Message>> {
-        let Content { slots, bodies } = &mut *self.content();
+        let Content { slots, bodies, .. } = &mut *self.content();
         match bodies {
             Bodies::Memory(memory) if !memory.is_closed && slots.has_room() => {
                 let cost = message.bytes() as u64 + MESSAGE_COST + SLOT_COST;
@@ -90,7 +97,7 @@ impl Block {
 
     /// Decrements a slot's reference count.
     pub(super) fn release(&self, number: u16) {
-        let Content { slots, bodies } = &mut *self.content();
+        let Content { slots, bodies, .. } = &mut *self.content();
         let position = slots.position(number);
         if slots.release(position)
             && let Bodies::Memory(memory) = bodies

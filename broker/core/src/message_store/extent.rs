@@ -1,16 +1,20 @@
 //! Extents: the encoding of a block in a segment file. Pure.
 //!
 //! An extent is a sequence of records (`record.rs`). The first record's frame is the slot table, as
-//! postcard, and the messages follow. Startup therefore reads only the tables.
+//! postcard, and the messages follow. A snapshot's manifest repeats the tables, because applying
+//! log entries depends on them.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::block::{Block, Bodies, Content, InFile};
+use super::damage::Fault;
 use super::file_range::{FileRange, ReadAt};
-use super::record::{MESSAGE_HEADER_BYTES, append, check_records, decode, decode_head};
-use super::slots::Slots;
+use super::record::{MESSAGE_HEADER_BYTES, append, append_placeholder, decode_head, is_record_of};
+use super::slots::{Slots, SlotsForm};
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
@@ -20,6 +24,16 @@ pub struct Extent {
     bytes: Vec<u8>,
     table_bytes: u32,
     positions: Vec<usize>,
+    /// The numbers of the repaired messages that it makes durable.
+    patched: Vec<u16>,
+}
+
+/// The metadata needed to open a block without reading its file.
+#[derive(Serialize, Deserialize)]
+pub struct BlockTable {
+    slots: SlotsForm,
+    table_bytes: u32,
+    faults: Vec<Option<Fault>>,
 }
 
 /// A block's location on disk.
@@ -49,7 +63,8 @@ impl Block {
             (FileRange::new(Arc::clone(&file), 0, file_bytes), io::ErrorKind::InvalidData);
         let head = decode_head(&range.read(offset, MESSAGE_HEADER_BYTES)?).ok_or(damaged)?;
         let table = range.read(offset, MESSAGE_HEADER_BYTES + head.bytes as usize)?;
-        let form = postcard::from_bytes(decode(&table).ok_or(damaged)?.frame()).or(Err(damaged))?;
+        let frame = is_record_of(&table, head).then(|| &table[MESSAGE_HEADER_BYTES..]);
+        let form = postcard::from_bytes(frame.ok_or(damaged)?).or(Err(damaged))?;
         let (offset, table_bytes) = (offset + table.len() as u64, table.len() as u32);
         Ok(Self::new(Slots::from_form(form), Bodies::File(InFile { file, offset, table_bytes })))
     }
@@ -60,18 +75,42 @@ impl Block {
         Self::in_memory(Arc::default())
     }
 
-    /// Verifies the referenced messages of a block on disk.
-    ///
-    /// # Errors
-    /// The file can't be read. `InvalidData` if one of them is damaged.
-    pub fn check(&self) -> io::Result<()> {
-        check_records(&self.extent()?.bytes.into()).map_err(|_| io::ErrorKind::InvalidData.into())
+    /// Like [`Self::missing`], but links resolve to damaged messages of size 0. The queues' sizes
+    /// then differ from those on other brokers.
+    #[must_use]
+    pub fn unknown() -> Arc<Self> {
+        Self::damaged(Slots::unknown())
+    }
+
+    /// Like [`Self::open`], with the result of [`Self::table`].
+    #[must_use]
+    pub fn with_table(file: Arc<dyn ReadAt>, offset: u64, table: BlockTable) -> Arc<Self> {
+        let BlockTable { slots, table_bytes, faults } = table;
+        let place = InFile { file, offset: offset.saturating_add(table_bytes.into()), table_bytes };
+        let block = Self::new(Slots::from_form(slots), Bodies::File(place));
+        block.content().faults = faults;
+        block
+    }
+
+    /// The block's metadata, if it is on disk.
+    #[must_use]
+    pub fn table(&self) -> Option<BlockTable> {
+        let Content { slots, bodies: Bodies::File(place), faults, .. } = &*self.content() else {
+            return None;
+        };
+        Some(BlockTable {
+            slots: slots.to_form(),
+            table_bytes: place.table_bytes,
+            faults: faults.clone(),
+        })
     }
 
     /// The block's location, if it is in a segment.
     #[must_use]
     pub fn placement(&self) -> Option<Placement> {
-        let Content { slots, bodies: Bodies::File(place) } = &*self.content() else { return None };
+        let Content { slots, bodies: Bodies::File(place), .. } = &*self.content() else {
+            return None;
+        };
         let start = place.offset - u64::from(place.table_bytes);
         let extent = start..place.offset + u64::from(slots.end());
         Some(Placement { segment: place.file.segment()?, extent })
@@ -88,10 +127,11 @@ impl Block {
     /// [`Self::move_to`].
     ///
     /// # Errors
-    /// The block's file can't be read.
+    /// A message is unreadable, but the error may be transient. Corrupt messages become
+    /// placeholders instead.
     pub fn extent(&self) -> io::Result<Extent> {
         let mut content = self.content();
-        let slots = content.slots.clone();
+        let (slots, patched) = (content.slots.clone(), content.patches.keys().copied().collect());
         let (messages, place): (Vec<_>, _) = match &mut content.bodies {
             Bodies::Memory(memory) => {
                 memory.is_closed = true;
@@ -107,13 +147,32 @@ impl Block {
         let mut bytes = Vec::with_capacity((table_bytes + held.end()) as usize);
         append(&Message::from_frame(QoS::AtMostOnce, false, Millis::NEVER, table), &mut bytes);
         messages.iter().for_each(|message| append(message, &mut bytes));
-        if let Some(InFile { file, offset, .. }) = place {
-            // Records keep their checksums, so a copy hides no damage.
-            let mut records = vec![0; positions.last().map_or(0, |at| slots.span(*at).end)];
-            file.read_exact_at(&mut records, offset)?;
-            positions.iter().for_each(|at| bytes.extend_from_slice(&records[slots.span(*at)]));
+        if let Some(place) = place {
+            self.copy_records(&place, &slots, &mut bytes)?;
         }
-        Ok(Extent { bytes, table_bytes, positions })
+        Ok(Extent { bytes, table_bytes, positions, patched })
+    }
+
+    /// Appends the referenced records, and marks the unreadable ones.
+    fn copy_records(&self, place: &InFile, slots: &Slots, out: &mut Vec<u8>) -> io::Result<()> {
+        let (mut all, mut result) = (vec![0; slots.end() as usize], Ok(()));
+        let is_read = place.file.read_exact_at(&mut all, place.offset).is_ok();
+        for at in slots.held() {
+            let (number, span, head) = (slots.number(at), slots.span(at), slots.head(at));
+            let patch = self.content().patches.get(&number).cloned();
+            if let Some(patch) = patch {
+                append(&patch, out);
+            } else if is_read && is_record_of(&all[span.clone()], head) {
+                out.extend_from_slice(&all[span]);
+            } else if let Err(error) = place.record(span.start, head).map(|it| out.extend(it)) {
+                self.read_failed(number, place, &error);
+                append_placeholder(head, out);
+                if let Some(Fault::Unreadable(_)) = self.content().fault(number) {
+                    result = Err(error);
+                }
+            }
+        }
+        result
     }
 
     /// Switches the block to reading from its extent at `offset` in this file.
@@ -122,7 +181,12 @@ impl Block {
         let bodies = Bodies::File(InFile { file, offset, table_bytes });
         let mut content = self.content();
         let slots = content.slots.only(&extent.positions);
-        let earlier = std::mem::replace(&mut *content, Content { slots, bodies });
+        content.slots = slots;
+        content.patches.retain(|number, _| extent.patched.binary_search(number).is_err());
+        if content.faults.iter().all(Option::is_none) {
+            content.faults = Vec::new();
+        }
+        let earlier = std::mem::replace(&mut content.bodies, bodies);
         // Readers don't wait while the messages are freed.
         drop(content);
         drop(earlier);

@@ -21,6 +21,9 @@ pub trait ReadAt: fmt::Debug + Send + Sync {
     fn segment(&self) -> Option<u64> {
         None
     }
+
+    /// Reports that a message in this file is unreadable, which starts its repair. Never blocks.
+    fn report_damage(&self) {}
 }
 
 impl ReadAt for bytes::Bytes {
@@ -57,6 +60,19 @@ impl FileRange {
     #[must_use]
     pub fn front(&self, bytes: u64) -> Self {
         Self { bytes: bytes.min(self.bytes), ..self.clone() }
+    }
+
+    /// The range without its first `bytes` bytes.
+    #[must_use]
+    pub fn after(&self, bytes: u64) -> Self {
+        let bytes = bytes.min(self.bytes);
+        Self { start: self.start + bytes, bytes: self.bytes - bytes, ..self.clone() }
+    }
+
+    /// The same range, read through a wrapper of the file.
+    #[must_use]
+    pub fn wrapped(&self, wrap: impl FnOnce(Arc<dyn ReadAt>) -> Arc<dyn ReadAt>) -> Self {
+        Self::new(wrap(Arc::clone(&self.file)), self.start, self.bytes)
     }
 
     /// At most `count_max` bytes from `offset` on; fewer at the end.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::block::{Block, Bodies, Content};
-use super::record::{MessageHead, append, decode, is_whole};
+use super::record::{MESSAGE_HEADER_BYTES, MessageHead, append};
 use super::slots::HOLDERS_MAX;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
@@ -41,8 +41,7 @@ pub struct StoredMessage<Tag = ()> {
 
 enum Body {
     Message(Arc<Message>),
-    /// Not checked yet.
-    Record(Vec<u8>),
+    Record(MessageHead, Vec<u8>),
 }
 
 impl StoredMessage {
@@ -67,7 +66,7 @@ impl<Tag> StoredMessage<Tag> {
     }
 
     #[inline]
-    fn head(&self) -> MessageHead {
+    pub(super) fn head(&self) -> MessageHead {
         self.with(|content, position| content.slots.head(position))
     }
 
@@ -125,11 +124,14 @@ impl<Tag> StoredMessage<Tag> {
     /// Loads the message, from disk if necessary.
     ///
     /// # Errors
-    /// The message is unreadable or corrupt.
+    /// The message is unreadable or corrupt. The first failure starts its repair.
     pub fn load(&self) -> Result<Arc<Message>, MessageLost> {
         match self.body()? {
             Body::Message(message) => Ok(message),
-            Body::Record(record) => decode(&record).map(Arc::new).ok_or_else(|| self.damaged()),
+            Body::Record(MessageHead { qos, retain, expires_at, .. }, record) => {
+                let frame = &record[MESSAGE_HEADER_BYTES..];
+                Ok(Arc::new(Message::from_frame(qos, retain, expires_at, frame)))
+            }
         }
     }
 
@@ -137,8 +139,7 @@ impl<Tag> StoredMessage<Tag> {
     pub(super) fn append_record(&self, out: &mut Vec<u8>) -> Result<(), MessageLost> {
         match self.body()? {
             Body::Message(message) => append(&message, out),
-            Body::Record(record) if is_whole(&record) => out.extend_from_slice(&record),
-            Body::Record(_) => return Err(self.damaged()),
+            Body::Record(_, record) => out.extend_from_slice(&record),
         }
         Ok(())
     }
@@ -154,12 +155,19 @@ impl<Tag> StoredMessage<Tag> {
             }
             Bodies::File(place) => (place.clone(), content.slots.span(position)),
         };
-        drop(content);
-        let mut record = vec![0; span.len()];
-        match place.file.read_exact_at(&mut record, place.offset + span.start as u64) {
-            Ok(()) => Ok(Body::Record(record)),
-            Err(source) => Err(MessageLost { bytes: self.bytes() as u64, source }),
+        if let Some(patch) = content.patches.get(&self.number) {
+            return Ok(Body::Message(Arc::clone(patch)));
         }
+        let (head, fault) = (content.slots.head(position), content.fault(self.number));
+        drop(content);
+        if fault.is_some() {
+            return Err(self.damaged());
+        }
+        let record = place.record(span.start, head).map_err(|source| {
+            self.block.read_failed(self.number, &place, &source);
+            MessageLost { bytes: head.bytes.into(), source }
+        })?;
+        Ok(Body::Record(head, record))
     }
 
     fn damaged(&self) -> MessageLost {

@@ -76,7 +76,7 @@ fn no_byte_of_an_extent_changes_unnoticed() {
     for position in 0..length {
         let stored = new();
         let file = Arc::new(write(&stored.block, |bytes| bytes[position] ^= 0x10));
-        assert!(check_records(&FileRange::new(file.clone(), 0, length as u64)).is_err());
+        assert!(check_records(&FileRange::new(file.clone(), 0, length as u64), u64::MAX).is_none());
         let is_table_damaged = Block::open(file, length as u64, 0).is_err();
         assert_ne!(stored.load().is_err(), is_table_damaged, "byte {position}");
         assert_ne!(stored.append_record(&mut Vec::new()).is_err(), is_table_damaged);

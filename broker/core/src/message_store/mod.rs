@@ -7,6 +7,7 @@
 
 mod block;
 mod cache;
+mod damage;
 mod extent;
 mod file_range;
 mod message;
@@ -19,7 +20,8 @@ use std::sync::Arc;
 
 pub use block::Block;
 pub use cache::Cache;
-pub use extent::{Extent, Placement};
+pub use damage::{AwaitRepair, Health, READ_TRIES_MAX, is_process_error};
+pub use extent::{BlockTable, Extent, Placement};
 pub use file_range::{FileRange, RangeReader, ReadAt};
 pub(crate) use message::MessageKey;
 pub use message::{MessageLost, StoredMessage, is_damage};
@@ -40,7 +42,7 @@ pub trait MessageStore: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// Reports an unreadable message.
+    /// Reports an unreadable message that cannot be repaired, because it has left its queue.
     fn lost(&self, _lost: &MessageLost) {}
 
     /// Reports that a user's messages were erased, and must also be purged from disk.

@@ -48,6 +48,20 @@ pub(super) struct Slots {
 pub(super) struct SlotsForm(Vec<(u16, u32)>, Vec<Millis>);
 
 impl Slots {
+    /// A table in which every number is an unreferenced, empty message.
+    pub(super) fn unknown() -> Self {
+        let records = (0..SLOTS_MAX as u16).map(|number| (number, MESSAGE_HEADER_BYTES as u32));
+        Self::from_form(SlotsForm(records.collect(), Vec::new()))
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(super) fn number(&self, position: usize) -> u16 {
+        self.slots[position].number()
+    }
+
     /// Whether a gap and a message may follow.
     pub(super) fn has_room(&self) -> bool {
         self.slots.len() + 2 <= SLOTS_MAX && self.end() < BLOCK_BYTES

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::{Block, StoredMessage};
+use super::record::append_placeholder;
+use super::{AwaitRepair, Block, Health, MessageLost, StoredMessage};
 use crate::router::Message;
 
 /// Maximum items per part of a list. A shorter part ends the list.
@@ -27,6 +28,10 @@ pub(crate) struct Sink<'a> {
     out: &'a mut dyn io::Write,
     scratch: Vec<u8>,
     has_links: bool,
+    /// Whether links describe messages instead of locating them.
+    is_canonical: bool,
+    /// Set for a backup.
+    pub(crate) repairs: Option<Arc<dyn AwaitRepair>>,
     /// The blocks of all messages so far, and their indexes by address.
     blocks: Vec<Arc<Block>>,
     places: HashMap<usize, isize, FixedState>,
@@ -36,13 +41,27 @@ pub(crate) struct Sink<'a> {
 impl<'a> Sink<'a> {
     /// For a snapshot that contains its messages.
     pub(crate) fn new(out: &'a mut dyn io::Write) -> Self {
-        let (scratch, blocks, places) = Default::default();
-        Self { out, scratch, has_links: false, blocks, places, last_place: 0 }
+        let (scratch, blocks, places, is_canonical, repairs) = Default::default();
+        Self {
+            out,
+            scratch,
+            has_links: false,
+            is_canonical,
+            repairs,
+            blocks,
+            places,
+            last_place: 0,
+        }
     }
 
     /// For a snapshot that links to its messages.
     pub(crate) fn linking(out: &'a mut dyn io::Write) -> Self {
         Self { has_links: true, ..Self::new(out) }
+    }
+
+    /// For a checksum. The output is equal on all brokers, but cannot be read back.
+    pub(crate) fn canonical(out: &'a mut dyn io::Write) -> Self {
+        Self { is_canonical: true, ..Self::linking(out) }
     }
 
     pub(crate) const fn has_links(&self) -> bool {
@@ -82,9 +101,31 @@ impl<'a> Sink<'a> {
     /// Writes a message in its file format.
     pub(crate) fn put_message<Tag>(&mut self, message: &StoredMessage<Tag>) -> io::Result<()> {
         self.link(message);
-        self.scratch.clear();
-        message.append_record(&mut self.scratch).map_err(io::Error::other)?;
+        let mut record = mem::take(&mut self.scratch);
+        record.clear();
+        if self.read(message, || message.append_record(&mut record))?.is_none() {
+            append_placeholder(message.head(), &mut record);
+        }
+        self.scratch = record;
         self.out.write_all(&self.scratch)
+    }
+
+    /// Reads a message, and again after its repair if that fails. `None` if no broker has it.
+    pub(crate) fn read<Tag, T>(
+        &self,
+        message: &StoredMessage<Tag>,
+        mut read: impl FnMut() -> Result<T, MessageLost>,
+    ) -> io::Result<Option<T>> {
+        let result = read().or_else(|_| {
+            self.repairs.iter().for_each(|repairs| repairs.await_repair(&message.tagged(())));
+            read()
+        });
+        if result.is_err() && message.health() != Health::Lost {
+            return Err(io::Error::other(
+                "a stored message is damaged and has not been repaired yet: retry, or use another broker",
+            ));
+        }
+        Ok(result.ok())
     }
 
     /// The same for a message in memory.
@@ -96,6 +137,12 @@ impl<'a> Sink<'a> {
 
     /// Links must be followed in the order in which they were made.
     pub(crate) fn link<Tag>(&mut self, message: &StoredMessage<Tag>) -> Link {
+        if self.is_canonical {
+            let head = message.head();
+            let mixed = head.expires_at.0 as u32 ^ head.bytes.rotate_left(16);
+            let number = u16::from(head.qos.as_u8()) << 1 | u16::from(head.retain);
+            return Link { step: mixed.cast_signed() as isize, number };
+        }
         let (address, number) = message.key();
         let place = *self.places.entry(address).or_insert_with(|| {
             self.blocks.push(Arc::clone(&message.block));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::block::{Bodies, InFile};
+use super::damage::Fault;
 use super::record::take_record;
 use super::slots::{BLOCK_BYTES, Slots};
 use super::{Block, Link, RangeReader, StoredMessage};
@@ -41,7 +42,7 @@ impl<'a> Source<'a> {
     /// Reads the next embedded message; `None` if invalid.
     pub(crate) fn take_message(&mut self, reader: &mut RangeReader<'_>) -> Option<StoredMessage> {
         let (file, offset) = reader.place();
-        let head = take_record(reader)?;
+        let (head, is_placeholder) = take_record(reader)?;
         self.growing.take_if(|(block, start)| {
             offset - *start >= u64::from(BLOCK_BYTES) || !block.content().slots.has_room()
         });
@@ -49,8 +50,12 @@ impl<'a> Source<'a> {
             let place = InFile { file: Arc::clone(file), offset, table_bytes: 0 };
             (Block::new(Slots::default(), Bodies::File(place)), offset)
         });
-        let slots = &mut block.content().slots;
-        slots.skip_to((offset - *start) as u32);
-        Some(StoredMessage::counted(Arc::clone(block), slots.push(head)))
+        let mut content = block.content();
+        content.slots.skip_to((offset - *start) as u32);
+        let number = content.slots.push(head);
+        if is_placeholder {
+            content.set_fault(number, Some(Fault::Corrupt));
+        }
+        Some(StoredMessage::counted(Arc::clone(block), number))
     }
 }

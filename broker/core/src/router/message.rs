@@ -122,7 +122,7 @@ impl Message {
     }
 
     /// Rebuilds a message from the output of [`Self::frame`].
-    pub(crate) fn from_frame(
+    pub fn from_frame(
         qos: QoS,
         retain: bool,
         expires_at: Millis,
@@ -132,7 +132,7 @@ impl Message {
     }
 
     /// The stored PUBLISH packet.
-    pub(crate) const fn frame(&self) -> &[u8] {
+    pub const fn frame(&self) -> &[u8] {
         &self.frame
     }
 

@@ -67,7 +67,9 @@ pub use sessions::queue_age::{OldestQueued, QueueAges};
 pub use sessions::record::Outbound;
 pub use sessions::{SessionStore, SessionView};
 pub(crate) use snapshot::PreparedSnapshot;
-pub use snapshot::{PlainSession, ReplicatedSnapshot};
+pub use snapshot::{
+    DamageScan, DamagedMessage, Loss, MessageAddress, PlainSession, ReplicatedSnapshot,
+};
 pub use store::ReplicatedState;
 pub(crate) use store::lock;
 pub use undelivered::{DropCause, UNDELIVERED_TOPIC, Undelivered};

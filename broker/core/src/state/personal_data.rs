@@ -11,7 +11,7 @@ use super::streams::STREAMS_SHARD;
 use super::{
     Applier, Operation, OperationOutcome, ReplicatedState, SHARDS, SessionKey, SessionRef,
 };
-use crate::message_store::MessageLost;
+use crate::message_store::{Health, MessageLost};
 use crate::personal_data::{Found, STEP_WORK, has_topic, is_user};
 use crate::session::UserHash;
 use crate::types::QoS;
@@ -111,7 +111,8 @@ impl ReplicatedState {
                     break;
                 }
                 seq = outbound.seq + 1;
-                let Some(stored) = outbound.message else { continue };
+                let stored = outbound.message.filter(|it| it.health() != Health::Lost);
+                let Some(stored) = stored else { continue };
                 let (message, reader) = (stored.load()?, outbound.reader.as_deref());
                 bytes += message.bytes();
                 if is_own || has_topic(person, message.topic()) {

@@ -13,7 +13,7 @@ use crate::record::{Client, ClientIdPattern, Group, Record, Role, Settings};
 use crate::record::{Quotas, RoleAssignment, Substitution};
 
 /// Computes the digest of a record, which should be normalised.
-pub(crate) fn digest_of(record: &Record) -> Digest {
+pub fn digest_of(record: &Record) -> Digest {
     let mut hasher = FieldHasher::new();
     match record {
         Record::Client(client) => hash_client(&mut hasher, client),

@@ -4,15 +4,16 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use broker_core::message_store::ReadAt;
 use broker_process::sync::lock;
 
-use crate::storage::{DiskPath, File, OpenMode};
+use crate::storage::{DataDirectory, DiskPath, File, OpenMode};
 
 /// Maximum open files. The earliest opened is closed first.
 const OPEN_MAX: usize = 256;
 
 /// The name of a segment's file.
-pub(super) fn file_name(id: u64) -> String {
+pub(crate) fn file_name(id: u64) -> String {
     format!("{id:016x}.segment")
 }
 
@@ -23,6 +24,15 @@ pub(super) struct SegmentFiles {
     /// Kept open, because running out of descriptors would otherwise count as a failed fsync.
     directory: Box<dyn File>,
     open: Mutex<VecDeque<(u64, Arc<dyn File>)>>,
+}
+
+#[derive(Debug)]
+struct Reopened(Box<dyn File>);
+
+impl ReadAt for Reopened {
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.0.read_exact_at(buffer, offset)
+    }
 }
 
 impl SegmentFiles {
@@ -52,6 +62,21 @@ impl SegmentFiles {
         }
         open.push_back((id, Arc::clone(&file)));
         Ok(file)
+    }
+
+    /// Opens the file that has the segment's name now.
+    pub(super) fn reopen(&self, id: u64) -> io::Result<Arc<dyn ReadAt>> {
+        Ok(Arc::new(Reopened(self.path.join(file_name(id)).open(OpenMode::Read)?)))
+    }
+
+    /// Moves a file, if it exists, to a quarantine directory beside the segments' directory.
+    pub(super) fn quarantine(&self, id: u64) -> io::Result<()> {
+        let path = self.path.join(file_name(id));
+        if !path.exists() {
+            return Ok(());
+        }
+        let aside = DataDirectory::new_aside_in(&self.path.parent()).map_err(io::Error::other)?;
+        path.rename(&aside.join(path.name()))
     }
 
     /// The identifiers of all files.

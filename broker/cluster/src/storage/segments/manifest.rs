@@ -1,6 +1,7 @@
 //! The manifest of message segments that a snapshot references. IO.
 //!
-//! Such a snapshot contains `[state][manifest as postcard][u64 manifest length]`.
+//! Such a snapshot contains `[state][manifest][slot tables][u64 length of both]`, as postcard.
+//! Version 0.2.0 writes no slot tables, and ignores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,13 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_core::cluster_state::StateSnapshot;
-use broker_core::message_store::{Block, FileRange, Placement, is_damage};
+use broker_core::message_store::{Block, FileRange, Placement, is_process_error};
 use broker_process::sync::lock;
 use serde::{Deserialize, Serialize};
 
 use super::compaction::{Usage, choose};
+use super::damage::Embedded;
 use super::table::Segment;
-use super::{DAMAGE_SEEN, SegmentDamaged, SegmentRef, Segments};
+use super::{SegmentDamaged, SegmentRef, Segments};
 use crate::storage::{NewSnapshot, SnapshotContent, into_io, is_full};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -25,6 +27,9 @@ struct Manifest {
     tainted: BTreeSet<u64>,
     /// Segment and offset of each block, in the order that message references index them.
     blocks: Vec<(u64, u64)>,
+    /// The encoded table of each block, so that the state does not depend on any segment.
+    #[serde(skip)]
+    tables: Vec<u8>,
 }
 
 /// The store's position when the state was copied.
@@ -43,8 +48,12 @@ impl Manifest {
         let end = content.bytes().saturating_sub(8);
         let bytes = u64::from_le_bytes(content.read(end, 8)?.try_into().unwrap_or_default());
         let start = end.checked_sub(bytes).ok_or(io::ErrorKind::InvalidData)?;
-        let listing = postcard::from_bytes(&content.read(start, bytes as usize)?);
-        Ok(Some((listing.map_err(io::Error::other)?, content.front(start))))
+        let mut tables = content.read(start, bytes as usize)?;
+        let (listing, rest) =
+            postcard::take_from_bytes::<Self>(&tables).map_err(io::Error::other)?;
+        let used = tables.len() - rest.len();
+        tables.drain(..used);
+        Ok(Some((Self { tables, ..listing }, content.front(start))))
     }
 }
 
@@ -64,30 +73,19 @@ impl Segments {
         moment: Watermark,
         mut file: Box<dyn NewSnapshot>,
     ) -> io::Result<SnapshotContent> {
-        let mut suspects = std::mem::take(&mut *lock(&self.suspects));
-        if !suspects.is_empty() {
-            lock(&self.table).active.take_if(|active| suspects.contains(active));
-            state.check_streams(&suspects);
-        }
         let blocks = state.write_local(&mut file)?;
-        self.check_blocks(&blocks, &mut suspects);
-        let (mut sparse, has_more) = self.sparse(&blocks, moment);
-        sparse.append(&mut suspects);
+        let (sparse, has_more) = self.sparse(&blocks, moment);
         // This also frees an earlier snapshot that messages are read from.
         let is_outside = |block: &Block| {
             block.placement().is_none() && (state.has_links() || !block.is_in_memory())
         };
         let moved = self.move_blocks(&blocks, is_outside);
         let has_room = if state.has_links() { moved.map(|()| true) } else { had_room(moved) }?;
-        let is_sparse =
-            |block: &Block| block.placement().is_some_and(|at| sparse.contains(&at.segment));
+        let is_replaced = |id| sparse.contains(&id) || self.damage.contains(id);
+        let is_sparse = |block: &Block| block.placement().is_some_and(|at| is_replaced(at.segment));
         let has_room = has_room && had_room(self.move_blocks(&blocks, is_sparse))?;
         self.is_compacting.store(has_more && has_room && state.has_links(), Relaxed);
-        if state.has_links() {
-            let listing = postcard::to_stdvec(&self.list(&blocks)?).map_err(io::Error::other)?;
-            file.write_all(&listing)?;
-            file.write_all(&(listing.len() as u64).to_le_bytes())?;
-        }
+        let _kept = state.has_links().then(|| self.list(&blocks, &mut file)).transpose()?;
         self.complete(file.finish().map_err(into_io)?)
     }
 
@@ -123,25 +121,39 @@ impl Segments {
             let mut table = lock(&self.table);
             if is_meant(block)
                 && let Err(error) = table.take_block(block, self.segment_bytes)
+                // A block stays in a damaged segment until its messages are readable or repaired.
+                && (is_full(&error) || !block.placement().is_some_and(|at| self.damage.contains(at.segment)))
             {
-                let is_unreadable = |_: &Placement| block.check().is_err_and(|it| is_damage(&it));
-                self.suspect(block.placement().filter(is_unreadable).ok_or(error)?.segment);
+                return Err(error);
             }
         }
         Ok(())
     }
 
-    fn list(&self, blocks: &[Arc<Block>]) -> io::Result<Manifest> {
-        let mut listing = Manifest::default();
+    /// Writes the manifest. The result keeps its segments alive, because a repair may move blocks.
+    fn list(
+        &self,
+        blocks: &[Arc<Block>],
+        out: &mut dyn io::Write,
+    ) -> io::Result<Vec<Arc<Segment>>> {
+        let (mut listing, mut tables, mut table) =
+            (Manifest::default(), Vec::new(), lock(&self.table));
         for block in blocks {
-            let Placement { segment, extent } = block.placement().ok_or(io::ErrorKind::NotFound)?;
+            let (Placement { segment, extent }, slots) =
+                block.placement().zip(block.table()).ok_or(io::ErrorKind::NotFound)?;
             let bytes = listing.segments.entry(segment).or_default();
             *bytes = extent.end.max(*bytes);
             listing.blocks.push((segment, extent.start));
+            tables = postcard::to_extend(&slots, tables).map_err(io::Error::other)?;
         }
-        let mut table = lock(&self.table);
         listing.tainted.extend(listing.segments.keys().filter(|id| table.row(**id).is_tainted));
-        Ok(listing)
+        let kept = listing.segments.keys().map(|id| Arc::clone(&table.row(*id).segment)).collect();
+        drop(table);
+        let listing = postcard::to_stdvec(&listing).map_err(io::Error::other)?;
+        out.write_all(&listing)?;
+        out.write_all(&tables)?;
+        out.write_all(&((listing.len() + tables.len()) as u64).to_le_bytes())?;
+        Ok(kept)
     }
 
     /// Attaches and syncs a snapshot's segments. Fails if any is incomplete on this node.
@@ -171,25 +183,44 @@ impl Segments {
         }
         let content = self.complete(content)?;
         self.commit(&content)?;
-        if lock(&self.table).rows.contains_key(&DAMAGE_SEEN) {
-            content.segments.iter().try_for_each(SegmentRef::check)?;
+        if listing.tables.is_empty() && !listing.blocks.is_empty() {
+            self.ask_for_snapshot();
         }
         Ok(content)
     }
 
     /// The state of a complete snapshot. Its messages stay in their files.
     pub fn read_state(&self, content: &SnapshotContent) -> io::Result<StateSnapshot> {
+        self.read_state_with(content, Block::missing)
+    }
+
+    /// Like [`Self::read_state`], for the only replica. It never fails with [`SegmentDamaged`].
+    pub fn salvage_state(&self, content: &SnapshotContent) -> io::Result<StateSnapshot> {
+        self.read_state_with(content, Block::unknown)
+    }
+
+    fn read_state_with(
+        &self,
+        content: &SnapshotContent,
+        substitute: fn() -> Arc<Block>,
+    ) -> io::Result<StateSnapshot> {
         let Some((listing, state)) = Manifest::read(content.range())? else {
-            return StateSnapshot::read(content.range()).map_err(io::Error::other);
+            let range =
+                content.range().wrapped(|file| Arc::new(Embedded(file, Arc::clone(&self.damage))));
+            return StateSnapshot::read(&range).map_err(io::Error::other);
         };
-        let mut damage = None;
+        let (mut damage, mut tables) = (None, &listing.tables[..]);
         let open = |&(id, offset): &(u64, u64)| {
-            let bytes = listing.segments.get(&id).copied().unwrap_or(0);
-            match self.open_block(id, bytes, offset) {
-                Err(error) if is_damage(&error) => {
+            let file = Arc::clone(&lock(&self.table).row(id).segment);
+            if let Ok((table, rest)) = postcard::take_from_bytes(tables) {
+                tables = rest;
+                return Ok(Block::with_table(file, offset, table));
+            }
+            match Block::open(file, listing.segments.get(&id).copied().unwrap_or(0), offset) {
+                Err(error) if !is_process_error(&error) => {
                     damage.get_or_insert(SegmentDamaged { id, offset });
-                    self.suspect(id);
-                    Ok(Block::missing())
+                    self.damage.suspect(id);
+                    Ok(substitute())
                 }
                 opened => opened,
             }
@@ -215,11 +246,4 @@ impl Segments {
 /// Maps a full disk to `Ok(false)`, for work that can be postponed.
 fn had_room(result: io::Result<()>) -> io::Result<bool> {
     result.map(|()| true).or_else(|error| if is_full(&error) { Ok(false) } else { Err(error) })
-}
-
-pub(super) fn as_damage(error: io::Error, id: u64, offset: u64) -> io::Error {
-    match is_damage(&error) {
-        true => io::Error::other(SegmentDamaged { id, offset }),
-        false => error,
-    }
 }

@@ -11,27 +11,23 @@ mod manifest;
 mod spill;
 mod table;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use broker_core::message_store::{
-    Cache, FileRange, MessageLost, MessageStore, StoredMessage, check_records,
-};
+use broker_core::message_store::{Cache, FileRange, MessageLost, MessageStore, StoredMessage};
 use broker_core::router::Message;
 use broker_process::sync::lock;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use super::DiskPath;
+pub use damage::Damage;
 use files::SegmentFiles;
+pub(crate) use files::file_name as segment_name;
 pub use manifest::Watermark;
 pub use spill::{SpillStats, SpillStore};
 use table::Table;
-
-/// ID of an empty marker file that makes the next startup verify all segments.
-const DAMAGE_SEEN: u64 = 0;
 
 /// The part of a segment that a snapshot references. Keeps the file alive.
 #[derive(Debug, Clone)]
@@ -42,27 +38,12 @@ pub struct SegmentRef {
     pub range: FileRange,
 }
 
-/// A segment is missing or corrupt.
+/// A slot table is unreadable, and the snapshot is too old to have a copy.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "segments/{} is missing, or damaged at byte {offset}: remove this broker from the cluster and \
-     start it with an empty data directory", files::file_name(*id)
-)]
+#[error("segments/{} is missing, or damaged at byte {offset}", segment_name(*id))]
 pub struct SegmentDamaged {
     id: u64,
     offset: u64,
-}
-
-impl SegmentRef {
-    /// Reads and verifies the whole range. Blocks.
-    ///
-    /// # Errors
-    /// [`SegmentDamaged`], or the reason why the file can't be opened.
-    pub fn check(&self) -> io::Result<()> {
-        self.range.read(0, 1).map_err(|error| manifest::as_damage(error, self.id, 0))?;
-        let damaged = |offset| io::Error::other(SegmentDamaged { id: self.id, offset });
-        check_records(&self.range).map_err(damaged)
-    }
 }
 
 /// A node's queued messages. Methods that return an [`io::Result`] may block on the disk.
@@ -76,11 +57,9 @@ pub struct Segments {
     stats: Arc<SpillStats>,
     erasures: AtomicU64,
     is_compacting: AtomicBool,
-    /// The segments that the next snapshot verifies and evacuates.
-    suspects: Mutex<BTreeSet<u64>>,
+    damage: Arc<Damage>,
     is_snapshot_asked: AtomicBool,
     asked: Notify,
-    lost: watch::Sender<Option<String>>,
 }
 
 impl Segments {
@@ -92,12 +71,12 @@ impl Segments {
         let random = directory.file_system().random()?;
         let stats = Arc::<SpillStats>::default();
         let mut table = Table::new(Arc::clone(&files), Arc::clone(&stats), random);
+        let damage = Arc::clone(&table.damage);
         for id in files.list()? {
             table.row(id);
         }
         let (cache, table) = (Cache::new(Arc::clone(&stats.cached_bytes)), Mutex::new(table));
-        let (erasures, is_compacting, suspects, is_snapshot_asked, asked, lost) =
-            Default::default();
+        let (erasures, is_compacting, is_snapshot_asked, asked) = Default::default();
         Ok(Self {
             cache,
             files,
@@ -106,10 +85,9 @@ impl Segments {
             stats,
             erasures,
             is_compacting,
-            suspects,
+            damage,
             is_snapshot_asked,
             asked,
-            lost,
         })
     }
 
@@ -138,7 +116,10 @@ impl Segments {
     /// Appends a peer's segment data if `offset` is the local length. Returns the new length.
     pub fn receive(&self, id: u64, offset: u64, bytes: &[u8]) -> io::Result<u64> {
         let mut table = lock(&self.table);
-        if table.row(id).is_short {
+        if self.damage.contains(id) {
+            table.row(id).is_awaited = false;
+            self.damage.suspect(id);
+            table.remove_unused()?;
             return Err(io::Error::other(format!("segment {id:016x} is being replaced")));
         }
         table.row(id).is_awaited = true;
@@ -166,10 +147,10 @@ impl Segments {
         self.is_compacting.load(Relaxed) || self.is_snapshot_asked.load(Relaxed)
     }
 
-    /// Waits for a message read failure and returns it. The broker must then stop. Cancel-safe.
+    /// Waits for an fsync to fail and returns the error. The broker must then stop. Cancel-safe.
     pub async fn failure(&self) -> String {
-        let mut lost = self.lost.subscribe();
-        match lost.wait_for(Option::is_some).await {
+        let mut failure = self.damage.failure.subscribe();
+        match failure.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
             // The sender lives as long as this does.
             Err(_) => std::future::pending().await,
@@ -182,12 +163,9 @@ impl MessageStore for Segments {
         self.cache.keep(message)
     }
 
-    fn lost(&self, lost: &MessageLost) {
-        if self.lost.borrow().is_none() {
-            // Without the marker, the next process would find the corruption just as late.
-            let _ = self.files.write(DAMAGE_SEEN, 0, &[]);
-            self.lost.send_replace(Some(broker_process::telemetry::ErrorChain(lost).to_string()));
-        }
+    fn lost(&self, _lost: &MessageLost) {
+        self.damage.undeliverable.fetch_add(1, Relaxed);
+        self.damage.rescan();
     }
 
     fn erased(&self) {

@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_core::message_store::{Block, ReadAt, is_damage};
+use broker_core::message_store::{Block, ReadAt, is_process_error};
 
 use super::files::SegmentFiles;
-use super::{SegmentRef, SpillStats};
+use super::{Damage, SegmentRef, SpillStats, segment_name};
 
 /// Bytes between fsyncs, so that a large flush does not stall the write-ahead log.
 const SYNC_BYTES: u64 = 8 << 20;
@@ -18,6 +18,7 @@ const SYNC_BYTES: u64 = 8 << 20;
 pub(super) struct Segment {
     pub(super) id: u64,
     files: Arc<SegmentFiles>,
+    damage: Arc<Damage>,
 }
 
 impl ReadAt for Segment {
@@ -27,6 +28,10 @@ impl ReadAt for Segment {
 
     fn segment(&self) -> Option<u64> {
         Some(self.id)
+    }
+
+    fn report_damage(&self) {
+        self.damage.suspect(self.id);
     }
 }
 
@@ -42,8 +47,12 @@ pub(super) struct Row {
     pub(super) is_tainted: bool,
     /// An incoming snapshot references it.
     pub(super) is_awaited: bool,
-    /// At startup, the file was missing or shorter than the snapshot requires.
-    pub(super) is_short: bool,
+}
+
+impl Row {
+    pub(super) fn is_referenced(&self) -> bool {
+        Arc::strong_count(&self.segment) > 1
+    }
 }
 
 #[derive(Debug)]
@@ -56,31 +65,23 @@ pub(super) struct Table {
     /// The number of erasures reflected in the rows.
     pub(super) erasures: u64,
     last_id: u64,
-    has_sync_failed: bool,
+    pub(super) damage: Arc<Damage>,
     files: Arc<SegmentFiles>,
     stats: Arc<SpillStats>,
 }
 
 impl Table {
     pub(super) fn new(files: Arc<SegmentFiles>, stats: Arc<SpillStats>, random: u64) -> Self {
-        let (rows, active, committed, erasures, has_sync_failed) = Default::default();
-        Self {
-            rows,
-            active,
-            committed,
-            erasures,
-            last_id: random / 2,
-            has_sync_failed,
-            files,
-            stats,
-        }
+        let (rows, active, committed, erasures, damage) = Default::default();
+        Self { rows, active, committed, erasures, last_id: random / 2, damage, files, stats }
     }
 
     /// Returns a segment's row, creating an empty one if necessary.
     pub(super) fn row(&mut self, id: u64) -> &mut Row {
         self.rows.entry(id).or_insert_with(|| {
             self.stats.segments.fetch_add(1, Relaxed);
-            let segment = Arc::new(Segment { id, files: Arc::clone(&self.files) });
+            let (files, damage) = (Arc::clone(&self.files), Arc::clone(&self.damage));
+            let segment = Arc::new(Segment { id, files, damage });
             Row {
                 segment,
                 bytes: 0,
@@ -88,19 +89,22 @@ impl Table {
                 begun_at: None,
                 is_tainted: false,
                 is_awaited: false,
-                is_short: false,
             }
         })
     }
 
     /// Adopts a segment that an earlier process made durable.
     pub(super) fn adopt(&mut self, id: u64, bytes: u64) -> io::Result<()> {
-        let is_short = match self.files.cut(id, bytes) {
-            Err(error) if !is_damage(&error) => return Err(error),
-            cut => cut.is_err(),
-        };
+        match self.files.cut(id, bytes) {
+            Ok(()) => {}
+            Err(error) if is_process_error(&error) => {
+                let text = format!("cannot open segments/{}: {error}", segment_name(id));
+                return Err(io::Error::new(error.kind(), text));
+            }
+            Err(_) => self.damage.suspect(id),
+        }
         let row = self.row(id);
-        (row.bytes, row.synced, row.is_short) = (bytes, bytes, is_short);
+        (row.bytes, row.synced) = (bytes, bytes);
         self.stats.disk_bytes.fetch_add(bytes, Relaxed);
         Ok(())
     }
@@ -111,7 +115,11 @@ impl Table {
         if offset - synced >= SYNC_BYTES {
             self.sync(id)?;
         }
-        self.files.write(id, offset, bytes)?;
+        self.files.write(id, offset, bytes).inspect_err(|error| {
+            if offset > 0 && error.kind() == io::ErrorKind::NotFound {
+                self.damage.suspect(id);
+            }
+        })?;
         self.row(id).bytes += bytes.len() as u64;
         self.stats.disk_bytes.fetch_add(bytes.len() as u64, Relaxed);
         Ok(offset)
@@ -119,6 +127,9 @@ impl Table {
 
     /// Moves a block to the end of the active segment. On failure, the block is unchanged.
     pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
+        // Reading the block may find damage in the active segment.
+        let extent = block.extent()?;
+        self.active.take_if(|id| self.damage.contains(*id));
         if let Some(id) = self.active
             && self.row(id).bytes >= segment_bytes
         {
@@ -131,23 +142,24 @@ impl Table {
             self.last_id
         });
         self.active = Some(id);
-        let extent = block.extent()?;
         let offset = self.append(id, extent.bytes())?;
         self.stats.spilled_bytes.fetch_add(extent.bytes().len() as u64, Relaxed);
         block.move_to(&extent, Arc::<Segment>::clone(&self.row(id).segment), offset);
         Ok(())
     }
 
-    /// Syncs a segment. A failed fsync may have dropped pages, so all later ones fail too.
+    /// Syncs a segment. A failed fsync may have dropped pages, so the broker must stop.
     pub(super) fn sync(&mut self, id: u64) -> io::Result<()> {
-        if self.has_sync_failed {
+        if self.damage.failure.borrow().is_some() {
             return Err(io::Error::other("an earlier fsync of a segment failed"));
         }
         let Row { bytes, synced, .. } = *self.row(id);
         if synced < bytes {
-            let result = self.files.sync(id);
-            self.has_sync_failed = result.is_err();
-            result.map_err(io::Error::other)?;
+            if let Err(error) = self.files.sync(id) {
+                let reason = format!("cannot fsync segments/{}: {error}", segment_name(id));
+                self.damage.failure.send_replace(Some(reason.clone()));
+                return Err(io::Error::other(reason));
+            }
             self.row(id).synced = bytes;
         }
         Ok(())
@@ -155,13 +167,18 @@ impl Table {
 
     /// Removes one unreferenced segment; false if there is none.
     pub(super) fn remove_unused(&mut self) -> io::Result<bool> {
-        let is_unused = |row: &&Row| !row.is_awaited && Arc::strong_count(&row.segment) == 1;
+        let is_unused = |row: &&Row| !row.is_awaited && !row.is_referenced();
         let Some(row) = self.rows.values().find(is_unused) else { return Ok(false) };
         let (id, bytes) = (row.segment.id, row.bytes);
         self.rows.remove(&id);
         self.active.take_if(|active| *active == id);
         self.stats.segments.fetch_sub(1, Relaxed);
         self.stats.disk_bytes.fetch_sub(bytes, Relaxed);
+        if self.damage.remove(id)
+            && let Err(error) = self.files.quarantine(id)
+        {
+            tracing::warn!(%error, "cannot quarantine a damaged segment: deleting it");
+        }
         self.files.remove(id).map(|()| true)
     }
 }

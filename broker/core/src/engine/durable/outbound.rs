@@ -14,7 +14,7 @@ use crate::connection::ConnectionSlot;
 use crate::engine::durable::DurablePart;
 use crate::engine::trace::TracedDrop;
 use crate::engine::views::{Deliveries, Proposals};
-use crate::message_store::MessageLost;
+use crate::message_store::{Health, MessageLost};
 use crate::retained::RetainedMessage;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::state::{LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
@@ -26,12 +26,8 @@ const READ_MAX: usize = 32;
 /// Maximum uncommitted retained deliveries per session.
 const DELIVERING_MAX: usize = 64;
 
-/// Why sending stops at a message.
-enum Stop {
-    Lost(MessageLost),
-    /// The message is read again once the identity provider has responded.
-    Unanswered,
-}
+/// Sending stops at a message until it is repaired, or the identity provider has responded.
+struct Stop;
 
 impl Engine {
     /// Sends the session's messages from the replicated state.
@@ -69,10 +65,8 @@ impl Engine {
             if let Some(durable) = self.durable.get_mut() {
                 durable.buffer = buffer;
             }
-            match stop {
-                None => {}
-                Some(Stop::Lost(lost)) => return self.close_unreadable(now, connection, &lost),
-                Some(Stop::Unanswered) => return,
+            if stop.is_some() {
+                return;
             }
         }
     }
@@ -81,16 +75,6 @@ impl Engine {
     pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             let fault = Some(ReasonCode::SessionTakenOver.into());
-            self.close(now, id, fault, WillAction::Published);
-        }
-    }
-
-    /// Closes the connection instead of skipping a message that this node cannot read. Another
-    /// broker has the complete queue.
-    fn close_unreadable(&mut self, now: Millis, connection: ConnectionSlot, lost: &MessageLost) {
-        self.durable.message_lost(lost);
-        if let Some(id) = self.connections.at(connection).map(|state| state.id) {
-            let fault = Some(ReasonCode::ImplementationSpecificError.into());
             self.close(now, id, fault, WillAction::Published);
         }
     }
@@ -143,7 +127,11 @@ impl Proposals<'_> {
         }
         let message = match message.load() {
             Ok(message) => message,
-            Err(lost) => return Some(Stop::Lost(lost)),
+            Err(_) if message.health() == Health::Lost => {
+                self.finish_seq(slot, seq);
+                return None;
+            }
+            Err(_) => return self.stop_at(slot, seq),
         };
         let may_take = match reader.as_deref().and_then(ReaderTag::split) {
             Some((_, text)) => self.reader_takes((slot, text), &message, packet_id, dup),
@@ -166,11 +154,7 @@ impl Proposals<'_> {
                 self.finish_seq(slot, seq);
                 return None;
             }
-            None => {
-                let view = session.durable.as_mut()?;
-                (view.next_seq, view.has_more) = (seq, true);
-                return Some(Stop::Unanswered);
-            }
+            None => return self.stop_at(slot, seq),
         }
         let (share, number, since) = (reader, 0, Since::UNKNOWN);
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
@@ -182,6 +166,13 @@ impl Proposals<'_> {
             self.finish_seq(slot, seq);
         }
         None
+    }
+
+    /// Makes the next attempt start with this message.
+    fn stop_at(&mut self, slot: SessionSlot, seq: u64) -> Option<Stop> {
+        let view = self.sessions.get_mut(slot)?.durable.as_mut()?;
+        (view.next_seq, view.has_more) = (seq, true);
+        Some(Stop)
     }
 
     /// Records the client's final acknowledgement of a message.
@@ -328,7 +319,7 @@ impl Deliveries<'_> {
 }
 
 impl DurablePart {
-    /// Reports that a message in the replicated state is unreadable.
+    /// Reports that a message that has left its queue is unreadable.
     pub(in crate::engine) fn message_lost(&self, lost: &MessageLost) {
         if let Some(durable) = self.get() {
             durable.store.messages().lost(lost);

@@ -10,7 +10,7 @@ use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 
 use super::{FeedOperation, FeedStore, envelope};
 use crate::feed::{FeedPosition, Queued};
-use crate::message_store::{MessageLost, StoredMessage};
+use crate::message_store::{Health, MessageLost, StoredMessage};
 use crate::personal_data::{STEP_WORK, has_topic};
 use crate::state::{Operation, QueueSearch, SHARDS};
 
@@ -32,7 +32,7 @@ pub enum MemberRole {
 }
 
 /// How far a member has read.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct FeedCursor {
     /// The last message number scanned, valid while the feed's `moves` count is unchanged.
     after: u64,
@@ -53,8 +53,11 @@ impl Chosen {
         Self { messages: Vec::new(), count_max, bytes_left: bytes_max }
     }
 
-    /// Adds a message. Returns whether another one fits.
+    /// Adds a message unless it is lost. Returns whether another one fits.
     fn push(&mut self, number: u64, message: &StoredMessage) -> bool {
+        if message.health() == Health::Lost {
+            return true;
+        }
         self.messages.push((number, message.clone()));
         self.bytes_left = self.bytes_left.saturating_sub(message.bytes());
         self.messages.len() < self.count_max && self.bytes_left > 0
@@ -80,7 +83,7 @@ impl FeedStore {
     /// A member's unread messages, oldest first. It stops at the message that reaches a limit.
     ///
     /// # Errors
-    /// A message can't be read from its file.
+    /// A message can't be read from its file. The cursor is unchanged.
     pub fn read(
         &self,
         name: &str,
@@ -90,8 +93,9 @@ impl FeedStore {
         bytes_max: usize,
     ) -> Result<Vec<Queued>, MessageLost> {
         let mut chosen = Chosen::new(count_max, bytes_max);
+        let before = cursor.clone();
         while self.scan(name, attachment, cursor, &mut chosen) {}
-        chosen.load()
+        chosen.load().inspect_err(|_| *cursor = before)
     }
 
     /// A member's first message with a number above `after`, whether it has read it or not.
@@ -156,7 +160,7 @@ impl FeedStore {
     ) -> Result<Vec<Queued>, MessageLost> {
         let mut chosen = Chosen::new(count_max, PEEK_BYTES);
         if let Some(feed) = self.state().get_mut(name) {
-            for item in feed.after(after).take(count_max) {
+            for item in feed.after(after).take_while(|_| count_max > 0) {
                 if !chosen.push(item.number, &item.message) {
                     break;
                 }

@@ -108,7 +108,10 @@ fn plain(
     // A connected client may have been sent the whole window.
     let sent_to = record.holder.map_or(record.sent_to, |_| record.window_end().saturating_sub(1));
     for (seq, entry) in (record.first_seq..).zip(record.queue.iter()) {
-        if entry.progress() == Progress::Done {
+        // A backup has placeholders for lost messages.
+        if entry.progress() == Progress::Done
+            || entry.stored().is_some_and(StoredMessage::is_corrupt)
+        {
             continue;
         }
         let mut delivery = None;

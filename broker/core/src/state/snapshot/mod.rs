@@ -12,6 +12,7 @@
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
 
+mod damage;
 mod feeds;
 mod import_export;
 mod legacy;
@@ -37,6 +38,7 @@ use super::streams::StreamsState;
 use super::wills::Wills;
 use super::{Garbage, ReplicatedState, SessionTotals, lock};
 
+pub use damage::{DamageScan, DamagedMessage, Loss, MessageAddress};
 pub use import_export::PlainSession;
 use session_format::ControlForm;
 

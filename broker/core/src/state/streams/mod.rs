@@ -23,12 +23,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Poll, Waker};
 
-pub use chunk::{Body, Chunk, Health};
+pub use chunk::{Body, Chunk, ChunkHead};
 pub use page::{Item, Page, Read};
 pub use personal_data::STREAMS_SHARD;
-pub use repair::AwaitRepair;
 pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
 
+use crate::message_store::{AwaitRepair, Health};
 use crate::state::store::lock;
 use crate::topic::FilterTrie;
 use signal::Signal;
@@ -112,8 +112,6 @@ pub struct StreamStore {
     /// Chunks for the loader, and its signal.
     wanted: Mutex<VecDeque<Weak<Chunk>>>,
     wishes: Signal,
-    /// Signalled when a chunk may need repair.
-    doubts: Signal,
     damaged: AtomicU64,
     repaired: AtomicU64,
 }

@@ -32,7 +32,7 @@ impl StreamStore {
             drop(inner);
             let search = match chunk.health() {
                 Health::Lost => QueueSearch::default(),
-                _ => search_body(person, name, chunk.head.first, &self.load(&chunk)?.0),
+                _ => search_body(person, name, chunk.head.first, &chunk.load()?.0),
             };
             return Ok(QueueSearch { next: Some(step(name, chunk.head.end())), ..search });
         }
@@ -67,7 +67,7 @@ impl StreamStore {
             Some(body) => body,
             None => {
                 *bytes += chunk.head.bytes as usize;
-                self.load(&chunk)?.0
+                chunk.load()?.0
             }
         };
         Ok(Records::of(held.insert(body).frame()).is_erased(id))

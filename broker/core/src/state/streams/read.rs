@@ -107,7 +107,7 @@ impl StreamStore {
         while bytes < bytes_max
             && let Some(wanted) = next()
         {
-            if let Some(body) = Weak::upgrade(&wanted).and_then(|chunk| self.load(&chunk).ok()) {
+            if let Some(body) = Weak::upgrade(&wanted).and_then(|chunk| chunk.load().ok()) {
                 bytes += body.bytes().len();
                 bodies.push(body);
             }

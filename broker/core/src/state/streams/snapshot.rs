@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::StreamsState;
 use super::chunk::ChunkHead;
 use super::records::Records;
 use super::stream::{Stream, StreamHead};
-use super::{Body, Chunk, Health, StreamsState};
 use crate::message_store::{Link, RangeReader, Sink, Source};
 use crate::router::Message;
 
@@ -31,9 +31,9 @@ impl StreamsState {
             sink.put_part(&(&stream.head, &*stream.tail.body(), stream.chunks.size()))?;
             for chunk in stream.chunks.values() {
                 if sink.has_links() {
-                    let link = chunk.stored().map(|stored| sink.link(&stored));
-                    sink.put_part(&(chunk.head, link.map_or(Place::Missing, Place::Linked)))?;
-                } else if let Some(body) = self.body(chunk)? {
+                    let link = sink.link(chunk.stored());
+                    sink.put_part(&(chunk.head, Place::Linked(link)))?;
+                } else if let Some(body) = sink.read(chunk.stored(), || chunk.load())? {
                     sink.put_part(&(chunk.head, Place::Behind))?;
                     sink.put_loaded(&body.0)?;
                 } else {
@@ -42,21 +42,6 @@ impl StreamsState {
             }
         }
         Ok(())
-    }
-
-    /// A backup omits a chunk only if no broker has it.
-    fn body(&self, chunk: &Chunk) -> io::Result<Option<Body>> {
-        let loaded = chunk.load().or_else(|_| {
-            self.repairs.iter().for_each(|repairs| repairs.await_repair(chunk));
-            chunk.load()
-        });
-        if loaded.is_err() && chunk.health() != Health::Lost {
-            return Err(io::Error::other(format!(
-                "stream {} has a damaged chunk that no peer has replaced: try another broker",
-                chunk.stream()
-            )));
-        }
-        Ok(loaded.ok())
     }
 
     pub(crate) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<Self> {

@@ -171,14 +171,14 @@ impl Stream {
     pub(super) fn insert(&mut self, head: ChunkHead, stored: Option<StoredMessage>) {
         let chunk = Chunk::new(Arc::clone(&self.name), head, stored);
         self.sealed_bytes += u64::from(head.bytes);
-        self.sealed_messages += u64::from(chunk.messages());
+        self.sealed_messages += u64::from(chunk.head.messages());
         self.chunks.insert_mut(head.end(), Arc::new(chunk));
     }
 
     fn remove(&mut self, end: u64) {
         let Some(chunk) = self.chunks.get(&end) else { return };
         self.sealed_bytes -= u64::from(chunk.head.bytes);
-        self.sealed_messages -= u64::from(chunk.messages());
+        self.sealed_messages -= u64::from(chunk.head.messages());
         self.chunks.remove_mut(&end);
     }
 

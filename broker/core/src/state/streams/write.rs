@@ -62,7 +62,6 @@ impl StreamStore {
         let inner = Inner { state, filters, matched: Vec::new() };
         let earlier = std::mem::replace(&mut *self.inner(), inner);
         self.changes.raise();
-        self.look_for_damage();
         Box::new(earlier)
     }
 

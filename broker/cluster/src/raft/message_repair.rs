@@ -1,0 +1,221 @@
+//! Repairs damaged queued messages and stream chunks, and reports those that are lost. IO. See
+//! ADR 20.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use broker_core::message_store::{AwaitRepair, Block, Health, READ_TRIES_MAX, StoredMessage};
+use broker_core::state::feeds::FeedOperation;
+use broker_core::state::{
+    DamageScan, DamagedMessage, Loss, MessageAddress, Operation, ReplicatedSnapshot,
+};
+use openraft::AsyncRuntime;
+
+use super::RaftGroup;
+use super::message_copies::{repair_from_log, repair_from_peers};
+use super::restore::Erasures;
+use crate::environment::{Environment, WallClock};
+use crate::health::Part;
+use crate::storage::segment_name;
+
+/// Delay after a round without progress.
+const ROUND_PAUSE: Duration = Duration::from_millis(500);
+
+/// Rounds without progress after which damaged segments are replaced anyway, so that snapshots can
+/// be sent again. Later rounds are ten times less frequent.
+const STALLED_ROUNDS: u32 = READ_TRIES_MAX as u32 + 2;
+
+/// Maximum repaired blocks in memory while the disk is full. Further repairs wait.
+const UNWRITTEN_MAX: usize = 16;
+
+/// A backup polls a damaged message this often, at this interval.
+const BACKUP_POLLS: u32 = 1_500;
+const BACKUP_POLL: Duration = Duration::from_millis(10);
+
+/// The repair task.
+pub(super) struct Repairer<E: Environment> {
+    meta: RaftGroup<E>,
+    sessions_at_once: u64,
+    /// Consecutive rounds without progress.
+    stalled: u32,
+    /// Whether the snapshot on disk references damaged data.
+    needs_snapshot: bool,
+    unwritten: Vec<Arc<Block>>,
+}
+
+impl<E: Environment> Repairer<E> {
+    /// Runs for as long as the broker does.
+    pub(super) async fn run(meta: RaftGroup<E>, sessions_at_once: u64) {
+        let (segments, state) = (Arc::clone(meta.messages()), meta.state());
+        let mut repairer = Self {
+            meta,
+            sessions_at_once,
+            stalled: 0,
+            needs_snapshot: false,
+            unwritten: Vec::new(),
+        };
+        loop {
+            let found = segments.damage().found();
+            if state.streams().damaged() == 0 {
+                found.await;
+            } else if E::Runtime::timeout(ROUND_PAUSE, found).await.is_err() {
+                // Retention deletes lost chunks.
+                repairer.count_chunks().await;
+                continue;
+            }
+            if repairer.repair_all().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn count_chunks(&self) {
+        let state = self.meta.state();
+        let count = move || {
+            state.streams().count_damaged();
+            Ok(())
+        };
+        let _ = E::blocking(count).await;
+    }
+
+    /// Fails only when the runtime shuts down.
+    async fn repair_all(&mut self) -> io::Result<()> {
+        self.stalled = 0;
+        loop {
+            let _erasures = Erasures::new(self.meta.messages());
+            let DamageScan { blocks, lost_in_feeds } = self.scan().await?;
+            let is_done = blocks.is_empty();
+            let has_progress = self.repair(blocks).await?;
+            self.meta.state().wake_readers();
+            self.meta.session_events().everything();
+            self.stalled = if has_progress { 0 } else { self.stalled.saturating_add(1) };
+            self.needs_snapshot |= has_progress;
+            let is_stalled = self.stalled >= STALLED_ROUNDS;
+            if (is_done || is_stalled) && std::mem::take(&mut self.needs_snapshot) {
+                self.meta.messages().ask_for_snapshot();
+            }
+            if is_done && lost_in_feeds.is_empty() && self.unwritten.is_empty() {
+                self.meta.health.repaired_all(Part::Segment);
+                return Ok(());
+            }
+            for (feed, numbers) in lost_in_feeds {
+                let removal = FeedOperation::Remove { feed: &feed, numbers: numbers.into() };
+                let mut encoded = Vec::new();
+                let _ = Operation::Feed(removal).encode(&mut encoded);
+                let _ = self.meta.propose_sessions(self.meta.clock.now(), encoded.into()).await;
+            }
+            if !has_progress {
+                E::Runtime::sleep(ROUND_PAUSE * if is_stalled { 10 } else { 1 }).await;
+            }
+        }
+    }
+
+    /// Runs `work` on a copy of the state, outside the cluster thread.
+    async fn with_state<T: Default + Send + 'static>(
+        &self,
+        work: impl FnOnce(&ReplicatedSnapshot) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let Some((_, state)) = self.meta.machine.copy() else { return Ok(T::default()) };
+        E::blocking(move || Ok(work(state.replicated()))).await
+    }
+
+    async fn scan(&mut self) -> io::Result<DamageScan> {
+        let (damage, health) = (self.meta.messages().damage(), &self.meta.health);
+        let count = damage.undeliverable.swap(0, Relaxed);
+        if count > 0 {
+            let detail = format!("{count} messages for in-memory sessions were unreadable");
+            health.lost(Part::Segment, "", &detail);
+        }
+        let detail = "the file is corrupt, truncated, missing or unreadable: check the disk";
+        let suspects =
+            damage.take_suspects(|id| health.damaged(Part::Segment, &segment_name(id), detail));
+        self.needs_snapshot |= !suspects.is_empty() && self.meta.machine.applied_index().is_some();
+        let scan = self.with_state(move |state| state.find_damage(&suspects)).await?;
+        let known = self.meta.state().streams().damaged();
+        self.count_chunks().await;
+        let chunks = self.meta.state().streams().damaged();
+        if chunks > known {
+            tracing::warn!(chunks, "cannot read stream chunks on this broker: check the disk");
+        }
+        Ok(scan)
+    }
+
+    /// Returns whether any message was repaired or found to be lost.
+    async fn repair(&mut self, blocks: Vec<Vec<DamagedMessage>>) -> io::Result<bool> {
+        let status = self.meta.status();
+        let members = status.members.iter().map(|member| member.node);
+        let peers: Vec<_> = members.filter(|node| *node != self.meta.node_id()).collect();
+        let (mut lost, mut silent, mut replayed) = (Vec::new(), Vec::new(), None);
+        let mut has_repaired = false;
+        self.write().await?;
+        for damaged in blocks {
+            if self.unwritten.len() >= UNWRITTEN_MAX {
+                break;
+            }
+            let mut nowhere = repair_from_peers(&self.meta, &damaged, &peers, &mut silent).await;
+            nowhere.retain(|one| status.is_caught_up && one.stored.is_corrupt());
+            if peers.is_empty() && !nowhere.is_empty() {
+                nowhere =
+                    repair_from_log(&self.meta, self.sessions_at_once, &mut replayed, nowhere)
+                        .await?;
+            }
+            lost.append(&mut nowhere);
+            if let Some(one) = damaged.iter().find(|one| one.stored.health() == Health::Whole) {
+                has_repaired = true;
+                self.unwritten.push(Arc::clone(one.stored.block()));
+                self.write().await?;
+            }
+        }
+        replayed.into_iter().for_each(super::state_machine::drop_elsewhere::<E>);
+        if lost.is_empty() {
+            return Ok(has_repaired);
+        }
+        let meta = self.meta.clone();
+        let give_up = move |state: &ReplicatedSnapshot| {
+            state.losses(&lost).iter().for_each(|loss| report(&meta, loss));
+            lost.iter().for_each(|one| one.stored.give_up());
+            true
+        };
+        self.with_state(give_up).await
+    }
+
+    /// Moves repaired messages from memory to disk.
+    async fn write(&mut self) -> io::Result<()> {
+        let (segments, mut blocks) =
+            (Arc::clone(self.meta.messages()), std::mem::take(&mut self.unwritten));
+        let write = move || {
+            blocks.retain(|block| segments.rewrite_block(block).is_err());
+            Ok(blocks)
+        };
+        self.unwritten = E::blocking(write).await?;
+        Ok(())
+    }
+}
+
+fn report<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) {
+    loss.segment.iter().for_each(|id| meta.messages().damage().note_loss(*id));
+    let name = loss.segment.map(segment_name).unwrap_or_default();
+    meta.health.lost(Part::Segment, &name, &loss.to_string());
+    if let MessageAddress::Chunk(stream, _) = &loss.address {
+        tracing::error!(
+            stream,
+            messages = loss.messages,
+            first_id = loss.ids.0,
+            last_id = loss.ids.1,
+            "messages of a stream are lost: their file is damaged, and no other broker has them"
+        );
+    }
+}
+
+/// Lets a backup thread wait for the [`Repairer`].
+#[derive(Debug)]
+pub(super) struct Repairs;
+
+impl AwaitRepair for Repairs {
+    fn await_repair(&self, message: &StoredMessage) {
+        let polls = (0..BACKUP_POLLS).take_while(|_| message.health() == Health::Damaged);
+        polls.for_each(|_| std::thread::sleep(BACKUP_POLL));
+    }
+}

@@ -1,0 +1,35 @@
+//! Verifies all stored data in the background, at a limited rate. IO.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::{AsyncRuntime, Instant};
+
+use super::RaftGroup;
+use super::proposals::InstantOf;
+use crate::environment::Environment;
+
+/// The read rate during a pass.
+const BYTES_PER_SECOND: u64 = 8 << 20;
+
+/// Bytes read between two pauses.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// The pause between two passes, as a multiple of a pass's duration, and its limit.
+const REST_FACTOR: u32 = 10;
+const REST_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Runs for as long as the broker does. The first pass starts immediately.
+pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration) {
+    loop {
+        let (started, mut position) = (InstantOf::<E>::now(), (0, 0));
+        loop {
+            let segments = Arc::clone(meta.messages());
+            let step = move || Ok((segments.scrub(&mut position, STEP_BYTES), position));
+            let Ok((Some(bytes), next)) = E::blocking(step).await else { break };
+            position = next;
+            E::Runtime::sleep(Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND)).await;
+        }
+        E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
+    }
+}

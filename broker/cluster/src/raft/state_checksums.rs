@@ -1,0 +1,149 @@
+//! Compares the checksums of the brokers' states at the same log entry. IO. See ADR 20.
+//!
+//! The leader proposes [`Command::Checksum`]. Each broker copies its state after that entry, hashes
+//! the copy on another thread, and requests the voters' results.
+
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use broker_core::cluster_state::{Command, Feature, StateSnapshot, majority_checksum};
+use broker_core::types::NodeId;
+use broker_process::sync::lock;
+use bytes::Bytes;
+use openraft::{AsyncRuntime, Instant};
+use tokio::sync::Notify;
+
+use super::RaftGroup;
+use super::encoding::{decode_form, encode_form};
+use super::network::kind;
+use super::proposals::InstantOf;
+use super::restore::Erasures;
+use super::type_config::LogId;
+use crate::environment::{Environment, PeerLinks};
+use crate::health::Part;
+
+/// The interval is at least this multiple of the time that a checksum takes.
+const COST_FACTOR: u32 = 50;
+
+/// Attempts per interval to collect a majority's checksums.
+const POLLS: u32 = 16;
+
+/// Timeout for a peer's response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The checksum of the state after a log entry.
+#[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
+struct Checksum {
+    term: u64,
+    log_index: u64,
+    value: u64,
+}
+
+/// A state copy that awaits hashing.
+pub(super) type Pending = (LogId, StateSnapshot, Erasures);
+
+/// A broker's newest checksum, and the input of the next.
+#[derive(Default)]
+pub(super) struct Checksums {
+    pending: Mutex<Option<Pending>>,
+    offered: Notify,
+    newest: Mutex<Option<Checksum>>,
+    cost: Mutex<Duration>,
+}
+
+impl Checksums {
+    /// Returns the earlier copy, if hashing has not started.
+    pub(super) fn offer(&self, pending: Pending) -> Option<Pending> {
+        let earlier = lock(&self.pending).replace(pending);
+        self.offered.notify_one();
+        earlier
+    }
+
+    /// Handles [`kind::CHECKSUM`].
+    pub(super) fn serve(&self) -> io::Result<Bytes> {
+        encode_form(&*lock(&self.newest))
+    }
+
+    fn interval(&self, least: Duration) -> Duration {
+        least.max(*lock(&self.cost) * COST_FACTOR)
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// The index of the last applied entry, and the state's checksum. Slow for a large state.
+    #[must_use]
+    pub fn state_checksum(&self) -> Option<(u64, u64)> {
+        self.machine.copy().map(|(log_id, state)| (log_id.index, state.checksum()))
+    }
+
+    /// On the leader, starts a comparison in each interval.
+    pub(super) async fn propose_checksums(self, interval: Duration) {
+        loop {
+            E::Runtime::sleep(self.machine.checksums.interval(interval)).await;
+            if self.raft.is_leader()
+                && self.state().has_feature(Feature::StateChecksums)
+                && self.status().members.len() > 1
+            {
+                let _ = self.propose(&Command::Checksum).await;
+            }
+        }
+    }
+
+    /// Computes and compares this broker's checksums.
+    pub(super) async fn compare_checksums(self, interval: Duration) {
+        let checksums = &self.machine.checksums;
+        loop {
+            checksums.offered.notified().await;
+            let Some((log_id, state, erasures)) = lock(&checksums.pending).take() else { continue };
+            let started = InstantOf::<E>::now();
+            let Ok(value) = E::blocking(move || Ok(state.checksum())).await else { return };
+            drop(erasures);
+            let own = Checksum { term: log_id.leader_id.term, log_index: log_id.index, value };
+            *lock(&checksums.newest) = Some(own);
+            *lock(&checksums.cost) = started.elapsed();
+            for _ in 0..POLLS {
+                E::Runtime::sleep(checksums.interval(interval) / POLLS).await;
+                let is_outdated = lock(&checksums.pending).is_some();
+                if is_outdated || self.compare(own).await {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Returns false if more checksums are needed for a decision.
+    async fn compare(&self, own: Checksum) -> bool {
+        let (status, log_index) = (self.status(), own.log_index);
+        if !status.is_membership_settled {
+            return false;
+        }
+        let voters = status.members.iter().filter(|member| member.is_voter);
+        let requests: Vec<_> = voters.map(|voter| self.checksum_of(voter.node, own)).collect();
+        let values = futures::future::join_all(requests).await;
+        match majority_checksum(&values) {
+            Some(value) if value != own.value => {
+                let reason =
+                    format!("the state at log index {log_index} differs from the majority's");
+                self.health.damaged(Part::State, "", &reason);
+            }
+            None if values.contains(&None) => return false,
+            None if values.iter().any(|value| *value != Some(own.value)) => {
+                tracing::error!(log_index, "state checksums differ, and none has a majority");
+            }
+            _ => {}
+        }
+        true
+    }
+
+    /// A voter's checksum for the same log entry, if it has one.
+    async fn checksum_of(&self, voter: NodeId, own: Checksum) -> Option<u64> {
+        if voter == self.node_id() {
+            return Some(own.value);
+        }
+        let request = self.links.request(voter, kind::CHECKSUM, &[]);
+        let body = E::Runtime::timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()?;
+        let theirs = decode_form::<Option<Checksum>>("checksum", &body).ok()??;
+        ((theirs.term, theirs.log_index) == (own.term, own.log_index)).then_some(theirs.value)
+    }
+}
