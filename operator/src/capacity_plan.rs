@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use broker_backup::STATE_BYTES_MAX;
 use clap::ValueEnum;
 use operator_api::admit::Admission;
 use operator_api::latest::MqttCluster;
 use operator_api::measure;
+use operator_core::backup::catalogue::STREAM_BYTES_MAX;
 use operator_core::capacity::{self, Bytes, Fleet, MeasuredCosts, Plan, Source};
 use serde_json::{Value, json};
 
@@ -235,12 +235,10 @@ fn stream(plan: &Plan) -> Vec<String> {
     let mut lines = vec![format!(
         "A stream keeps all messages for {age:#} (--stream). Set retention.bytes: {size}."
     )];
-    if bytes > STATE_BYTES_MAX {
-        lines.push(format!(
-            "That is too large for a backup, which is limited to {}.",
-            Bytes(STATE_BYTES_MAX)
-        ));
-    }
+    lines.push(match bytes > STREAM_BYTES_MAX {
+        true => format!("Backups to S3 support streams of up to {}.", Bytes(STREAM_BYTES_MAX)),
+        false => "An MqttBackup stores that once, and then only the new messages.".to_owned(),
+    });
     lines
 }
 

@@ -27,7 +27,9 @@ fn main() -> ExitCode {
         Command::Plan(plan) => {
             plan.render().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
         }
-        Command::BackupJob(job) => operator::backup::job::main(&job).map(|()| ExitCode::SUCCESS),
+        Command::BackupJob(job) => telemetry::start("warn", LogFormat::Text)
+            .and_then(|()| operator::backup::job::main(&job))
+            .map(|()| ExitCode::SUCCESS),
         Command::Ctl(ctl) => Ok(operator::ctl::main(&ctl)),
         Command::Import(import) => {
             import.run().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)

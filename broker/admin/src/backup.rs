@@ -1,4 +1,4 @@
-//! Streaming backup (`GET /v1/backup`) and restore (`POST /v1/cluster/restore`).
+//! Streaming backup (`/v1/backup`) and restore (`POST /v1/cluster/restore`).
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{BackupHeader, Reason, Restored, path};
-use broker_backup::{BackupError, BackupReader, BackupWriter};
+use broker_backup::{BackupError, BackupReader, KnownPacks};
 use broker_cluster::{Environment as _, Process};
 use broker_core::message_store::FileRange;
 use broker_process::blocking::spawn_blocking;
@@ -23,8 +23,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::api_error::ApiError;
 use super::route::{Answer, Route, get, post};
-use super::{AdminContext, status};
-use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase, StateCopy};
+use super::{AdminContext, backup_packs, status};
+use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase};
 
 /// Maximum number of backup chunks buffered for sending.
 const PIECES_MAX: usize = 4;
@@ -40,6 +40,7 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Administrator, path::BACKUP, backup, "Downloads a cluster backup, including secrets."),
+        post(Administrator, path::BACKUP, incremental, "Downloads an incremental backup."),
         post(Administrator, path::RESTORE, restore, "Bootstraps the cluster from a backup.")
             .streamed(),
     ]
@@ -49,6 +50,27 @@ pub(super) fn routes() -> Vec<Route> {
 async fn backup(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
+) -> Result<Response, ApiError> {
+    send(context, actor, None).await
+}
+
+/// Like [`backup`], but omits the packs that the request lists as stored.
+async fn incremental(
+    context: AdminContext,
+    Extension(actor): Extension<Actor>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let body = axum::body::to_bytes(request.into_body(), KnownPacks::BYTES_MAX).await;
+    let known = spawn_blocking(move || KnownPacks::decode(&body.ok()?)).await.ok().flatten();
+    let message = "the body is not a list of packs: use GET for a full backup";
+    let known = known.ok_or_else(|| ApiError::new(Reason::BadRequest, message))?;
+    send(context, actor, Some(known)).await
+}
+
+async fn send(
+    context: AdminContext,
+    actor: Actor,
+    known: Option<KnownPacks>,
 ) -> Result<Response, ApiError> {
     let turn = take_turn(&context)?;
     let is_current = |status: &GroupStatus| status.phase == RaftPhase::Serving;
@@ -77,7 +99,8 @@ async fn backup(
     let handle = Handle::current();
     tokio::task::spawn_blocking(move || {
         let pieces = ChunkWriter { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
-        let written = write(&copy, &header, pieces, turn);
+        let written = backup_packs::write(&copy, &header, known, pieces);
+        drop(turn);
         if let Err(error) = &written {
             tracing::warn!(%error, "cannot finish writing the backup");
         }
@@ -111,17 +134,6 @@ fn sent(
         let ended = ended.await.unwrap_or_else(|_| Err(io::ErrorKind::BrokenPipe.into()));
         ended.err().map(|error| (Err(error), None))
     })
-}
-
-fn write(
-    copy: &StateCopy,
-    header: &BackupHeader,
-    pieces: ChunkWriter,
-    _turn: OwnedSemaphorePermit,
-) -> io::Result<()> {
-    let mut writer = BackupWriter::new(pieces, header)?;
-    copy.write(&mut writer)?;
-    writer.finish().map(drop)
 }
 
 /// A writer that passes chunks to the connection, with backpressure.
@@ -273,11 +285,7 @@ fn check_origin(
 
 impl From<BackupError> for ApiError {
     fn from(error: BackupError) -> Self {
-        let reason = match error {
-            BackupError::TooLarge => Reason::PayloadTooLarge,
-            _ => Reason::InvalidBackup,
-        };
-        Self::new(reason, error.to_string())
+        Self::new(Reason::InvalidBackup, error.to_string())
     }
 }
 

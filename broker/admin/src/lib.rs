@@ -10,6 +10,7 @@ mod audit;
 mod auth_guard;
 mod authorisation;
 mod backup;
+mod backup_packs;
 mod bans;
 mod caller;
 mod certificates;

@@ -23,30 +23,30 @@ use crate::rumqttc_client::Version;
 const WITHIN: Duration = Duration::from_secs(90);
 
 /// A directory with the quickstart's manifests, and state directories beside them.
-struct Site(tempfile::TempDir);
+pub(crate) struct Site(tempfile::TempDir);
 
-fn at_a_site(test: impl AsyncFnOnce(&Site) -> Result<()>) -> Result<()> {
+pub(crate) fn at_a_site(test: impl AsyncFnOnce(&Site) -> Result<()>) -> Result<()> {
     let site = Site(tempfile::tempdir()?);
     quickstart(site.0.path())?;
     tokio::runtime::Runtime::new()?.block_on(test(&site))
 }
 
 impl Site {
-    fn path(&self, below: &str) -> PathBuf {
+    pub(crate) fn path(&self, below: &str) -> PathBuf {
         self.0.path().join(below)
     }
 
-    fn put(&self, file: &str, manifest: impl ToString) -> Result<()> {
+    pub(crate) fn put(&self, file: &str, manifest: impl ToString) -> Result<()> {
         std::fs::write(self.path("next"), manifest.to_string())?;
         Ok(std::fs::rename(self.path("next"), self.path("manifests").join(file))?)
     }
 
-    fn found(&self, name: &str, from: Value) -> Result<()> {
+    pub(crate) fn found(&self, name: &str, from: Value) -> Result<()> {
         let file = if name == "fleet" { "cluster.yaml" } else { "other.yaml" };
         self.put(file, cluster_manifest(name, json!({"version": "0.1.0", "foundedFrom": from})))
     }
 
-    fn up(&self, state: &str) -> Result<LocalUp> {
+    pub(crate) fn up(&self, state: &str) -> Result<LocalUp> {
         LocalUp::start(
             &binaries().join("mqtt-operator"),
             &self.path("manifests"),
@@ -55,7 +55,7 @@ impl Site {
     }
 
     /// A cluster with a retained message and a queue, and the credentials of its devices.
-    async fn original(&self) -> Result<(LocalUp, Users)> {
+    pub(crate) async fn original(&self) -> Result<(LocalUp, Users)> {
         let up = self.up("first")?;
         wait_until_ready(&up)?;
         let people = Users::of(&up)?;
@@ -65,7 +65,7 @@ impl Site {
 }
 
 /// Waits until the status contains all `words`, and returns it.
-async fn says(up: &LocalUp, kind: &str, name: &str, words: &[&str]) -> Result<Value> {
+pub(crate) async fn says(up: &LocalUp, kind: &str, name: &str, words: &[&str]) -> Result<Value> {
     let found = eventually(words[0], WITHIN, async || {
         let mut object = up.get(kind, name)?;
         let status = object["status"].to_string();
@@ -79,13 +79,13 @@ async fn says(up: &LocalUp, kind: &str, name: &str, words: &[&str]) -> Result<Va
     found.await.with_context(|| up.printed())
 }
 
-fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
+pub(crate) fn ctl(up: &LocalUp, arguments: &[&str]) -> Result<String> {
     let state = up.state.to_string_lossy();
     let all = [&["ctl"], arguments, &["--state", &state]].concat();
     run(&binaries().join("mqtt-operator").to_string_lossy(), &all)
 }
 
-fn files(dir: &Path) -> Result<Vec<String>> {
+pub(crate) fn files(dir: &Path) -> Result<Vec<String>> {
     let entries = std::fs::read_dir(dir)?.flatten();
     let mut names: Vec<_> = entries.flat_map(|entry| entry.file_name().into_string()).collect();
     names.sort();
@@ -98,14 +98,14 @@ fn cut_short(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// MinIO with the bucket `backups`, behind TLS with a self-signed certificate.
-struct S3 {
+pub(crate) struct S3 {
     endpoint: String,
     ca: String,
     minio: Minio,
 }
 
 impl S3 {
-    async fn start(minio: Minio) -> Result<Self> {
+    pub(crate) async fn start(minio: Minio) -> Result<Self> {
         minio.ask("backups", "-X PUT");
         let plain: SocketAddr = minio.server.address().parse()?;
         let made = Leaf::self_signed(&params(&["127.0.0.1"], ALWAYS));
@@ -128,14 +128,20 @@ impl S3 {
     }
 
     /// The names of the objects below the backups' prefix, sorted.
-    fn archives(&self) -> Vec<String> {
+    pub(crate) fn archives(&self) -> Vec<String> {
         let listed = self.minio.ask("backups", "");
         let keys = listed.split("<Key>mqtt/a/").skip(1);
         keys.filter_map(|rest| Some(rest.split_once('<')?.0.to_owned())).collect()
     }
 
     /// An MqttBackup with its Secret.
-    fn manifests(&self, name: &str, bucket: &str, key: Option<&str>, has_ca: bool) -> String {
+    pub(crate) fn manifests(
+        &self,
+        name: &str,
+        bucket: &str,
+        key: Option<&str>,
+        has_ca: bool,
+    ) -> String {
         let mut keys = json!({"AWS_ACCESS_KEY_ID": USER});
         for (entry, value) in
             [("AWS_SECRET_ACCESS_KEY", key), ("ca.crt", has_ca.then_some(&*self.ca))]

@@ -12,6 +12,7 @@ mod connection_close;
 mod dashboards;
 mod examples;
 mod external_users;
+mod incremental_backups;
 mod migration;
 mod mosquitto_rr;
 mod mqttjs;

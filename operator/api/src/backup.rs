@@ -11,6 +11,9 @@ use crate::schema;
 /// Each new value of this annotation starts one backup.
 pub const RUN_ANNOTATION: &str = "mqtt.dunlin.io/run";
 
+/// If this annotation is `true`, each archive is a full backup in a single file.
+pub const SELF_CONTAINED_ANNOTATION: &str = "mqtt.dunlin.io/self-contained";
+
 /// On a ServiceAccount, this annotation lets MqttBackups use the account's role. Its value lists the
 /// endpoints that they may use it with, separated by commas.
 pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
@@ -258,7 +261,7 @@ pub struct ArchiveReport {
     pub name: String,
     /// When the state was captured.
     pub at: Time,
-    /// The archive size.
+    /// The bytes written: the archive and its new stream packs.
     pub bytes: u64,
     /// The abbreviated policy revision at that time.
     pub revision: String,

@@ -3,8 +3,12 @@
 //! Layout, little endian: `DUNLIN-ARCHIVE`, `[u16 format]`, `[u32 length]`, the identities as
 //! gzipped JSON, SHA-256 of the preceding bytes. The broker backup follows unchanged, with its own
 //! checksum. An encrypted archive wraps the whole in an `age` file.
+//!
+//! Format 1 is self-contained. In format 2, the JSON is `[identities, pack directory]`, and the
+//! backup is incremental.
 
 use std::io::{BufReader, BufWriter, Read as _};
+use std::path::Path;
 
 use broker_admin_api::BackupHeader;
 use broker_backup::BackupReader;
@@ -19,10 +23,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::keys::PrivateKeys;
+use super::packs::PackDirectory;
+use super::store::ArchiveStore;
 use super::{ByteStream, encryption};
 
 const MAGIC: &[u8] = b"DUNLIN-ARCHIVE";
-const FORMAT: u16 = 1;
+const FORMAT: u16 = 2;
+const SELF_CONTAINED_FORMAT: u16 = 1;
 /// Length of the fixed header.
 const FRONT_BYTES: usize = MAGIC.len() + 6;
 const PACKED_BYTES_MAX: usize = 128 << 20;
@@ -43,9 +50,21 @@ pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
 
 /// Builds an archive from identities and a broker backup.
 pub(super) fn join(identities: &Identities, state: ByteStream) -> ByteStream {
-    let packed = pack(identities);
+    with_front(SELF_CONTAINED_FORMAT, &pack(identities), state)
+}
+
+/// Like [`join`], for an incremental backup whose packs are in the directory `packs`.
+pub(super) fn join_incremental(
+    identities: &Identities,
+    packs: &str,
+    state: ByteStream,
+) -> ByteStream {
+    with_front(FORMAT, &pack(&(identities, packs)), state)
+}
+
+fn with_front(format: u16, packed: &[u8], state: ByteStream) -> ByteStream {
     let length = u32::try_from(packed.len()).unwrap_or(u32::MAX);
-    let mut front = [MAGIC, &FORMAT.to_le_bytes(), &length.to_le_bytes(), &packed].concat();
+    let mut front = [MAGIC, &format.to_le_bytes(), &length.to_le_bytes(), packed].concat();
     front.extend_from_slice(digest(&SHA256, &front).as_ref());
     prepend(front.into(), state)
 }
@@ -59,15 +78,28 @@ pub(super) fn damaged(how: &str) -> Failure {
     Reason::ArchiveDamaged.because(message)
 }
 
-/// The reverse of [`join`], after decryption. A broker's bare backup has no identities.
-pub(crate) async fn split(
-    pieces: ByteStream,
-    keys: &PrivateKeys,
-) -> Result<(Option<Identities>, ByteStream), Failure> {
+pub(super) fn invalid(error: broker_backup::BackupError) -> Failure {
+    Reason::ArchiveDamaged.because(error.to_string())
+}
+
+struct Sections {
+    /// A broker's bare backup has none.
+    identities: Option<Identities>,
+    /// The pack directory, if `state` is an incremental backup.
+    packs: Option<String>,
+    state: ByteStream,
+}
+
+/// The reverse of [`join`], after decryption.
+async fn split(pieces: ByteStream, keys: &PrivateKeys) -> Result<Sections, Failure> {
     let (mut read, mut pieces) = (BytesMut::new(), encryption::open(pieces, keys).await?);
     fill(&mut read, &mut pieces, FRONT_BYTES).await?;
     let Some(mut numbers) = read.strip_prefix(MAGIC) else {
-        return Ok((None, prepend(read.freeze(), pieces)));
+        return Ok(Sections {
+            identities: None,
+            packs: None,
+            state: prepend(read.freeze(), pieces),
+        });
     };
     let (format, length) = (numbers.get_u16_le(), numbers.get_u32_le() as usize);
     if format > FORMAT {
@@ -83,9 +115,15 @@ pub(crate) async fn split(
     if read.split_to(SHA256_OUTPUT_LEN) != digest(&SHA256, &front).as_ref() {
         return Err(damaged("its checksum is wrong"));
     }
-    let identities = unpack(&front[FRONT_BYTES..]);
-    let identities = identities.ok_or_else(|| damaged("cannot parse the identities section"))?;
-    Ok((Some(identities), prepend(read.freeze(), pieces)))
+    let unpacked = match format {
+        FORMAT => unpack::<(Identities, String)>(&front[FRONT_BYTES..])
+            .filter(|(_, packs)| !packs.contains('/') && !packs.starts_with('.'))
+            .map(|(identities, packs)| (identities, Some(packs))),
+        _ => unpack(&front[FRONT_BYTES..]).map(|identities| (identities, None)),
+    };
+    let (identities, packs) =
+        unpacked.ok_or_else(|| damaged("cannot parse the identities section"))?;
+    Ok(Sections { identities: Some(identities), packs, state: prepend(read.freeze(), pieces) })
 }
 
 pub(super) async fn fill(
@@ -100,19 +138,45 @@ pub(super) async fn fill(
     Ok(())
 }
 
+/// Returns the identities and the full backup of the archive `name`, whose content is `pieces`.
+pub(crate) async fn open(
+    store: &ArchiveStore,
+    name: &str,
+    pieces: ByteStream,
+    keys: &PrivateKeys,
+) -> Result<(Option<Identities>, ByteStream), Failure> {
+    let Sections { identities, packs, state } = split(pieces, keys).await?;
+    let Some(packs) = packs else { return Ok((identities, state)) };
+    let name = Path::new(name).with_file_name(packs).to_string_lossy().into_owned();
+    Ok((identities, PackDirectory { store: store.clone(), name }.expand(state, keys).await?))
+}
+
+/// Verifies an archive and all its packs, and returns its identities.
+pub(super) async fn check_with_packs(
+    store: &ArchiveStore,
+    name: &str,
+    keys: &PrivateKeys,
+) -> Result<Option<Identities>, Failure> {
+    let (identities, state) = open(store, name, store.read(name).await?, keys).await?;
+    Ok(check_sections(Sections { identities, packs: None, state }).await?.0)
+}
+
 /// Reads an archive to its end and verifies both checksums.
 pub(super) async fn check(
     pieces: ByteStream,
     keys: &PrivateKeys,
 ) -> Result<(Option<Identities>, BackupHeader), Failure> {
-    let refused =
-        |error: broker_backup::BackupError| Reason::ArchiveDamaged.because(error.to_string());
-    let (identities, mut state) = split(pieces, keys).await?;
-    let mut reader = BackupReader::checking();
+    check_sections(split(pieces, keys).await?).await
+}
+
+async fn check_sections(sections: Sections) -> Result<(Option<Identities>, BackupHeader), Failure> {
+    let Sections { identities, packs, mut state } = sections;
+    let mut reader = packs.map_or_else(BackupReader::checking, |_| BackupReader::incremental());
     while let Some(piece) = state.try_next().await? {
-        reader.push(&piece).map_err(refused)?;
+        reader.push(&piece).map_err(invalid)?;
+        reader.take_parts();
     }
-    let (header, _) = reader.finish().map_err(refused)?;
+    let (header, _) = reader.finish().map_err(invalid)?;
     if identities.as_ref().is_some_and(|identities| identities.cluster_id != header.cluster_id) {
         return Err(damaged("the identities and the state belong to different clusters"));
     }

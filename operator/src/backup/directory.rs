@@ -39,6 +39,20 @@ pub(super) async fn list(dir: &Path) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
+/// Like [`list`], but a missing directory is empty.
+pub(super) async fn list_if_exists(dir: &Path) -> Result<Vec<String>, Failure> {
+    match fs::try_exists(dir).await {
+        Ok(false) => Ok(Vec::new()),
+        _ => list(dir).await,
+    }
+}
+
+/// Creates a directory with mode 0700, unless it exists.
+pub(super) async fn create(dir: &Path) -> Result<(), Failure> {
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).await;
+    created.map_err(|error| failure("create", dir, &error))
+}
+
 pub(super) async fn read(path: &Path) -> Result<ByteStream, Failure> {
     let file = File::open(path).await.map_err(|error| failure("read", path, &error))?;
     let pieces = futures::stream::try_unfold(file, |mut file| async move {
@@ -83,5 +97,8 @@ async fn fill(mut file: File, path: &Path, mut pieces: ByteStream) -> Result<(),
 }
 
 pub(super) async fn remove(path: &Path) -> Result<(), Failure> {
-    fs::remove_file(path).await.map_err(|error| failure("remove", path, &error))
+    match fs::remove_file(path).await {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(failure("remove", path, &error)),
+        _ => Ok(()),
+    }
 }

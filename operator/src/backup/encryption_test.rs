@@ -22,7 +22,7 @@ use super::keys::{EncryptionKeys, PrivateKeys};
 const PLAIN: &[u8] = &[b'p'; (64 << 10) + 100];
 
 /// A public key and its private key.
-fn pair() -> (String, String) {
+pub(super) fn pair() -> (String, String) {
     let key = x25519::Identity::generate();
     (key.to_public().to_string(), key.to_string().expose_secret().to_owned())
 }
@@ -37,11 +37,11 @@ fn secret(files: &[&[u8]]) -> Option<SecretData> {
     Some(files.iter().enumerate().map(|(n, file)| (format!("{n}.txt"), file.to_vec())).collect())
 }
 
-fn keys(files: &[&[u8]]) -> PrivateKeys {
+pub(super) fn keys(files: &[&[u8]]) -> PrivateKeys {
     PrivateKeys::of(Some(&spec(&[], Some("keys"))), |_| secret(files))
 }
 
-fn seal(recipients: &[&str]) -> Result<EncryptionKeys, Failure> {
+pub(super) fn seal(recipients: &[&str]) -> Result<EncryptionKeys, Failure> {
     EncryptionKeys::of(Some(&spec(recipients, None)), |_| None).map(Option::unwrap)
 }
 

@@ -3,14 +3,17 @@
 // The crate deprecates X25519, the only key type that most versions of the `age` tool support.
 #![allow(deprecated)]
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use age::{Decryptor, Encryptor, Identity, Recipient, pq, x25519};
 use operator_api::backup::Encryption;
 use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
+use ring::digest::{SHA256, digest};
 
-type Private = Box<dyn Identity + Send + Sync>;
+type Private = Arc<dyn Identity + Send + Sync>;
 type Public = Box<dyn Recipient + Send + Sync>;
 
 const PUBLIC_START: &str = "age1";
@@ -44,6 +47,7 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 /// Decryption keys. An invalid key is an error only if the archive is encrypted.
+#[derive(Clone)]
 pub struct PrivateKeys {
     keys: Result<Vec<Private>, Failure>,
     /// A hint on how to supply another key.
@@ -97,9 +101,9 @@ fn private_keys(
         let (place, file) = file?;
         // Key files often contain the public key too.
         for (number, line) in lines(&file).iter().filter(|(_, l)| !l.starts_with(PUBLIC_START)) {
-            let classic = line.parse::<x25519::Identity>().map(|key| Box::new(key) as Private);
+            let classic = line.parse::<x25519::Identity>().map(|key| Arc::new(key) as Private);
             let key =
-                classic.or_else(|_| line.parse::<pq::Identity>().map(|key| Box::new(key) as _));
+                classic.or_else(|_| line.parse::<pq::Identity>().map(|key| Arc::new(key) as _));
             keys.push(key.map_err(|_| {
                 Reason::InvalidKey.because(format!(
                     "line {number} of {place} is not a private key: use an age-keygen file, whose \
@@ -116,6 +120,8 @@ fn private_keys(
 pub struct EncryptionKeys {
     recipients: Vec<Public>,
     pub(super) reader: PrivateKeys,
+    /// Identifies the set of configured public keys.
+    pub(super) fingerprint: [u8; 32],
 }
 
 impl EncryptionKeys {
@@ -170,15 +176,18 @@ impl EncryptionKeys {
             let (public, private): (Public, Private) = if keys[0].1.parse::<pq::Recipient>().is_ok()
             {
                 let key = pq::Identity::generate();
-                (Box::new(key.to_public()), Box::new(key))
+                (Box::new(key.to_public()), Arc::new(key))
             } else {
                 let key = x25519::Identity::generate();
-                (Box::new(key.to_public()), Box::new(key))
+                (Box::new(key.to_public()), Arc::new(key))
             };
             recipients.push(public);
             PrivateKeys { keys: Ok(vec![private]), advice: "check the destination".into() }
         });
-        let seal = Self { recipients, reader };
+        let sorted = BTreeSet::from_iter(keys.iter().map(|(_, key)| key.to_lowercase()));
+        let hash = digest(&SHA256, String::from_iter(sorted).as_bytes());
+        let fingerprint = std::array::from_fn(|at| hash.as_ref()[at]);
+        let seal = Self { recipients, reader, fingerprint };
         seal.try_out().map(|()| seal)
     }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::keys::{EncryptionKeys, PrivateKeys};
 use super::store::ArchiveStore;
-use super::{archive, directory, tasks};
+use super::{archive, tasks};
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
 use crate::kubernetes::backup::manual;
 use crate::local::backup as local;
@@ -129,7 +129,7 @@ pub async fn save(
         return Err(Reason::DestinationFailed.because(message));
     }
     let identities = identities(platform, cluster).await?;
-    let (revision, state) = tasks::open_state(admin, std::slice::from_ref(broker)).await?;
+    let (revision, state) = tasks::open_state(admin, std::slice::from_ref(broker), None).await?;
     let pieces = tasks::counted(archive::join(&identities, state), progress);
     tasks::write(&files(), file.seal, &name, pieces, revision, Timestamp::now()).await
 }
@@ -200,8 +200,8 @@ pub async fn prepare_restore(
     allow_foreign: bool,
 ) -> Result<(), Failure> {
     let (own, archive) = (full_name(cluster), file.display().to_string());
-    let checked = archive::check(directory::read(file).await?, keys).await;
-    let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
+    let checked = archive::check_with_packs(&files(), &archive, keys).await;
+    let identities = checked.map_err(|failure| failure.within(&archive))?;
     let is_awaited =
         cluster.status.as_ref().is_some_and(operator_core::backup::restore::is_awaited);
     if cluster.spec.founded_from != FoundedFrom::Backup || !is_awaited {

@@ -8,9 +8,11 @@ mod directory;
 mod encryption;
 mod https;
 mod iam_role;
+mod incremental;
 pub mod job;
 pub mod keys;
 pub mod manual;
+mod packs;
 mod s3;
 pub(crate) mod store;
 pub(crate) mod tasks;
@@ -19,6 +21,10 @@ pub(crate) mod tasks;
 mod encryption_test;
 #[cfg(test)]
 mod iam_role_test;
+#[cfg(test)]
+mod incremental_test;
+#[cfg(test)]
+mod memory_store;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;

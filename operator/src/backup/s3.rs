@@ -27,6 +27,8 @@ use crate::http_client::HttpClient;
 
 /// Maximum pages per listing, each with up to 1,000 names.
 const PAGES_MAX: usize = 1000;
+/// Maximum parts per upload.
+const PARTS_MAX: u16 = 10_000;
 const SIGNED_FOR: Duration = Duration::from_mins(15);
 
 /// A key prefix in a bucket.
@@ -102,8 +104,9 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
-        let (dir, mut names, mut next) = (self.spec.folder(), Vec::new(), None::<String>);
+    /// Lists `below`, which is empty or ends with a slash.
+    pub(super) async fn list(&self, below: &str) -> Result<Vec<String>, Failure> {
+        let (dir, mut names, mut next) = (self.spec.folder() + below, Vec::new(), None::<String>);
         for _ in 0..PAGES_MAX {
             let credentials = self.credentials().await?;
             let mut action = self.signer.list_objects_v2(Some(&credentials));
@@ -158,6 +161,13 @@ impl Bucket {
         written
     }
 
+    /// Writes an object with a single request.
+    pub(super) async fn put(&self, name: &str, content: Bytes) -> Result<(), Failure> {
+        let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
+        let action = self.signer.put_object(Some(&credentials), &key);
+        self.send(call("s3:PutObject", &action), content).await.map(drop)
+    }
+
     async fn upload(&self, key: &str, id: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
         for number in 1..u16::MAX {
@@ -168,6 +178,11 @@ impl Bucket {
             }
             if pending.is_empty() {
                 break;
+            }
+            if number > PARTS_MAX {
+                let message =
+                    "the archive is too large for S3: shorten the queues, or use a volume";
+                return Err(Reason::DestinationFailed.because(message));
             }
             let part = pending.split_to(pending.len().min(part_bytes(number))).freeze();
             let credentials = self.credentials().await?;
@@ -287,8 +302,8 @@ mod tests {
 
     #[test]
     fn the_largest_backup_fits_the_parts_of_one_upload() {
-        let bytes: u64 = (1..=10_000).map(|number| part_bytes(number) as u64).sum();
-        assert!(bytes > broker_backup::STATE_BYTES_MAX + (1 << 30));
+        let bytes: u64 = (1..=PARTS_MAX).map(|number| part_bytes(number) as u64).sum();
+        assert!(bytes > operator_core::backup::catalogue::ARCHIVE_BYTES_MAX + (1 << 30));
     }
 
     #[test]

@@ -1,19 +1,25 @@
 //! A common interface to directory and S3 archive storage. IO.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use operator_api::backup::Destination;
 use operator_core::backup::Failure;
 use operator_core::user::SecretData;
 
 use super::iam_role::Role;
+use super::packs::once;
 use super::s3::Bucket;
 use super::{ByteStream, directory};
 
-/// A flat set of named archives.
+/// A set of named archives, with a subdirectory for the packs of each series.
+#[derive(Clone)]
 pub(crate) enum ArchiveStore {
     Directory(PathBuf),
-    Bucket(Box<Bucket>),
+    Bucket(Arc<Bucket>),
+    #[cfg(test)]
+    Memory(Arc<super::memory_store::MemoryStore>),
 }
 
 impl ArchiveStore {
@@ -27,13 +33,38 @@ impl ArchiveStore {
     ) -> Result<Self, Failure> {
         let Some(s3) = &destination.s3 else { return Ok(Self::Directory(dir)) };
         let secret = s3.secret().and_then(secret).unwrap_or_default();
-        Ok(Self::Bucket(Box::new(Bucket::open(s3, &secret, role)?)))
+        Ok(Self::Bucket(Arc::new(Bucket::open(s3, &secret, role)?)))
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
         match self {
             Self::Directory(path) => directory::list(path).await,
-            Self::Bucket(bucket) => bucket.list().await,
+            Self::Bucket(bucket) => bucket.list("").await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.list("").await,
+        }
+    }
+
+    /// Lists a subdirectory, which need not exist.
+    pub(super) async fn list_in(&self, dir: &str) -> Result<Vec<String>, Failure> {
+        match self {
+            Self::Directory(path) => directory::list_if_exists(&path.join(dir)).await,
+            Self::Bucket(bucket) => bucket.list(&format!("{dir}/")).await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.list(&format!("{dir}/")).await,
+        }
+    }
+
+    /// Writes a file into a subdirectory atomically.
+    pub(super) async fn put(&self, dir: &str, name: &str, content: Bytes) -> Result<(), Failure> {
+        match self {
+            Self::Directory(path) => {
+                directory::create(&path.join(dir)).await?;
+                directory::write(&path.join(dir).join(name), once(content)).await
+            }
+            Self::Bucket(bucket) => bucket.put(&format!("{dir}/{name}"), content).await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.write(&format!("{dir}/{name}"), once(content)).await,
         }
     }
 
@@ -41,6 +72,8 @@ impl ArchiveStore {
         match self {
             Self::Directory(path) => directory::read(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.read(name).await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.read(name).await,
         }
     }
 
@@ -49,6 +82,8 @@ impl ArchiveStore {
         match self {
             Self::Directory(path) => directory::write(&path.join(name), pieces).await,
             Self::Bucket(bucket) => bucket.write(name, pieces).await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.write(name, pieces).await,
         }
     }
 
@@ -56,6 +91,8 @@ impl ArchiveStore {
         match self {
             Self::Directory(path) => directory::remove(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.remove(name).await,
+            #[cfg(test)]
+            Self::Memory(memory) => memory.remove(name).await,
         }
     }
 }

@@ -6,10 +6,15 @@ use std::time::Duration;
 
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{Restored, Role};
+use broker_backup::INCREMENTAL_MAGIC;
+use bytes::{Bytes, BytesMut};
+use futures::future::join;
 use futures::{StreamExt as _, TryStreamExt as _};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::backup::ArchiveReport;
+use kube::ResourceExt as _;
+use operator_api::MqttBackup;
+use operator_api::backup::{ArchiveReport, SELF_CONTAINED_ANNOTATION};
 use operator_api::cluster::BackupSource;
 use operator_core::backup::{
     ArchiveSelector, ENCRYPTED_SUFFIX, Failure, Identities, IdentityImport, Reason, Series,
@@ -20,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::directory::PARTIAL;
+use super::incremental::{PackUpload, overlap};
 use super::keys::{EncryptionKeys, PrivateKeys};
 use super::manual::Progress;
 use super::store::ArchiveStore;
@@ -31,18 +37,27 @@ const BACKUP_STARTS_WITHIN: Duration = Duration::from_secs(60);
 /// The kubelet takes up to two minutes to propagate a restored CA to a running broker.
 const RESTORE_STARTS_WITHIN: Duration = Duration::from_secs(180);
 const RETRY: Duration = Duration::from_millis(250);
+/// Below this feature level, archives are self-contained, so they still restore after a rollback.
+const INCREMENTAL_LEVEL: u32 = 9;
 
 /// One run of an MqttBackup.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct BackUp {
     pub(crate) series: Series,
     pub(crate) keep: u32,
+    #[serde(default)]
+    pub(crate) is_self_contained: bool,
     /// The clusterID in the archive that the cluster was restored from.
     pub(crate) predecessor: Option<String>,
     pub(crate) brokers: Vec<BrokerEndpoint>,
 }
 
 impl BackUp {
+    /// Whether `backup` has disabled incremental backups.
+    pub(crate) fn is_self_contained(backup: &MqttBackup) -> bool {
+        backup.annotations().get(SELF_CONTAINED_ANNOTATION).is_some_and(|value| value == "true")
+    }
+
     /// Writes and verifies an archive, and only then removes old ones.
     pub(crate) async fn run(
         &self,
@@ -51,25 +66,66 @@ impl BackUp {
         admin: &HttpsAdmin,
         identities: &Identities,
     ) -> Result<ArchiveReport, Failure> {
-        let mut listing = store.list().await?;
+        let open = |known: Option<Bytes>| open_state(admin, &self.brokers, known);
+        self.run_with(store, seal, identities, open).await
+    }
+
+    /// Like [`Self::run`], with `open` in place of [`open_state`].
+    pub(super) async fn run_with<F: Future<Output = Result<(String, ByteStream), Failure>>>(
+        &self,
+        store: &ArchiveStore,
+        seal: Option<&EncryptionKeys>,
+        identities: &Identities,
+        open: impl FnOnce(Option<Bytes>) -> F,
+    ) -> Result<ArchiveReport, Failure> {
+        let (series, mut listing) = (&self.series, store.list().await?);
         let (id, predecessor) = (&identities.cluster_id, self.predecessor.as_deref());
-        let (revision, state) = open_state(admin, &self.brokers).await?;
-        let at = Timestamp::now();
-        let name = self.series.next_name(&listing, id, predecessor, at)?
-            + seal.map_or("", |_| ENCRYPTED_SUFFIX);
+        // Another cluster's series must stay untouched.
+        series.next_name(&listing, id, predecessor, Timestamp::now())?;
         for left in &listing {
-            if left.strip_suffix(PARTIAL).is_some_and(|name| self.series.contains(name)) {
+            if left.strip_suffix(PARTIAL).is_some_and(|name| series.contains(name)) {
                 store.remove(left).await?;
             }
         }
-        let report =
-            write(store, seal, &name, archive::join(identities, state), revision, at).await?;
-        listing.push(name);
-        for expired in self.series.expired(&listing, self.keep) {
-            let context =
-                format!("{} was saved, but an old archive could not be removed", report.name);
-            store.remove(expired).await.map_err(|failure| failure.within(context))?;
+        let mut packs = PackUpload::start(store, series, seal).await?;
+        let known = (!self.is_self_contained).then(|| packs.known().encode().into());
+        let (revision, mut state) = open(known).await?;
+        let at = Timestamp::now();
+        let earliest = Timestamp::from_second(packs.time).unwrap_or(at).max(at);
+        let name = series.next_name(&listing, id, predecessor, earliest)?
+            + seal.map_or("", |_| ENCRYPTED_SUFFIX);
+        listing.push(name.clone());
+        packs.time = series.times(&listing).pop().unwrap_or(packs.time);
+
+        let mut start = BytesMut::new();
+        archive::fill(&mut start, &mut state, INCREMENTAL_MAGIC.len()).await?;
+        let is_incremental = start.starts_with(INCREMENTAL_MAGIC);
+        let (out, mut received) = tokio::sync::mpsc::channel(1);
+        let rest = futures::stream::poll_fn(move |context| received.poll_recv(context)).boxed();
+        let pieces = match is_incremental {
+            true => archive::join_incremental(identities, &series.pack_directory(), rest),
+            false => archive::join(identities, rest),
+        };
+        let extracted = packs.extract(archive::prepend(start.freeze(), state), is_incremental, out);
+        let ((), written) = join(extracted, write(store, seal, &name, pieces, revision, at)).await;
+        let mut report = match written {
+            Err(failure) if failure.reason == Reason::DestinationFull => {
+                // The first failure is the one to report.
+                let _ = packs.abandon().await;
+                return Err(failure);
+            }
+            written => written?,
+        };
+        report.bytes += packs.bytes();
+        // A later backup that finished first may have deleted packs of this one.
+        if is_incremental && series.times(&store.list().await?).pop() > Some(packs.time) {
+            return store.remove(&name).await.and(Err(overlap()));
         }
+        let context = format!("{name} was saved, but an old archive could not be removed");
+        for expired in series.expired(&listing, self.keep) {
+            store.remove(expired).await.map_err(|failure| failure.within(&context))?;
+        }
+        packs.remove_garbage().await.map_err(|failure| failure.within(context))?;
         Ok(report)
     }
 }
@@ -102,7 +158,7 @@ pub(super) async fn write(
 
 pub(super) fn counted(pieces: ByteStream, progress: Progress) -> ByteStream {
     let mut bytes = 0;
-    let count = move |piece: &bytes::Bytes| {
+    let count = move |piece: &Bytes| {
         bytes += piece.len() as u64;
         progress(bytes);
     };
@@ -128,20 +184,24 @@ where
 }
 
 /// The policy revision and the state. The leader is preferred, because a follower may lack the
-/// last acknowledged messages.
+/// last acknowledged messages. With the encoded `known` packs, the state may be incremental.
 pub(super) async fn open_state(
     admin: &HttpsAdmin,
     brokers: &[BrokerEndpoint],
+    known: Option<Bytes>,
 ) -> Result<(String, ByteStream), Failure> {
     let rank = |s: &BrokerStatus| (s.raft.role == Role::Leader, s.ready, s.raft.term);
+    let known = known.as_ref();
     let attempt = || async move {
         let questions: Vec<_> = brokers.iter().map(|broker| admin.status(broker)).collect();
         let answers = futures::future::join_all(questions).await.into_iter().zip(brokers);
         let best = answers.max_by_key(|(status, _)| status.as_ref().ok().map(rank));
         let (status, broker) =
             best.ok_or_else(|| Reason::BrokerFailed.because("no broker is running"))?;
-        let revision = short_revision(&status.map_err(broker_failed)?.policy.enforced_revision);
-        let state = admin.backup(broker).await.map_err(broker_failed)?;
+        let status = status.map_err(broker_failed)?;
+        let revision = short_revision(&status.policy.enforced_revision);
+        let known = known.filter(|_| status.cluster_feature_level >= INCREMENTAL_LEVEL).cloned();
+        let state = admin.backup(broker, known).await.map_err(broker_failed)?;
         Ok((revision, state.map_err(broker_failed).boxed()))
     };
     patiently(BACKUP_STARTS_WITHIN, attempt).await
@@ -156,8 +216,8 @@ pub(crate) async fn fetch(
 ) -> Result<IdentityImport, Failure> {
     let (at, listing) = (ArchiveSelector::parse(source.at.as_deref())?, store.list().await?);
     let name = series.pick(&listing, &at)?;
-    let (identities, _) =
-        archive::check(store.read(name).await?, keys).await.map_err(|mut failure| {
+    let identities =
+        archive::check_with_packs(store, name, keys).await.map_err(|mut failure| {
             if let (Reason::ArchiveDamaged, Some(older)) =
                 (failure.reason, series.before(&listing, name))
             {
@@ -196,7 +256,8 @@ pub(crate) async fn restore(
 ) -> Result<Restored, Failure> {
     let answers = || async move { admin.status(broker).await.map_err(broker_failed) };
     patiently(RESTORE_STARTS_WITHIN, answers).await?;
-    let (_, state) = archive::split(counted(store.read(name).await?, progress), keys).await?;
+    let (_, state) = archive::open(store, name, store.read(name).await?, keys).await?;
+    let state = counted(state, progress);
     let unread = Arc::new(OnceLock::new());
     let noted = Arc::clone(&unread);
     let state = state.map_err(move |f| std::io::Error::other(noted.get_or_init(|| f).clone()));

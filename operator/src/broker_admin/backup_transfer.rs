@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use http::Method;
-use http_body_util::{BodyExt as _, Empty, StreamBody};
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -29,13 +29,19 @@ const OCTETS: &str = "application/octet-stream";
 pub type BackupStream = BoxStream<'static, Result<Bytes, AdminError>>;
 
 impl HttpsAdmin {
-    /// Downloads the cluster's state, which contains secrets, from `broker`.
+    /// Downloads the cluster's state, which contains secrets, from `broker`. With the encoded `known`
+    /// packs, the backup may be incremental.
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
-    pub async fn backup(&self, broker: &BrokerEndpoint) -> Result<BackupStream, AdminError> {
-        let question = AdminRequest::new(broker, Method::GET, path::BACKUP, BACKUP_STALLED_MAX);
-        let request = question.request(OCTETS, Empty::<Bytes>::new())?;
+    pub async fn backup(
+        &self,
+        broker: &BrokerEndpoint,
+        known: Option<Bytes>,
+    ) -> Result<BackupStream, AdminError> {
+        let method = if known.is_some() { Method::POST } else { Method::GET };
+        let question = AdminRequest::new(broker, method, path::BACKUP, BACKUP_STALLED_MAX);
+        let request = question.request(OCTETS, Full::new(known.unwrap_or_default()))?;
         let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
         let started = async {
             let response = question.send(&mut connection, request).await?;

@@ -15,6 +15,7 @@ use operator_mosquitto::{Difference, ExportOptions, Exported, Manifests, export}
 use super::{manifests, output, read};
 use crate::backup::archive;
 use crate::backup::keys::PrivateKeys;
+use crate::backup::store::ArchiveStore;
 
 const PLUGIN: &str = "mosquitto_dynamic_security.so";
 /// Where distributions install the plugin. The first is the Docker image's directory.
@@ -65,7 +66,8 @@ impl ExportArgs {
         let (mut state, mut foreign) = (None, None);
         if let Some(path) = &self.backup {
             let keys = PrivateKeys::in_files(&self.key_file);
-            let opened = futures::executor::block_on(open(read(path)?, &keys));
+            let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+            let opened = runtime.block_on(open(path, read(path)?, &keys));
             let (identities, content) = opened.with_context(|| path.display().to_string())?;
             foreign = identities.and_then(|own| add_secrets(&mut manifests, own).err());
             state = Some(content);
@@ -96,9 +98,14 @@ impl ExportArgs {
 }
 
 /// The identities and the state of an archive, or the state of a broker's backup.
-async fn open(file: Vec<u8>, keys: &PrivateKeys) -> Result<(Option<Identities>, Bytes)> {
-    let (identities, mut pieces) =
-        archive::split(futures::stream::iter([Ok(file.into())]).boxed(), keys).await?;
+async fn open(
+    path: &Path,
+    file: Vec<u8>,
+    keys: &PrivateKeys,
+) -> Result<(Option<Identities>, Bytes)> {
+    let (store, name) = (ArchiveStore::Directory(PathBuf::new()), path.to_string_lossy());
+    let file = futures::stream::iter([Ok(file.into())]).boxed();
+    let (identities, mut pieces) = archive::open(&store, &name, file, keys).await?;
     let mut reader = BackupReader::default();
     while let Some(piece) = pieces.try_next().await? {
         reader.push(&piece)?;

@@ -130,8 +130,8 @@ async fn a_stream_tells_its_contents_and_warns_of_refusals_the_volume_and_backup
     let shown = ["messages", "bytes", "oldest", "warnings"].map(|field| status()[field].take());
     assert_eq!(json!(shown), json!([7, 900, "1970-01-01T00:01:00Z", null]));
     assert_eq!(status()["groups"][0]["name"], "g36");
-    apply(&world, PLANT, &STREAM.replace("age: 7d, bytes: 1Gi", "bytes: 256Gi"));
-    for part in ["it stays full", "backups fail above 256Gi"] {
+    apply(&world, PLANT, &STREAM.replace("age: 7d, bytes: 1Gi", "bytes: 9000Gi"));
+    for part in ["it stays full", "backups to S3 can fail above"] {
         world.until(part, |_| status()["warnings"].to_string().contains(part)).await;
     }
     running.stop().await;

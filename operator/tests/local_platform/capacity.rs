@@ -47,6 +47,14 @@ fn a_plan_has_the_same_sizes_as_text_json_and_manifest() {
 }
 
 #[test]
+fn a_plan_warns_about_backups_only_if_its_stream_exceeds_the_s3_limit() {
+    for (age, words) in [("24h", "only the new messages"), ("1200h", "Backups to S3 support")] {
+        let text = plan(&format!("{FLEET} --stream {age}")).unwrap();
+        assert!(text.contains(words), "{text}");
+    }
+}
+
+#[test]
 fn a_rate_may_be_a_fraction() {
     assert!(plan("--devices 600 --rate 1/60").unwrap().contains(" 10 deliveries per second"));
 }

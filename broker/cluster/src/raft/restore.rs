@@ -59,6 +59,12 @@ impl Drop for Erasures {
 }
 
 impl StateCopy {
+    /// The state.
+    #[must_use]
+    pub const fn state(&self) -> &StateSnapshot {
+        &self.state
+    }
+
     /// Writes the state. May be slow.
     ///
     /// # Errors

@@ -27,9 +27,6 @@ use crate::replier::Replier;
 use crate::storage::{GroupId, NewSnapshot, Segments, SnapshotStore, SpillStore};
 use broker_process::sync::lock;
 
-/// Maximum size of a received snapshot. It is streamed to disk.
-const SNAPSHOT_BYTES_MAX: u64 = 256 << 30;
-
 /// A larger AppendEntries contains entries and may wait for the disk. Heartbeats never wait.
 const ENTRIES_BYTES_MIN: usize = 1024;
 
@@ -227,9 +224,6 @@ impl<E: Environment> IncomingSnapshots<E> {
         let Some(start) = body.len().checked_sub(content_bytes as usize) else {
             return Err(invalid("snapshot part is truncated"));
         };
-        if total_bytes > SNAPSHOT_BYTES_MAX {
-            return Err(invalid("snapshot is too large"));
-        }
         let earlier = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
         if offset > 0 && earlier.is_none() {
             return Err(invalid("earlier snapshot parts are missing"));

@@ -28,6 +28,7 @@ use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
 use crate::message_store::{AwaitRepair, Block, FileRange, RangeReader, Sink, Source};
 use crate::retained::RetainedMessage;
 use crate::sorted_list::Sorted;
+use crate::state::streams::ChunkOutput;
 use crate::state::{Garbage, PreparedSnapshot, ReplicatedSnapshot, ReplicatedState};
 
 /// Newest version of the layout.
@@ -150,6 +151,20 @@ impl StateSnapshot {
     pub fn restart_orphans(mut self) -> Self {
         self.sessions.orphans.restart();
         self
+    }
+
+    /// Like [`Self::write`], but passes stream chunks to `out` without reading them.
+    ///
+    /// # Errors
+    /// `out` fails, or a message can't be read.
+    pub fn write_incremental(&self, out: &mut dyn ChunkOutput) -> io::Result<()> {
+        self.write_to(&mut Sink::incremental(out))
+    }
+
+    /// The secret for the pack IDs of an incremental backup; `None` if there are no chunks to share.
+    #[must_use]
+    pub fn pack_secret(&self) -> Option<ClusterSecret> {
+        self.secret.filter(|_| self.sessions.streams.has_chunks())
     }
 
     /// Makes [`Self::write`] wait for a peer to repair damaged messages.

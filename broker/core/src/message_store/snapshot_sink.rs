@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::record::append_placeholder;
 use super::{AwaitRepair, Block, Health, MessageLost, StoredMessage};
 use crate::router::Message;
+use crate::state::streams::ChunkOutput;
 
 /// Maximum items per part of a list. A shorter part ends the list.
 pub(super) const LIST_PART: usize = 4_096;
@@ -23,9 +24,23 @@ pub(crate) struct Link {
     pub(super) number: u16,
 }
 
+enum Output<'a> {
+    Full(&'a mut dyn io::Write),
+    Incremental(&'a mut dyn ChunkOutput),
+}
+
+impl Output<'_> {
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Full(out) => out.write_all(bytes),
+            Self::Incremental(out) => out.write_all(bytes),
+        }
+    }
+}
+
 /// The output of a snapshot.
 pub(crate) struct Sink<'a> {
-    out: &'a mut dyn io::Write,
+    out: Output<'a>,
     scratch: Vec<u8>,
     has_links: bool,
     /// Whether links describe messages instead of locating them.
@@ -41,6 +56,22 @@ pub(crate) struct Sink<'a> {
 impl<'a> Sink<'a> {
     /// For a snapshot that contains its messages.
     pub(crate) fn new(out: &'a mut dyn io::Write) -> Self {
+        Self::with_output(Output::Full(out))
+    }
+
+    /// For an incremental backup.
+    pub(crate) fn incremental(out: &'a mut dyn ChunkOutput) -> Self {
+        Self::with_output(Output::Incremental(out))
+    }
+
+    pub(crate) fn chunk_output(&mut self) -> Option<&mut dyn ChunkOutput> {
+        match &mut self.out {
+            Output::Full(_) => None,
+            Output::Incremental(out) => Some(&mut **out),
+        }
+    }
+
+    fn with_output(out: Output<'a>) -> Self {
         let (scratch, blocks, places, is_canonical, repairs) = Default::default();
         Self {
             out,

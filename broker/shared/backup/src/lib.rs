@@ -6,20 +6,28 @@
 //! Layout, little endian: `DUNLIN-BACKUP\n`, `[u16 format]`, `[u32 length][header as JSON]`, then
 //! parts of the state, each `[u32 length][bytes]`, then `[u32 0]` and the SHA-256 of all preceding
 //! bytes. A backup can therefore be streamed, and truncation is detected.
+//!
+//! An incremental backup starts with `DUNLIN-PACKED\n`. The top byte of each length is the kind of
+//! [`Part`]. Replacing each pack reference with the pack's data gives the state of a full backup.
 
+mod packs;
 mod read;
 mod write;
 
 #[cfg(test)]
 mod backup_test;
 
-pub use read::BackupReader;
+pub use packs::{Chunks, KnownPacks, PackId, PackReference, Packer};
+pub use read::{BackupReader, Part};
 pub use write::BackupWriter;
 
 /// The `cluster_id` of a backup imported from `mosquitto.db`, which belongs to no cluster.
 pub const IMPORTED_CLUSTER_ID: &str = "mosquitto";
 
-/// The magic bytes at the start of every backup.
+/// The magic bytes at the start of an incremental backup.
+pub const INCREMENTAL_MAGIC: &[u8; 14] = b"DUNLIN-PACKED\n";
+
+/// The magic bytes at the start of a full backup.
 const MAGIC: &[u8; 14] = b"DUNLIN-BACKUP\n";
 
 /// The current format version. Earlier versions can also be read.
@@ -30,8 +38,13 @@ const HEADER_BYTES_MAX: u32 = 64 << 10;
 /// The size of a SHA-256 digest.
 const DIGEST_BYTES: usize = 32;
 
-/// The maximum size of a restored state, equal to the limit for a snapshot from a peer.
-pub const STATE_BYTES_MAX: u64 = 256 << 30;
+/// The kinds of parts, as bits of their length.
+mod kind {
+    pub(crate) const MASK: u32 = 0xff << 24;
+    pub(crate) const STATE: u32 = 0;
+    pub(crate) const PACK_DATA: u32 = 1 << 24;
+    pub(crate) const REFERENCE: u32 = 2 << 24;
+}
 
 /// An error reading a backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -57,7 +70,4 @@ pub enum BackupError {
         /// A description of the damage.
         what: &'static str,
     },
-    /// The state exceeds the size limit.
-    #[error("the state in the backup exceeds the limit of {STATE_BYTES_MAX} bytes")]
-    TooLarge,
 }

@@ -1,10 +1,24 @@
-//! Incremental backup reader. Pure.
+//! Streaming backup reader. Pure.
 
 use broker_admin_api::BackupHeader;
 use bytes::{Buf as _, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
 
-use super::{BackupError, DIGEST_BYTES, FORMAT, HEADER_BYTES_MAX, MAGIC, STATE_BYTES_MAX};
+use super::{
+    BackupError, DIGEST_BYTES, FORMAT, HEADER_BYTES_MAX, INCREMENTAL_MAGIC, MAGIC, PackReference,
+    kind,
+};
+
+/// A part of an incremental backup.
+#[derive(Debug)]
+pub enum Part {
+    /// Bytes of the state.
+    State(Bytes),
+    /// Data of the pack whose reference follows.
+    PackData(Bytes),
+    /// The position of a pack in the state.
+    Reference(PackReference),
+}
 
 /// The next element that the parser expects.
 enum Next {
@@ -12,6 +26,7 @@ enum Next {
     Header { bytes: usize },
     Length,
     Part { bytes: usize },
+    TypedPart { length: u32 },
     Digest,
     Nothing,
 }
@@ -25,7 +40,8 @@ pub struct BackupReader {
     header: Option<BackupHeader>,
     /// `None` if the state is only checked.
     state: Option<BytesMut>,
-    state_bytes: u64,
+    /// `None` for a full backup.
+    parts: Option<Vec<Part>>,
 }
 
 impl Default for BackupReader {
@@ -36,7 +52,7 @@ impl Default for BackupReader {
             digest: Context::new(&SHA256),
             header: None,
             state: Some(BytesMut::new()),
-            state_bytes: 0,
+            parts: None,
         }
     }
 }
@@ -46,6 +62,17 @@ impl BackupReader {
     #[must_use]
     pub fn checking() -> Self {
         Self { state: None, ..Self::default() }
+    }
+
+    /// A reader for an incremental backup. Call [`Self::take_parts`] after each chunk.
+    #[must_use]
+    pub fn incremental() -> Self {
+        Self { parts: Some(Vec::new()), ..Self::default() }
+    }
+
+    /// Takes the parts read so far. They are unverified until [`Self::finish`] succeeds.
+    pub fn take_parts(&mut self) -> Vec<Part> {
+        self.parts.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Parses the next chunk.
@@ -88,6 +115,7 @@ impl BackupReader {
             Next::Header { bytes } => self.take_header(bytes),
             Next::Length => self.length(),
             Next::Part { bytes } => self.part(bytes),
+            Next::TypedPart { length } => self.typed_part(length),
             Next::Digest => self.check_digest(),
             Next::Nothing if self.pending.is_empty() => Ok(false),
             Next::Nothing => Err(BackupError::Damaged { what: "it has trailing bytes" }),
@@ -96,7 +124,8 @@ impl BackupReader {
 
     fn magic(&mut self) -> Result<bool, BackupError> {
         let compared = self.pending.len().min(MAGIC.len());
-        if self.pending[..compared] != MAGIC[..compared] {
+        let magic = if self.parts.is_some() { INCREMENTAL_MAGIC } else { MAGIC };
+        if self.pending[..compared] != magic[..compared] {
             return Err(BackupError::Foreign);
         }
         let Some(mut taken) = self.take(MAGIC.len() + 6) else { return Ok(false) };
@@ -124,12 +153,25 @@ impl BackupReader {
 
     fn length(&mut self) -> Result<bool, BackupError> {
         let Some(mut taken) = self.take(4) else { return Ok(false) };
-        let bytes = taken.get_u32_le() as usize;
-        self.state_bytes += bytes as u64;
-        if self.state_bytes > STATE_BYTES_MAX {
-            return Err(BackupError::TooLarge);
-        }
-        self.next = if bytes == 0 { Next::Digest } else { Next::Part { bytes } };
+        self.next = match taken.get_u32_le() {
+            0 => Next::Digest,
+            length if self.parts.is_some() => Next::TypedPart { length },
+            length => Next::Part { bytes: length as usize },
+        };
+        Ok(true)
+    }
+
+    fn typed_part(&mut self, length: u32) -> Result<bool, BackupError> {
+        let Some(taken) = self.take((length & !kind::MASK) as usize) else { return Ok(false) };
+        let part = match length & kind::MASK {
+            kind::STATE => Some(Part::State(taken.freeze())),
+            kind::PACK_DATA => Some(Part::PackData(taken.freeze())),
+            kind::REFERENCE => taken[..].try_into().ok().map(PackReference).map(Part::Reference),
+            _ => None,
+        };
+        let part = part.ok_or(BackupError::Damaged { what: "a part is invalid" })?;
+        self.parts.get_or_insert_default().push(part);
+        self.next = Next::Length;
         Ok(true)
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use broker_admin_api::BackupHeader;
 use ring::digest::{Context, SHA256};
 
-use super::{FORMAT, MAGIC};
+use super::{FORMAT, INCREMENTAL_MAGIC, MAGIC, PackReference, kind};
 
 /// The number of bytes buffered per part.
 const PART_BYTES: usize = 256 << 10;
@@ -15,6 +15,8 @@ pub struct BackupWriter<W> {
     out: W,
     digest: Context,
     part: Vec<u8>,
+    /// The kind of `part`.
+    kind: u32,
 }
 
 impl<W: io::Write> BackupWriter<W> {
@@ -23,15 +25,50 @@ impl<W: io::Write> BackupWriter<W> {
     /// # Errors
     /// `out` fails.
     pub fn new(out: W, header: &BackupHeader) -> io::Result<Self> {
+        Self::start(out, MAGIC, header)
+    }
+
+    /// Like [`Self::new`], for a backup that refers to packs.
+    ///
+    /// # Errors
+    /// `out` fails.
+    pub fn incremental(out: W, header: &BackupHeader) -> io::Result<Self> {
+        Self::start(out, INCREMENTAL_MAGIC, header)
+    }
+
+    fn start(out: W, magic: &[u8], header: &BackupHeader) -> io::Result<Self> {
         let header = serde_json::to_vec(header).map_err(io::Error::other)?;
         let length = u32::try_from(header.len()).map_err(io::Error::other)?;
         let (digest, part) = (Context::new(&SHA256), Vec::with_capacity(PART_BYTES));
-        let mut writer = Self { out, digest, part };
-        writer.put(MAGIC)?;
+        let mut writer = Self { out, digest, part, kind: kind::STATE };
+        writer.put(magic)?;
         writer.put(&FORMAT.to_le_bytes())?;
         writer.put(&length.to_le_bytes())?;
         writer.put(&header)?;
         Ok(writer)
+    }
+
+    /// The underlying output.
+    pub const fn output(&mut self) -> &mut W {
+        &mut self.out
+    }
+
+    /// Treats all writes until the next reference as that pack's data.
+    pub(super) fn start_pack(&mut self) -> io::Result<()> {
+        self.put_part()?;
+        self.kind = kind::PACK_DATA;
+        Ok(())
+    }
+
+    /// Writes a pack reference into an incremental backup.
+    ///
+    /// # Errors
+    /// `out` fails.
+    pub fn put_reference(&mut self, pack: &PackReference) -> io::Result<()> {
+        self.put_part()?;
+        self.kind = kind::STATE;
+        self.put(&(kind::REFERENCE | pack.0.len() as u32).to_le_bytes())?;
+        self.put(&pack.0)
     }
 
     /// Writes the end marker and checksum.
@@ -56,7 +93,7 @@ impl<W: io::Write> BackupWriter<W> {
         let part = std::mem::take(&mut self.part);
         if !part.is_empty() {
             let length = u32::try_from(part.len()).map_err(io::Error::other)?;
-            self.put(&length.to_le_bytes())?;
+            self.put(&(self.kind | length).to_le_bytes())?;
             self.put(&part)?;
         }
         self.part = part;

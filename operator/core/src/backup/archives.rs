@@ -102,6 +102,18 @@ impl Series {
         Entry::parse(name).is_some_and(|entry| entry.series == *self)
     }
 
+    /// The directory, next to the archives, that contains their packs.
+    #[must_use]
+    pub fn pack_directory(&self) -> String {
+        format!("{}_{}.packs", self.cluster.replace('/', "_"), self.backup)
+    }
+
+    /// The times of the series' archives in Unix seconds, oldest first.
+    #[must_use]
+    pub fn times(&self, listing: &[String]) -> Vec<i64> {
+        self.entries(listing).iter().map(|entry| entry.at.as_second()).collect()
+    }
+
     /// Oldest first.
     fn entries<'a>(&self, listing: &'a [String]) -> Vec<Entry<'a>> {
         let all = listing.iter().filter_map(|name| Entry::parse(name));

@@ -33,7 +33,8 @@ pub const PART_ENTRY: &str = "part";
 pub const PARTS_MAX: usize = 128;
 
 const CLUSTER_LABEL: &str = "mqtt.dunlin.io/cluster";
-const DEADLINE_SECONDS: i64 = 2 * 60 * 60;
+/// Long enough to restore terabytes of streams. Stalled network transfers time out much earlier.
+const DEADLINE_SECONDS: i64 = 24 * 60 * 60;
 /// A failed restore is retried once Kubernetes has deleted its Job.
 const RESTORE_RETRY_SECONDS: i32 = 60;
 /// The time that a pod may take to start before that is reported.

@@ -2,9 +2,10 @@
 //!
 //! [`status`] schedules backups. [`Series`] names, selects and expires archives. [`restore`] plans
 //! the restore of a new cluster, and [`Identities`] keeps its devices' credentials valid. [`job`]
-//! builds the Kubernetes objects that do the work.
+//! builds the Kubernetes objects that do the work. [`catalogue`] tracks the packs that archives share.
 
 mod archives;
+pub mod catalogue;
 mod failure;
 mod identities;
 mod identity_import;

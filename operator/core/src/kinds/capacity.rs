@@ -35,10 +35,6 @@ impl StorageDemand {
             stream_bytes: sum.stream_bytes.saturating_add(one.stream_bytes),
         })
     }
-
-    pub(super) const fn bytes(self) -> u64 {
-        self.queued_bytes.saturating_add(self.stream_bytes)
-    }
 }
 
 /// Describes the brokers' capacity shortfall, with advice; `None` if there is none.

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use broker_admin_api::{IntegrationStatus as Reported, StreamGroupStatus};
-use broker_backup::STATE_BYTES_MAX;
 use broker_config::{StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 use broker_integration_spec::StreamRecord;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -13,6 +12,7 @@ use operator_api::{MqttStream, MqttStreamStatus, measure};
 use super::integrations::invalid;
 use super::status::{QUEUE_HAS_ROOM, time};
 use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits};
+use crate::backup::catalogue::{ARCHIVE_BYTES_MAX, STREAM_BYTES_MAX};
 use crate::capacity::Bytes;
 use crate::cluster::SecretFiles;
 use crate::condition::Finding;
@@ -60,14 +60,18 @@ impl Declared for MqttStream {
                 "once it is full, it stays full and refuses all messages: set spec.retention.age";
             warnings.push(warning.to_owned());
         }
-        let bytes = others.room().bytes();
-        if bytes > STATE_BYTES_MAX {
-            warnings.push(format!(
-                "the cluster's streams and queues may grow to {}, but backups fail above {}: lower \
-                 spec.retention.bytes",
-                Bytes(bytes),
-                Bytes(STATE_BYTES_MAX)
-            ));
+        let StorageDemand { stream_bytes, queued_bytes, .. } = others.room();
+        for (what, bytes, limit, field) in [
+            ("streams", stream_bytes, STREAM_BYTES_MAX, "spec.retention.bytes"),
+            ("queues", queued_bytes, ARCHIVE_BYTES_MAX, "their spec.queue.bytesMax"),
+        ] {
+            if bytes > limit {
+                let (bytes, limit) = (Bytes(bytes), Bytes(limit));
+                warnings.push(format!(
+                    "the cluster's {what} may grow to {bytes}, but backups to S3 can fail above \
+                     {limit}: lower {field}"
+                ));
+            }
         }
         Ok(warnings)
     }

@@ -159,6 +159,7 @@ async fn start(
     let task = Task::BackUp(BackUp {
         series: Series::of(backup),
         keep: backup.spec.keep,
+        is_self_contained: BackUp::is_self_contained(backup),
         predecessor: handover::find(scope, cluster)
             .map(|found| found.identities.cluster_id.clone()),
         brokers: (0..REPLICAS_MAX)

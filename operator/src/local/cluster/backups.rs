@@ -133,6 +133,7 @@ impl ClusterTask {
         let task = BackUp {
             series,
             keep: backup.spec.keep,
+            is_self_contained: BackUp::is_self_contained(backup),
             predecessor,
             brokers: self.brokers.endpoints(),
         };

@@ -6,6 +6,7 @@
 mod apply;
 #[cfg(test)]
 mod apply_test;
+mod backup;
 mod chunk;
 mod page;
 mod personal_data;
@@ -23,6 +24,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Poll, Waker};
 
+pub use backup::{ChunkOutput, StreamChunks};
 pub use chunk::{Body, Chunk, ChunkHead};
 pub use page::{Item, Page, Read};
 pub use personal_data::STREAMS_SHARD;

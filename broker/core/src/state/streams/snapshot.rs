@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::StreamsState;
 use super::chunk::ChunkHead;
 use super::records::Records;
 use super::stream::{Stream, StreamHead};
+use super::{Chunk, StreamChunks, StreamsState};
 use crate::message_store::{Link, RangeReader, Sink, Source};
 use crate::router::Message;
 
@@ -29,19 +29,30 @@ impl StreamsState {
         sink.put_part(&(self.serial, self.incarnations, self.streams.len()))?;
         for stream in &self.streams {
             sink.put_part(&(&stream.head, &*stream.tail.body(), stream.chunks.size()))?;
+            if let Some(out) = sink.chunk_output() {
+                out.write_chunks(&StreamChunks::of(self, stream))?;
+                continue;
+            }
             for chunk in stream.chunks.values() {
                 if sink.has_links() {
                     let link = sink.link(chunk.stored());
                     sink.put_part(&(chunk.head, Place::Linked(link)))?;
-                } else if let Some(body) = sink.read(chunk.stored(), || chunk.load())? {
-                    sink.put_part(&(chunk.head, Place::Behind))?;
-                    sink.put_loaded(&body.0)?;
                 } else {
-                    sink.put_part(&(chunk.head, Place::Missing))?;
+                    Self::embed(chunk, sink)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// Writes a chunk with its body; false if that is lost. Incremental backups reuse these bytes, so
+    /// a new encoding needs a new [`StreamChunks::key`].
+    pub(super) fn embed(chunk: &Chunk, sink: &mut Sink<'_>) -> io::Result<bool> {
+        let Some(body) = sink.read(chunk.stored(), || chunk.load())? else {
+            return sink.put_part(&(chunk.head, Place::Missing)).map(|()| false);
+        };
+        sink.put_part(&(chunk.head, Place::Behind))?;
+        sink.put_loaded(&body.0).map(|()| true)
     }
 
     pub(crate) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<Self> {

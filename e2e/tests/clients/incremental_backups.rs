@@ -1,0 +1,96 @@
+//! Tests incremental backups of a stream in local mode, on a volume and in a bucket.
+
+use std::ops::Range;
+
+use anyhow::{Context, Result, ensure};
+use e2e::backup_manifests::{backup_manifest, manifest};
+use e2e::local::LocalUp;
+use serde_json::{Value, json};
+use test_servers::{Minio, PASSWORD};
+
+use crate::archives::{S3, Site, at_a_site, ctl, files, says};
+use crate::cluster::wait_until_ready;
+use crate::rumqttc_checks::{Users, telemetry};
+use crate::rumqttc_client::Version;
+
+/// Each message fills a chunk, and has its own topic.
+async fn publish(users: &Users, numbers: Range<u32>) -> Result<()> {
+    let (mut pump, payload) = (users.pump(Version::V5, 0).await?, "x".repeat(132_000));
+    for number in numbers {
+        ensure!(pump.publish(&telemetry(&format!("kept/{number}.")), &payload, 1, false).await?);
+    }
+    Ok(())
+}
+
+/// Returns the archive's report.
+fn back_up(up: &LocalUp) -> Result<Value> {
+    ctl(up, &["backup", "--run", "nightly"])?;
+    Ok(up.get("mqk", "nightly")?["status"]["last"].take())
+}
+
+/// Backs up a full stream of 100 messages, and again after it has replaced the oldest.
+async fn two_backups(site: &Site, backup: impl ToString) -> Result<LocalUp> {
+    let stream = json!({"clusterRef": {"name": "fleet"}, "topics": [telemetry("kept/#")],
+        "retention": {"bytes": "13000Ki"}});
+    site.put("stream.yaml", manifest("MqttStream", "kept", stream))?;
+    let (up, users) = site.original().await?;
+    publish(&users, 0..100).await?;
+    site.put("backup.yaml", backup)?;
+    let full = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"]["bytes"].as_u64();
+    publish(&users, 100..101).await?;
+    let (full, next) = full.zip(back_up(&up)?["bytes"].as_u64()).context("sizes")?;
+    ensure!(full > 13_200_000 && next < full / 20, "{next} of {full}");
+    Ok(up)
+}
+
+fn has_messages(up: &LocalUp, expected: &[(u32, bool)]) -> Result<()> {
+    wait_until_ready(up)?;
+    for (number, is_expected) in expected {
+        let printed = ctl(up, &["stream", "read", "kept", &telemetry(&format!("kept/{number}."))])?;
+        ensure!(printed.contains("xxxx") == *is_expected, "message {number}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_bucket_stores_a_stream_once_and_restores_it() -> Result<()> {
+    let Some(minio) = Minio::start() else { return Ok(()) };
+    at_a_site(async |site| {
+        let s3 = S3::start(minio).await?;
+        two_backups(site, s3.manifests("nightly", "backups", Some(PASSWORD), true)).await?;
+        ensure!(s3.archives().iter().filter(|name| name.ends_with(".pack")).count() == 99);
+        site.found("fleet", json!({"backup": {"name": "nightly"}}))?;
+        has_messages(&site.up("restored")?, &[(0, false), (1, true), (100, true)])
+    })
+}
+
+#[test]
+fn a_volume_drops_erased_messages_and_only_its_own_archives_need_its_packs() -> Result<()> {
+    at_a_site(async |site| {
+        let spec = json!({"destination": {"volumeClaim": {"name": "b"}}, "keep": 1});
+        let up = two_backups(site, backup_manifest("nightly", spec)).await?;
+        let (volume, erased) = (site.path("first/volumes/b"), telemetry("kept/50."));
+        let packs = volume.join(&files(&volume)?[0]);
+        let is_stored = || {
+            let mut all = files(&packs)?.into_iter().flat_map(|n| std::fs::read(packs.join(n)));
+            anyhow::Ok(all.any(|file| String::from_utf8_lossy(&file).contains(&erased)))
+        };
+        ensure!(is_stored()?);
+        ctl(&up, &["forget", "ann", "--topic", &erased])?;
+        let archive = volume.join(back_up(&up)?["name"].as_str().context("a name")?);
+        ensure!(!is_stored()?);
+        let [single, copy] = ["single", "copy"].map(|name| site.path(name).display().to_string());
+        ctl(&up, &["backup", "--file", &single])?;
+        ensure!(std::fs::metadata(single)?.len() > 13_000_000);
+        drop(up);
+
+        site.found("fleet", json!("Backup"))?;
+        let up = site.up("second")?;
+        says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
+        std::fs::copy(&archive, &copy)?;
+        let error = ctl(&up, &["restore", "--file", &copy]).err().context("it is refused")?;
+        ensure!(error.to_string().contains("next to the archive"), "{error}");
+        ctl(&up, &["restore", "--file", &archive.to_string_lossy()])?;
+        has_messages(&up, &[(49, true), (50, false), (100, true)])
+    })
+}
