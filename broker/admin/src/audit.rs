@@ -7,6 +7,7 @@ use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_core::cluster_state::Feature;
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::audit::{AuditEntry, Event, Trail};
 
 use super::api_error::ApiError;
@@ -57,7 +58,9 @@ fn page(trail: &Trail, query: &AuditQuery, limit: usize) -> AuditPage {
 
 fn matches(entry: &AuditEntry, query: &AuditQuery) -> bool {
     query.refused.is_none_or(|refused| refused == (entry.note.event == Event::Refused))
-        && query.since.is_none_or(|since| (entry.time_millis / 1_000).cast_signed() >= since)
+        && query
+            .since
+            .is_none_or(|since| (date::of(entry.time_millis) / 1_000).cast_signed() >= since)
         && query.name.as_ref().is_none_or(|name| entry.note.names(name))
 }
 

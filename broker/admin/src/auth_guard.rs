@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum::{Extension, Json};
 use broker_admin_api::{AdminRole, CONSOLE_HEADER, WhoAmI, path};
+use broker_process::date;
 use tokio::sync::Notify;
 
 use super::AdminContext;
@@ -42,7 +43,7 @@ impl Peer {
 
     /// Connection credentials take precedence. Reading the local replica needs no quorum.
     pub(super) fn claim(&self, records: &Records, authorization: Option<&str>) -> AuthResult {
-        let (policy, now) = (records.current(), jiff::Timestamp::now().as_second());
+        let (policy, now) = (records.current(), date::seconds());
         match &self.proof {
             Some(ConnectionAuth::Certificate(certificate)) => certificate.claim(&policy, now),
             Some(ConnectionAuth::User(uid)) => {

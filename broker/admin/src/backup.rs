@@ -14,6 +14,7 @@ use broker_backup::{BackupError, BackupReader, KnownPacks};
 use broker_cluster::{Environment as _, Process};
 use broker_core::message_store::FileRange;
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::Actor;
 use broker_records::audit::AuditNote;
 use futures::{Stream, StreamExt as _};
@@ -86,7 +87,7 @@ async fn send(
         cluster_id: context.identity.cluster_id.clone(),
         written_by: context.links.name().to_owned(),
         broker_version: context.version.to_owned(),
-        created_at: jiff::Timestamp::now().as_second(),
+        created_at: date::seconds(),
         log_index: copy.log_index,
         log_term: copy.log_term,
         contains_secrets: true,

@@ -6,11 +6,12 @@ use std::thread::available_parallelism;
 use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{
-    ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, DisconnectRequest,
-    Disconnected, FoundClient, Gathered, SessionDeleted, path,
+    ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, ClientSummary,
+    DisconnectRequest, Disconnected, FoundClient, Gathered, SessionDeleted, path,
 };
 use broker_core::state::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::audit::{AuditNote, cut};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
@@ -23,7 +24,7 @@ use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, post};
 use super::workers::{on_each, scan};
 use super::{AdminContext, paging};
-use broker_cluster::threads::{Clock, WorkerHandle};
+use broker_cluster::threads::WorkerHandle;
 
 /// Most threads that search the durable sessions, for all requests together.
 const SEARCHERS_MAX: usize = 4;
@@ -109,23 +110,51 @@ fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> C
     page.finish()
 }
 
-fn checked(query: ClientQuery) -> Result<ClientQuery, ApiError> {
+fn checked(mut query: ClientQuery) -> Result<ClientQuery, ApiError> {
     paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
+    if let Some(client) = &mut query.after {
+        // Its dates were rounded down.
+        convert_times(client, |at| date::time_of(at).saturating_add(999));
+    }
     Ok(query)
+}
+
+/// Sessions store cluster time, and the API has dates.
+fn convert_times(client: &mut ClientSummary, convert: fn(u64) -> u64) {
+    for time in [&mut client.waiting_since, &mut client.connected_at, &mut client.expires_at] {
+        convert_seconds(time, convert);
+    }
+}
+
+fn convert_seconds(time: &mut Option<i64>, convert: fn(u64) -> u64) {
+    let millis = time.map(|seconds| convert(seconds.unsigned_abs().saturating_mul(1_000)));
+    *time = millis.map(|millis| (millis / 1_000).cast_signed());
+}
+
+fn dated_list(mut list: ClientList) -> ClientList {
+    list.clients.iter_mut().for_each(|client| convert_times(client, date::of));
+    list
+}
+
+/// Converts a session's times to dates.
+pub(super) fn dated(mut client: ClientDetail) -> ClientDetail {
+    convert_times(&mut client.summary, date::of);
+    client.queue.iter_mut().for_each(|message| convert_seconds(&mut message.expires_at, date::of));
+    client
 }
 
 async fn list(Call(context, actor, body): Call<ClientQuery>) -> Answer<ClientList> {
     let query = checked(body)?;
     let here = List(query.clone()).answer(&context, &actor);
     let (here, offline) = try_join!(here, list_offline(&context, &query))?;
-    Ok(Json(merged(&query, [here, offline])))
+    Ok(Json(dated_list(merged(&query, [here, offline]))))
 }
 
 async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathered<ClientList>> {
     let query = checked(body)?;
     let parts = everywhere(&context, &actor, List(query.clone()));
     let (parts, offline) = try_join!(parts, list_offline(&context, &query))?;
-    Ok(Json(parts.joined(|given| merged(&query, given.into_values().chain([offline])))))
+    Ok(Json(parts.joined(|given| dated_list(merged(&query, given.into_values().chain([offline]))))))
 }
 
 /// Peer query for the session with this client ID.
@@ -167,10 +196,11 @@ async fn stored(
 
 async fn describe(Call(context, actor, body): Call<ClientRequest>) -> Answer<Option<ClientDetail>> {
     let ClientRequest { client_id } = body;
-    Ok(Json(match Describe(client_id.clone()).answer(&context, &actor).await? {
+    let client = match Describe(client_id.clone()).answer(&context, &actor).await? {
         None => stored(&context, client_id).await?,
         here => here,
-    }))
+    };
+    Ok(Json(client.map(dated)))
 }
 
 async fn describe_any(
@@ -183,6 +213,7 @@ async fn describe_any(
     if found.answer.client.is_none() {
         found.answer.client = stored(&context, client_id).await?;
     }
+    found.answer.client = found.answer.client.map(dated);
     Ok(Json(found))
 }
 
@@ -273,7 +304,7 @@ async fn delete(
 async fn discard(context: &AdminContext, client_id: &str) -> Result<(), ApiError> {
     let mut operation = Vec::new();
     let _ = Operation::Discard { client_id }.encode(&mut operation);
-    let proposed = context.meta.propose_sessions(Clock::start().now(), operation.into()).await?;
+    let proposed = context.meta.propose_sessions(context.meta.now(), operation.into()).await?;
     context.meta.applied_here(proposed.log_index).await;
     Ok(())
 }

@@ -54,7 +54,7 @@ mod workers;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use futures::FutureExt as _;
 use tokio::net::TcpListener;
@@ -123,10 +123,8 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 /// Creates the context shared by all admin API listeners.
 #[must_use]
 pub fn context(parts: AdminParts) -> AdminContext {
-    let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    parts.meta.state().set_started_at(broker_core::types::Millis(started_at * 1_000));
     AdminContext {
-        started_at: i64::try_from(started_at).unwrap_or(i64::MAX),
+        started_at: broker_process::date::seconds(),
         started: Instant::now(),
         records: Records::new(parts.meta.clone()),
         backups: Arc::new(Semaphore::new(1)),

@@ -5,6 +5,7 @@ use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{Reason, RevocationPage, RevocationQuery, RevocationRow, path};
 use broker_policy::{Edit, Policy};
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::Owner;
 use broker_revocation::{
     ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
@@ -32,7 +33,7 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
         );
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
-    let now = jiff::Timestamp::now().as_second();
+    let now = date::seconds();
     let plan = |policy: &Policy| match broker_revocation::revoke(policy, &request.certificates, now)
     {
         Ok((edit, added)) => (edit, Ok(added)),

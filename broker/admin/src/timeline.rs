@@ -11,6 +11,7 @@ use broker_admin_api::{
 };
 use broker_core::timeline::{self, Entry, FLAPPING_WINDOW_SECONDS, FlapStats, Position};
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
@@ -56,12 +57,19 @@ async fn read(
         let mut next = Some(0);
         while let Some(from) = next {
             let portion = inspect(worker, move |inspector, _, _| inspector.timeline(from)).await?;
-            found.entries.extend(portion.entries.into_iter().filter(&is_wanted));
-            found.remembered_since_ms = found.remembered_since_ms.max(portion.lost_until_ms);
+            found.entries.extend(portion.entries.into_iter().map(dated).filter(&is_wanted));
+            found.remembered_since_ms =
+                found.remembered_since_ms.max(date::of(portion.lost_until_ms));
             next = portion.next;
         }
     }
     Ok(found)
+}
+
+/// Converts an entry's cluster times to dates.
+fn dated(mut entry: Entry) -> Entry {
+    (entry.at_ms, entry.first_at_ms) = (date::of(entry.at_ms), date::of(entry.first_at_ms));
+    entry
 }
 
 /// All events of a user on this broker, the newest first.
@@ -186,7 +194,7 @@ impl PeerQuery for Attempts {
     type Part = Vec<FlapStats>;
 
     async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
-        let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0);
+        let now = date::millis();
         let since = now.saturating_sub(u64::from(FLAPPING_WINDOW_SECONDS) * 1_000);
         let found = read(context, |entry| entry.at_ms >= since).await?;
         let summed = move || {

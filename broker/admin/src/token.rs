@@ -7,6 +7,7 @@ use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary, path,
 };
+use broker_process::date;
 use broker_records::Kind;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
@@ -97,7 +98,7 @@ async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenC
     }
     let secret = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
         .map_err(|_| ApiError::new(Reason::Internal, "cannot generate random bytes"))?;
-    let created_at = jiff::Timestamp::now().as_second();
+    let created_at = date::seconds();
     let expires_at = created_at.saturating_add_unsigned(seconds);
     let (record, token) =
         Token::new(TokenSummary { name, role, created_at, expires_at }, secret.expose());

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
+use broker_core::time::Uptime;
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -99,10 +100,20 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
     fn set_members(&self, _members: BTreeMap<NodeId, String>) {}
 }
 
-/// A monotonic clock in Unix milliseconds.
+/// A machine's clocks. Deadlines use cluster time instead: see `RaftGroup::now`.
 pub trait WallClock: Copy + Send + Sync + 'static {
-    /// The time now.
+    /// The process's monotonic clock, which starts at the system clock's value.
     fn now(&self) -> Millis;
+
+    /// The system clock, in Unix milliseconds. It may be wrong, and may jump.
+    fn system(&self) -> Millis {
+        self.now()
+    }
+
+    /// The machine's uptime, if its system identifies boots.
+    fn uptime(&self) -> Option<Uptime> {
+        None
+    }
 }
 
 /// Spawns a detached task. Other tasks depend on it, so a panic stops the process.
@@ -193,5 +204,13 @@ impl PeerLinks for Links {
 impl WallClock for Clock {
     fn now(&self) -> Millis {
         Self::now(self)
+    }
+
+    fn system(&self) -> Millis {
+        Millis(broker_process::date::system().as_millis() as u64)
+    }
+
+    fn uptime(&self) -> Option<Uptime> {
+        Self::machine_uptime()
     }
 }

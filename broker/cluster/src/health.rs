@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use broker_admin_api::{BrokerHealth, Repair, RepairState};
 use broker_process::atomic_file::write_file_atomically;
@@ -164,7 +163,7 @@ fn entry(part: Part, name: &str, state: RepairState, detail: &str) -> Repair {
 }
 
 fn now() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs().cast_signed())
+    broker_process::date::seconds()
 }
 
 #[cfg(test)]

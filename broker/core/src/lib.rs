@@ -26,6 +26,7 @@ pub mod session;
 mod slots;
 mod sorted_list;
 pub mod state;
+pub mod time;
 pub mod timeline;
 pub mod token_bucket;
 pub mod validation;

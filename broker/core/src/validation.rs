@@ -64,8 +64,10 @@ pub struct ValidationInput<'a> {
     pub username: Option<&'a str>,
     /// The publisher's address.
     pub address: Option<SocketAddr>,
-    /// The current time.
+    /// The cluster time.
     pub now: Millis,
+    /// The date at that time.
+    pub date: Millis,
     /// Why it is validated.
     pub purpose: Purpose,
 }
@@ -157,8 +159,13 @@ impl Failure {
 
     /// The event for rules, on [`FAILURE_TOPIC`]. `publish` is `None` for a disconnect.
     #[must_use]
-    pub fn event(&self, stamp: &Stamp, publish: Option<&Publish<'_>>) -> Option<Message> {
-        let payload = crate::engine::failure_event(self, stamp, publish);
+    pub fn event(
+        &self,
+        stamp: &Stamp,
+        date: Millis,
+        publish: Option<&Publish<'_>>,
+    ) -> Option<Message> {
+        let payload = crate::engine::failure_event(self, stamp, date, publish);
         let event = Publish {
             dup: false,
             qos: QoS::AtMostOnce,

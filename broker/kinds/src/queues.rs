@@ -7,6 +7,7 @@ use broker_core::engine::LOOP_GUARD_PROPERTY;
 use broker_core::feed::FeedSpec;
 use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::Millis;
+use broker_process::date;
 
 /// The loop guard property for a message derived from a dropped delivery. It suppresses further
 /// drop events. The hop count cannot stop that loop, because each event starts at 0.
@@ -35,6 +36,7 @@ pub(crate) fn queue_status(
     })
 }
 
-pub(crate) const fn seconds(time: Millis) -> i64 {
-    (time.0 / 1_000).cast_signed()
+/// Converts cluster time to Unix seconds.
+pub(crate) fn seconds(time: Millis) -> i64 {
+    (date::of(time.0) / 1_000).cast_signed()
 }

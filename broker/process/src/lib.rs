@@ -3,6 +3,7 @@
 pub mod atomic_file;
 pub mod blocking;
 pub mod critical;
+pub mod date;
 pub mod latency;
 pub mod sync;
 pub mod telemetry;

@@ -178,6 +178,7 @@ async fn open(
     let meta = <RaftGroup>::start(meta_config, links.clone(), directory, hub.clock).await;
     let meta =
         meta.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
+    meta.provide_date();
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
         has_cluster: config.cluster.is_some(),

@@ -46,7 +46,7 @@ pub(super) fn start(
     budget: Option<u64>,
 ) -> Kinds {
     let Workers { schemas, extensions, .. } = workers;
-    let feeds = Feeds::new(meta.clone(), clock)
+    let feeds = Feeds::new(meta.clone())
         .checking_retained_source(config.retained.check_source)
         .with_gates(extensions.after(schemas.gates(meta), meta));
     let (name, workers, meta) = (links.name().to_owned(), workers.count(), meta.clone());

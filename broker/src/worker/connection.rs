@@ -30,7 +30,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         place.waits_for_client();
         let (listener, refusal) = (id.0, place.refusal());
         let origin = ConnectionOrigin { listener, refusal, ..ConnectionOrigin::default() };
-        let since = worker.shared.clock.at(accepted);
+        let since = worker.shared.time_at(worker.shared.clock.at(accepted));
         let connection = worker.engine.borrow_mut().connection_opened(since, origin);
         worker.engine.borrow_mut().note_address(connection, address);
         let transport = Transport::new(socket.into(), None, None);
@@ -62,7 +62,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());
                 let origin = ConnectionOrigin { listener: id.0, refusal, ..origin };
                 // The rest of the timeout applies to CONNECT.
-                let since = worker.shared.clock.at(accepted + time.waited());
+                let since = worker.shared.time_at(worker.shared.clock.at(accepted + time.waited()));
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
                 worker.engine.borrow_mut().note_address(connection, place.proxied().or(address));
                 open(&worker, connection, id, transport, Some(slot), place);
@@ -102,7 +102,7 @@ fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&s
     let who = RejectedClient { address, client_id: None, username };
     let reason = format!("the handshake failed: {why}");
     // No flush follows, so the cached iteration time must not be used.
-    worker.engine.borrow_mut().note_refused(worker.shared.clock.now(), who, reason.into());
+    worker.engine.borrow_mut().note_refused(worker.shared.now(), who, reason.into());
 }
 
 /// Attaches a socket to a connection registered with the engine.

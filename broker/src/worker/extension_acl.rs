@@ -99,7 +99,7 @@ impl Worker {
         };
         let seconds =
             event.number(Number::Lifetime).map(|it| u32::try_from(it).unwrap_or(u32::MAX));
-        let until = self.shared.clock.now().plus_seconds(seconds.unwrap_or(LIFETIME_SECONDS));
+        let until = self.shared.now().plus_seconds(seconds.unwrap_or(LIFETIME_SECONDS));
         Some(TopicDecision { topic, is_allowed, until })
     }
 }

@@ -115,7 +115,10 @@ impl Worker {
             let mut answers = Vec::new();
             for topic in topics {
                 match checks.decide(action, topic).await {
-                    Ok(answer) => answers.push(answer),
+                    Ok(mut answer) => {
+                        answer.until = self.shared.time_at(answer.until);
+                        answers.push(answer);
+                    }
                     Err(end) => return end,
                 }
                 // Cache hits do not yield, and a SUBSCRIBE may have many filters.

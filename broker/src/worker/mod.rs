@@ -51,6 +51,7 @@ use broker_core::cluster_state::SharedSecret;
 use broker_core::engine::{Engine, EngineConfig};
 use broker_core::retained::RetainedSource;
 use broker_core::state::ReplicatedState;
+use broker_core::types::Millis;
 use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
@@ -104,6 +105,18 @@ pub struct WorkerShared {
     pub hub: mpsc::Sender<ToHub>,
     /// All workers of this broker, in the order of their ids.
     pub workers: Arc<[WorkerHandle]>,
+}
+
+impl WorkerShared {
+    /// Converts a reading of the process's clock to cluster time, which the engine uses.
+    fn time_at(&self, monotonic: Millis) -> Millis {
+        self.feeds.time().at(monotonic)
+    }
+
+    /// The cluster time.
+    fn now(&self) -> Millis {
+        self.time_at(self.clock.now())
+    }
 }
 
 /// Starts the worker for `handle`, whose queue `inbox` receives. The thread exits on request, or

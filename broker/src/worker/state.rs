@@ -146,7 +146,7 @@ impl Worker {
         if let Some(now) = self.now.get() {
             return now;
         }
-        let now = self.shared.clock.now();
+        let now = self.shared.now();
         self.now.set(Some(now));
         now
     }

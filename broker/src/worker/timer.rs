@@ -39,6 +39,7 @@ pub(super) async fn run(worker: Rc<Worker>) {
             if worker.timer.changed.poll(context).is_ready()
                 && let Some(at) = worker.timer.armed.get()
             {
+                let at = worker.shared.feeds.time().monotonic_at(at);
                 sleep.as_mut().reset(worker.shared.clock.instant_of(at).into());
                 is_asleep = true;
                 continue;

@@ -2,7 +2,6 @@
 
 use broker_cluster::SupportedVersions;
 use broker_cluster::feeds::{Feeds, Member};
-use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Command;
 use broker_core::feed::{FeedError, FeedMember, FeedSpec, Publication, PublishOutcome, Stamp};
 use broker_core::types::Millis;
@@ -26,7 +25,7 @@ fn bridge() -> Vec<FeedSpec> {
 
 async fn feeds_at(level: u16, node: &Node) -> Feeds {
     soon("the level rises", || *node.meta.feature_level().borrow() >= level).await;
-    Feeds::new(node.meta.clone(), Clock::start())
+    Feeds::new(node.meta.clone())
 }
 
 fn publication(topic: &str, bytes: usize) -> Publication {

@@ -25,7 +25,7 @@ pub trait TlsClock: TimeProvider {
     }
 }
 
-/// The system's clocks.
+/// The process's date and monotonic clock.
 #[derive(Debug)]
 pub(super) struct SystemClock {
     started: Instant,
@@ -39,7 +39,7 @@ impl SystemClock {
 
 impl TimeProvider for SystemClock {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::now())
+        Some(UnixTime::since_unix_epoch(broker_process::date::now()))
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn for_sql<'a>(
         client_id: arrival.client_id,
         username: arrival.username,
         peer: arrival.address,
-        received_ms: arrival.now.0.cast_signed(),
+        received_ms: arrival.date.0.cast_signed(),
         node: &site.node,
         node_id: site.node_id,
         properties: Properties {

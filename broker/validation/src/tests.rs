@@ -60,6 +60,7 @@ fn arrival<'a>(publish: &'a Publish<'a>) -> ValidationInput<'a> {
         username: Some("ann"),
         address: None,
         now: NOW,
+        date: NOW,
         purpose,
     }
 }

@@ -106,7 +106,7 @@ impl SchemaValidator {
         }
         for &Passed { schema, version } in passed {
             let new = || self.tallies.new_counter(self.schemas.all()[schema].name(), version);
-            self.counters.entry((schema, version)).or_insert_with(new).add(arrival.now);
+            self.counters.entry((schema, version)).or_insert_with(new).add(arrival.date);
         }
     }
 
@@ -120,7 +120,7 @@ impl SchemaValidator {
         let user: Vec<_> = arrival.publish.properties.user_properties.iter().collect();
         self.draws += 1;
         let context = Context {
-            now_ns: arrival.now.0.cast_signed().saturating_mul(1_000_000),
+            now_ns: arrival.date.0.cast_signed().saturating_mul(1_000_000),
             seed: self.site.seed ^ self.draws,
             ..Context::default()
         };
@@ -151,7 +151,7 @@ impl SchemaValidator {
             Purpose::DryRun => false,
         };
         for failure in decision.failures.iter().filter(|_| is_counted) {
-            self.tallies.fail(arrival.now, failure, arrival.publish.topic, arrival.client_id);
+            self.tallies.fail(arrival.date, failure, arrival.publish.topic, arrival.client_id);
         }
         let is_plain = decision.verdict == MessageAction::Pass && decision.also.is_empty();
         ValidationResult { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }

@@ -72,6 +72,10 @@ impl WallClock for SimClock {
         let right = EPOCH_MILLIS + self.ahead + elapsed().as_millis() as u64;
         Millis(right.saturating_add_signed(self.error_at_start))
     }
+
+    fn system(&self) -> Millis {
+        self.restarted().now()
+    }
 }
 
 /// Virtual time since the simulation began.

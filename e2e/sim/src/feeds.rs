@@ -65,7 +65,7 @@ async fn follow_processes(cluster: Cluster) {
                 continue;
             }
             for name in [ORDERED, UNORDERED] {
-                let feeds = Feeds::new(node.meta.clone(), cluster.place(place, |host| host.clock));
+                let feeds = Feeds::new(node.meta.clone());
                 let serving = serve(feeds, name, cluster.history.clone(), Arc::clone(&seen));
                 let life = node.life.clone();
                 spawn(async move { life.during(serving).await });

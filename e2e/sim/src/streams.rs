@@ -70,7 +70,7 @@ pub(crate) async fn declare(cluster: Cluster) {
         let place = serial as usize % cluster.size();
         if let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) {
             let specs = live.iter().cloned().chain(cluster.archive.borrow().clone()).collect();
-            let feeds = Feeds::new(node.meta.clone(), cluster.place(place, |host| host.clock));
+            let feeds = Feeds::new(node.meta.clone());
             node.life.during(async { drop(feeds.streams().declare(serial, specs).await) }).await;
         }
         sleep(Duration::from_millis(200)).await;

@@ -9,7 +9,7 @@ mod routes;
 mod row;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use broker_process::blocking::spawn_blocking;
 use broker_process::sync::lock;
@@ -105,7 +105,7 @@ impl History {
 
 /// The wall clock.
 pub(crate) fn since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    broker_process::date::now()
 }
 
 #[cfg(test)]

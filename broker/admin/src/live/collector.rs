@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_admin_api::Reason;
-use broker_cluster::threads::{Clock, WorkerHandle};
+use broker_cluster::raft::RaftGroup;
+use broker_cluster::threads::WorkerHandle;
 use broker_core::capture::{Subject, TapSpec};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
@@ -15,6 +16,7 @@ use tokio::time::timeout;
 
 use super::tree::{Tree, TreePart, TreeQuery};
 use super::views::{Page, ViewSpec, Views};
+use crate::AdminContext;
 use crate::api_error::ApiError;
 use crate::workers::command;
 
@@ -51,15 +53,17 @@ impl CollectorHandle {
     /// Starts the view or renews its lease, and reads it.
     pub(super) async fn ask(
         &self,
-        workers: &Arc<[WorkerHandle]>,
+        context: &AdminContext,
         actor: &Actor,
         wish: ViewSpec,
         read: Read,
     ) -> Result<Part, ApiError> {
         let jobs = self.0.get_or_init(|| {
             let (sender, jobs) = mpsc::channel(POLLS_MAX);
-            let (workers, views) = (Arc::clone(workers), Views::default());
-            tokio::spawn(Collector { workers, views, tree: None, clock: Clock::start() }.run(jobs));
+            let (workers, meta) = (Arc::clone(&context.workers), context.meta.clone());
+            tokio::spawn(
+                Collector { workers, views: Views::default(), tree: None, meta }.run(jobs),
+            );
             sender
         });
         let (reply, answer) = oneshot::channel();
@@ -75,7 +79,7 @@ struct Collector {
     views: Views,
     /// `None` while no view uses it.
     tree: Option<Tree>,
-    clock: Clock,
+    meta: RaftGroup,
 }
 
 impl Collector {
@@ -97,7 +101,7 @@ impl Collector {
     }
 
     async fn serve(&mut self, actor: Actor, wish: ViewSpec, read: Read) -> Result<Part, ApiError> {
-        let lease = self.views.renew(self.clock.now(), &actor.name, &wish);
+        let lease = self.views.renew(self.meta.now(), &actor.name, &wish);
         let lease = lease.map_err(|full| ApiError::new(Reason::Overloaded, full.to_string()))?;
         let mut part =
             Part { ends_at_ms: lease.ends_at.0, has_ended: lease.has_ended, ..Part::default() };
@@ -121,7 +125,7 @@ impl Collector {
 
     /// Sends the active taps to the workers and collects their captures.
     async fn collect(&mut self) -> Result<(), ApiError> {
-        let specs: Arc<[TapSpec]> = self.views.taps(self.clock.now()).into();
+        let specs: Arc<[TapSpec]> = self.views.taps(self.meta.now()).into();
         let (mut catches, mut tallies) = (Vec::new(), Vec::new());
         for worker in self.workers.iter() {
             let specs = Arc::clone(&specs);
@@ -130,7 +134,7 @@ impl Collector {
             tallies.extend(harvest.tally);
         }
         catches.into_iter().for_each(|(number, catch)| self.views.add(number, catch));
-        let now = self.clock.now();
+        let now = self.meta.now();
         if specs.iter().any(|spec| spec.subject == Subject::AllTopics) {
             self.tree.get_or_insert_with(|| Tree::new(now));
             self.with_tree(move |tree| tree.add(now, tallies)).await?;

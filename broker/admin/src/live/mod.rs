@@ -22,6 +22,7 @@ use broker_core::capture::{Subject, TapEntry};
 use broker_core::topic::{is_shared, validate_filter};
 use broker_policy::{Policy, RecordKey};
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
@@ -69,7 +70,7 @@ impl PeerQuery for Poll {
     async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Part, ApiError> {
         let from = self.cursor.get(context.links.name()).copied();
         let read = self.tree.map_or(Read::From(from), Read::Tree);
-        context.live.ask(&context.workers, actor, self.wish, read).await
+        context.live.ask(context, actor, self.wish, read).await
     }
 }
 
@@ -89,7 +90,7 @@ async fn poll(
         return Err(ApiError::new(Reason::Forbidden, message));
     }
     let actor = caller.actor();
-    context.live.ask(&context.workers, &actor, poll.wish.clone(), Read::Nothing).await?;
+    context.live.ask(context, &actor, poll.wish.clone(), Read::Nothing).await?;
     everywhere(context, &actor, poll).await
 }
 
@@ -103,7 +104,7 @@ fn checked_filter(filter: String) -> Result<String, ApiError> {
 
 /// When the view ends, in Unix seconds, and whether it has ended.
 fn end_of(parts: &BTreeMap<String, Part>) -> (u64, bool) {
-    let ends_at = parts.values().map(|part| part.ends_at_ms / 1000).min();
+    let ends_at = parts.values().map(|part| date::of(part.ends_at_ms) / 1000).min();
     (ends_at.unwrap_or_default(), parts.values().any(|part| part.has_ended))
 }
 
@@ -150,7 +151,7 @@ async fn trace(
     let event = |(broker, seen)| match seen {
         TapEntry::Event(event) => {
             let origin = event.role.as_deref().and_then(|role| origin_of(&policy, role));
-            Some(TraceEvent { broker, origin, ..event })
+            Some(TraceEvent { broker, origin, at_ms: date::of(event.at_ms), ..event })
         }
         TapEntry::Message(_) => None,
     };
@@ -173,7 +174,9 @@ async fn watch(
     let Gathered { answer: (entries, page), silent } =
         read_on(&context, &caller, wish, cursor).await?;
     let message = |(broker, seen)| match seen {
-        TapEntry::Message(message) => Some(WatchedMessage { broker, ..message }),
+        TapEntry::Message(message) => {
+            Some(WatchedMessage { broker, at_ms: date::of(message.at_ms), ..message })
+        }
         TapEntry::Event(_) => None,
     };
     let messages = entries.into_iter().filter_map(message).collect();
@@ -197,7 +200,12 @@ async fn topics(
         parts.joined(|given| {
             let (ends_at, ended) = end_of(&given);
             let trees = given.into_values().filter_map(|part| part.tree).filter(|_| !ended);
-            TopicTree { ends_at, ended, ..tree::join(trees, &query) }
+            let mut tree = tree::join(trees, &query);
+            for node in &mut tree.nodes {
+                node.last_at_ms = date::of(node.last_at_ms);
+                node.last.iter_mut().for_each(|last| last.at_ms = date::of(last.at_ms));
+            }
+            TopicTree { ends_at, ended, since_ms: date::of(tree.since_ms), ..tree }
         })
     };
     Ok(Json(spawn_blocking(joined).await?))

@@ -22,6 +22,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_admin_api::{LoggedOut, LoginMethods, LoginRequest, Reason, WhoAmI, path};
 use broker_config::Console;
+use broker_process::date;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 
@@ -168,7 +169,7 @@ fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> Ap
 
 /// Unix seconds.
 fn now() -> i64 {
-    jiff::Timestamp::now().as_second()
+    date::seconds()
 }
 
 /// 256 random bits, as text for URLs and cookies.

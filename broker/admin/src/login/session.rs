@@ -22,7 +22,7 @@ use crate::peer_query::{PeerQuery, everywhere};
 /// Minimum interval between key lookups, so forged cookies cannot flood the peers.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
 /// For this long after start-up, requests with a cookie wait for the broker to catch up.
-const START_SECONDS: i64 = 10;
+const START_SECONDS: u64 = 10;
 
 #[derive(Default)]
 pub(super) struct Sessions {
@@ -134,8 +134,7 @@ pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> AuthResult {
 /// A newly started broker lacks peer links and recent records. It would reject a valid session, and
 /// the console would show the login form.
 async fn wait_for_start(context: &AdminContext) {
-    let left = context.started_at.saturating_add(START_SECONDS).saturating_sub(now());
-    let left = Duration::from_secs(left.clamp(0, START_SECONDS).unsigned_abs());
+    let left = Duration::from_secs(START_SECONDS).saturating_sub(context.started.elapsed());
     let _ = timeout(left, context.gate.clone().wait_for(true)).await;
 }
 

@@ -15,6 +15,7 @@ use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_policy::realm::name_of;
 use broker_process::blocking::spawn_blocking;
+use broker_process::date;
 use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
@@ -62,7 +63,7 @@ impl Search {
             return;
         }
         let (broker, worker) = (self.broker.clone(), self.worker);
-        let id = DelayedId { due_at_ms: key.0.0, number: key.1, broker, worker };
+        let id = DelayedId { due_at_ms: date::of(key.0.0), number: key.1, broker, worker };
         if after.as_ref().is_none_or(|after| id > *after) {
             let (client_id, username) = (client_id.to_owned(), name_of(username).map(Into::into));
             self.page.offer(DelayedSummary { id, message: summary(message), client_id, username });
@@ -75,8 +76,8 @@ impl Search {
     }
 }
 
-const fn key_of(id: &DelayedId) -> DelayedKey {
-    (Millis(id.due_at_ms), id.number)
+fn key_of(id: &DelayedId) -> DelayedKey {
+    (Millis(date::time_of(id.due_at_ms)), id.number)
 }
 
 fn start_of(query: &DelayedQuery) -> DelayedKey {

@@ -7,7 +7,6 @@ use broker_admin_api::{
     Gathered, MessageWay, WayCounts, WayExtension, WayIntegrationOutcome, WayRequest, WayRetained,
     WayRight,
 };
-use broker_cluster::threads::Clock;
 use broker_core::engine::Admission;
 use broker_core::feed::Stamp;
 use broker_core::router::{Author, Message};
@@ -90,7 +89,7 @@ pub(super) async fn explain(
     let Some(message) = message else {
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     };
-    let stamp = Stamp::of(Clock::start().now(), &request.client_id, username.as_deref());
+    let stamp = Stamp::of(context.meta.now(), &request.client_id, username.as_deref());
     let stamp = Stamp { node: context.links.node_id(), ..stamp };
     let can_be_told = request.qos > 0 && way.delay_seconds.is_none();
     way.integrations = context.kinds.integrations.explain_streams(&stamp, &message, can_be_told);

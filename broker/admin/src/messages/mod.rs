@@ -14,7 +14,6 @@ mod subscriptions;
 
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{Reason, path};
-use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Feature;
 use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
@@ -75,7 +74,7 @@ pub(super) async fn commit(
 ) -> Result<bool, ApiError> {
     let mut encoded = Vec::new();
     let _ = operation.encode(&mut encoded);
-    let proposed = context.meta.propose_sessions(Clock::start().now(), encoded.into()).await?;
+    let proposed = context.meta.propose_sessions(context.meta.now(), encoded.into()).await?;
     context.meta.applied_everywhere(proposed.log_index).await;
     Ok(proposed.outcomes == [OperationOutcome::Done])
 }

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use broker_admin_api::{Gathered, Listing, WayCounts, WayOutcome, WayReceiver};
-use broker_cluster::threads::Clock;
 use broker_core::message_route::{Probe, RouteReceiver};
 use broker_core::router::Message;
 use broker_core::types::Millis;
@@ -145,8 +144,8 @@ impl Receivers {
     ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, ApiError> {
         let (probe, mut search) = (self.probe(context)?, self.new_search(context));
         let (store, policy) = (context.meta.state(), context.meta.policy().borrow().policy.clone());
+        let now = context.meta.now();
         let absent = spawn_blocking(move || {
-            let now = Clock::start().now();
             store.show_absent_receivers(now, &probe, &policy, &mut |one| search.visit(one));
             search.finish()
         });

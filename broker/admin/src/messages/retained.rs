@@ -4,10 +4,10 @@ use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Listing, MessageContent, MessageSummary, RetainedQuery, RetainedRequest,
 };
-use broker_cluster::threads::Clock;
 use broker_core::cluster_state::{Command, Feature, RetainedStore};
 use broker_core::retained::RetainedChange;
 use broker_core::topic::matches;
+use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 use broker_records::audit::cut;
 
@@ -33,13 +33,18 @@ pub(super) async fn list(
     Call(context, _, query): Call<RetainedQuery>,
 ) -> Answer<Listing<MessageSummary>> {
     check_filter(query.filter.as_deref())?;
-    let (limit, store) = (limit(query.limit)?, context.meta.retained());
-    Ok(Json(spawn_blocking(move || search(&store, query, limit)).await?))
+    let (limit, store, now) = (limit(query.limit)?, context.meta.retained(), context.meta.now());
+    Ok(Json(spawn_blocking(move || search(&store, query, limit, now)).await?))
 }
 
-fn search(store: &RetainedStore, query: RetainedQuery, limit: usize) -> Listing<MessageSummary> {
+fn search(
+    store: &RetainedStore,
+    query: RetainedQuery,
+    limit: usize,
+    now: Millis,
+) -> Listing<MessageSummary> {
     let (filter, search) = (query.filter.as_deref(), query.search.as_deref());
-    let (mut page, mut after, now) = (Page::new(limit), query.after, Clock::start().now());
+    let (mut page, mut after) = (Page::new(limit), query.after);
     while page.end().is_none() {
         let portion = store.portion(filter, after.as_deref());
         let Some(last) = portion.last() else { break };
@@ -59,8 +64,7 @@ pub(super) async fn read(
 ) -> Answer<Option<MessageContent>> {
     let RetainedRequest { topic } = body;
     let message = context.meta.retained().message(&topic);
-    let Some(message) = message.filter(|message| message.expires_at() > Clock::start().now())
-    else {
+    let Some(message) = message.filter(|message| message.expires_at() > context.meta.now()) else {
         return Ok(Json(None));
     };
     audit(&actor, format!("read the retained message of {}", cut(&topic)));

@@ -17,7 +17,6 @@ use futures::future::try_join_all;
 
 use super::{AdminContext, Answer, ApiError, Call, checked, search};
 use crate::workers::command;
-use broker_cluster::threads::Clock;
 use broker_services::audit;
 
 pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> Answer<Forgotten> {
@@ -103,7 +102,7 @@ async fn commit(context: &AdminContext, operations: Vec<u8>) -> Result<bool, Api
     if operations.is_empty() {
         return Ok(true);
     }
-    let proposed = context.meta.propose_sessions(Clock::start().now(), operations.into()).await?;
+    let proposed = context.meta.propose_sessions(context.meta.now(), operations.into()).await?;
     context.meta.applied_here(proposed.log_index).await;
     Ok(!proposed.outcomes.contains(&OperationOutcome::Stale))
 }

@@ -26,7 +26,7 @@ pub(super) use self::forget::forget;
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::audit::audited_records;
-use super::clients::list_of;
+use super::clients::{dated, list_of};
 use super::route::{Answer, Call, Route, post};
 use crate::workers::inspect;
 use broker_cluster::records::facts_of;
@@ -149,7 +149,7 @@ async fn sessions_in_memory(
 }
 
 fn add(sessions: &mut Sessions, detail: Option<ClientDetail>) -> Result<(), ApiError> {
-    if let Some(detail) = detail {
+    if let Some(detail) = detail.map(dated) {
         let client_id = detail.summary.client_id.clone();
         sessions.entry(client_id).or_insert_with(|| ClientDetail { queue: Vec::new(), ..detail });
     }

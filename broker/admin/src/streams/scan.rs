@@ -7,6 +7,7 @@ use broker_admin_api::Reason;
 use broker_cluster::streams::Streams;
 use broker_config::stream_address::Start;
 use broker_core::state::streams::{Item, Read, StreamStats};
+use broker_core::time::ClusterTime;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
@@ -55,12 +56,17 @@ impl Scan {
         start: Option<&str>,
         end: Option<&str>,
     ) -> Result<Range<u64>, ApiError> {
-        let (now, new) = (self.now.0, self.stats.bounds.last_id + 1);
-        let start = start.map_or(Ok(Start::First), |text| text.parse::<Start>()?.reached_at(now));
+        let (time, now, new) = (self.time(), self.now, self.stats.bounds.last_id + 1);
+        let start = start.map_or(Ok(Start::First), |text| time.check_start(text.parse()?, now));
         let start = start.map_err(|error| invalid(format!("the start is invalid: {error}")))?;
         let end = end.map_or(Ok(Start::New), str::parse);
         let end = end.map_err(|error| invalid(format!("the end is invalid: {error}")))?;
-        Ok(start.least_id(now).unwrap_or(new)..end.least_id(now).unwrap_or(new).min(new))
+        let id = |start| time.least_id(start, now).unwrap_or(new);
+        Ok(id(start)..id(end).min(new))
+    }
+
+    pub(super) fn time(&self) -> &ClusterTime {
+        self.streams.time()
     }
 
     /// Notes in the audit trail that the caller reads `what`.

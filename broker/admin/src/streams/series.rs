@@ -38,7 +38,7 @@ pub(super) async fn series(
         let rule = rule.map_err(|error| {
             invalid(format!("value: must be an expression such as payload.temp: {}", error.message))
         })?;
-        let now_ns = scan.now.0.cast_signed().saturating_mul(1_000_000);
+        let now_ns = scan.time().date(scan.now).0.cast_signed().saturating_mul(1_000_000);
         let context = Context { rule: "series", now_ns, seed: 0, schemas: Some(&schemas) };
         sum_up(&scan, &ids, limit, |item| number(&rule.query, &context, item))
     });
@@ -69,7 +69,8 @@ fn sum_up(
         let share = scan.count_near(&own) as f64 / scan.count_near(&(first..ids.end)).max(1) as f64;
         let share = share.clamp(1.0 / (intervals - at) as f64, 1.0);
         let deadline = now + end.saturating_duration_since(now).mul_f64(share);
-        let mut point = StreamPoint { at_ms: first / 1_000, ..StreamPoint::default() };
+        let at_ms = scan.time().date_of_id(first).0;
+        let mut point = StreamPoint { at_ms, ..StreamPoint::default() };
         let mut has_time = true;
         let stop = scan.walk(&own, Some(deadline), |item| {
             if !has_time {

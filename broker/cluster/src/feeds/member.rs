@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{Feeds, removals};
-use crate::{Environment, Process, WallClock, spawn};
+use crate::{Environment, Process, spawn};
 use broker_process::sync::lock;
 
 /// A member stops when its replica has been unconfirmed for this long: longer than an election, but
@@ -98,7 +98,7 @@ impl<E: Environment> Member<E> {
             feeds: feeds.clone(),
             feed: feed.clone(),
             attachment,
-            joined_at: feeds.clock.now(),
+            joined_at: feeds.meta.now(),
             cursor: Mutex::default(),
             changes: Arc::default(),
             acknowledged: Arc::clone(&acknowledged),
@@ -129,7 +129,7 @@ impl<E: Environment> Member<E> {
     }
 
     fn is_cut_off(&self) -> bool {
-        let since = Millis(self.feeds.clock.now().0.saturating_sub(CUT_OFF_MILLIS));
+        let since = Millis(self.feeds.meta.now().0.saturating_sub(CUT_OFF_MILLIS));
         since > self.joined_at && !self.feeds.store.is_confirmed_at(since)
     }
 

@@ -17,6 +17,7 @@ use broker_core::feed::{
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, ReplicatedState};
+use broker_core::types::Millis;
 use futures::future::join_all;
 use tokio::runtime::Handle;
 
@@ -26,7 +27,7 @@ pub use validation::{Validator, ValidatorFactory};
 
 use super::raft::{ProposeError, RaftGroup};
 use super::streams::Streams;
-use super::{Environment, Process, WallClock};
+use super::{Environment, Process};
 
 /// Maximum size of a batch of operations. A larger operation is proposed on its own.
 const BATCH_BYTES: usize = 256 << 10;
@@ -46,7 +47,6 @@ const STAMP_BYTES: usize = 256;
 pub struct Feeds<E: Environment = Process> {
     meta: RaftGroup<E>,
     store: Arc<ReplicatedState>,
-    clock: E::Clock,
     /// Runs the members' commits, which must outlast a member's own thread.
     runtime: Option<Handle>,
     /// The unused part of [`RESERVE_BYTES`].
@@ -59,12 +59,11 @@ pub struct Feeds<E: Environment = Process> {
 impl<E: Environment> Feeds<E> {
     /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
     #[must_use]
-    pub fn new(meta: RaftGroup<E>, clock: E::Clock) -> Self {
+    pub fn new(meta: RaftGroup<E>) -> Self {
         let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
         Self {
             store: meta.state(),
             meta,
-            clock,
             runtime,
             reserve,
             checks_retained_source: false,
@@ -75,7 +74,7 @@ impl<E: Environment> Feeds<E> {
     /// The streams of the same cluster.
     #[must_use]
     pub fn streams(&self) -> Streams<E> {
-        Streams::new(self.meta.clone(), self.clock)
+        Streams::new(self.meta.clone())
     }
 
     /// Applies `retained.check_source`.
@@ -123,7 +122,9 @@ impl<E: Environment> Feeds<E> {
     /// A feed's cluster-wide lag; `None` if it does not exist.
     #[must_use]
     pub fn lag(&self, feed: &str) -> Option<FeedLag> {
-        self.store.feeds().lag(feed)
+        let lag = self.store.feeds().lag(feed)?;
+        let time_of = |id_millis: Millis| self.store.time().time_of_id(id_millis.0 * 1_000);
+        Some(FeedLag { oldest: lag.oldest.map(time_of), ..lag })
     }
 
     /// The oldest messages with a number above `after`, up to about 4 MiB. It may read files.
@@ -215,7 +216,7 @@ impl<E: Environment> Feeds<E> {
         operations: Vec<Operation<'_>>,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
-        let (meta, now) = (self.meta.clone(), self.clock.now());
+        let (meta, now) = (self.meta.clone(), self.meta.now());
         let proposed = self.store.has_feature(Feature::Feeds).then(|| {
             let batches = batches(operations).into_iter();
             join_all(batches.map(|batch| meta.propose_operations(now, batch.into(), reach)))

@@ -11,7 +11,7 @@ use broker_core::state::feeds::FeedOperation;
 use broker_core::topic::matches;
 
 use super::{BATCH_BYTES, Feeds};
-use crate::{Environment, WallClock};
+use crate::Environment;
 
 /// Topics scanned per batch while holding the retained store's lock.
 const STEP_TOPICS: usize = 1_024;
@@ -72,7 +72,7 @@ impl<E: Environment> Feeds<E> {
         after: Option<&str>,
         into: &mut Vec<Message>,
     ) -> RetainedSearch {
-        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.clock.now());
+        let (mut budget, mut bytes, now) = (STEP_TOPICS, 0, self.meta.now());
         self.meta.retained().for_each_match(filter, after, now, &mut budget, &mut |message| {
             if bytes >= BATCH_BYTES {
                 return ControlFlow::Break(());

@@ -16,7 +16,7 @@ use broker_core::validation::{Decision, FAILURE_TOPIC, MessageAction, Purpose, V
 use openraft::AsyncRuntime;
 
 use super::{BATCH_BYTES, Feeds, accepted, published};
-use crate::{Environment, WallClock};
+use crate::Environment;
 
 /// Batch size for validating and proposing wills and delayed messages.
 const DUE_AT_ONCE: usize = 1_024;
@@ -123,7 +123,7 @@ impl<E: Environment> Feeds<E> {
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
     ) -> Result<Vec<Option<Validated>>, FeedError> {
         let gates = self.gates.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
-        let (mut gate, now) = (gates.map_or(Ok(None), |gates| gates())?, self.clock.now());
+        let (mut gate, now) = (gates.map_or(Ok(None), |gates| gates())?, self.meta.now());
         let evaluate = |message: Option<_>| self.evaluate_one(gate.as_mut()?, now, message?);
         Ok(messages.map(evaluate).collect())
     }
@@ -141,6 +141,7 @@ impl<E: Environment> Feeds<E> {
             username: stamp.username.as_deref(),
             address: stamp.address,
             now,
+            date: self.store.time().date(now),
             purpose: Purpose::Publish,
         };
         let decision = gate(&arrival, stamp)?;
@@ -151,7 +152,7 @@ impl<E: Environment> Feeds<E> {
             }
             // The event keeps the hop count, which breaks loops through a republishing rule.
             if self.store.feeds().want(FAILURE_TOPIC)
-                && let Some(message) = failure.event(stamp, Some(&publish))
+                && let Some(message) = failure.event(stamp, arrival.date, Some(&publish))
             {
                 notes.push(Publication { feed: None, stamp: stamp.clone(), message });
             }
@@ -161,6 +162,7 @@ impl<E: Environment> Feeds<E> {
 
     /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
     pub async fn evaluate_due(self) {
+        while self.meta.time_known().await.is_err() {}
         let mut leadership = self.meta.leadership();
         loop {
             let due = poll_fn(|context| self.poll_due(context)).await;
@@ -179,7 +181,7 @@ impl<E: Environment> Feeds<E> {
 
     fn poll_due(&self, context: &Context<'_>) -> Poll<Vec<Unvalidated>> {
         let limits = (DUE_AT_ONCE, BATCH_BYTES);
-        let due = self.store.unjudged(self.clock.now(), limits, context.waker());
+        let due = self.store.unjudged(self.meta.now(), limits, context.waker());
         if due.is_empty() { Poll::Pending } else { Poll::Ready(due) }
     }
 

@@ -191,7 +191,7 @@ impl<E: Environment> HubTask<E> {
                 None
             }
             ToHub::ProposeSessions { worker, proposal, operations, reach } => {
-                let now = self.clock.now();
+                let now = self.meta.now();
                 let proposed = self.meta.propose_operations(now, operations, reach);
                 let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
                 spawn::<E>(async move {
@@ -223,7 +223,7 @@ impl<E: Environment> HubTask<E> {
             self.making_up = Some(make_up(Arc::clone(&self.meta)));
         }
         let status = self.meta.status();
-        self.currency.follow(status.phase == RaftPhase::Serving, &self.meta, self.clock);
+        self.currency.follow(status.phase == RaftPhase::Serving, &self.meta);
         let members = status.members.iter().map(|member| member.node);
         self.enforced.mark_unchanged();
         let (is_interest_known, is_interest_awaited, is_interest_coming, has_arbiter, enforced) = {
@@ -253,7 +253,8 @@ impl<E: Environment> HubTask<E> {
             is_state_current: self.currency.is_current(),
         };
         let verdict = self.readiness.evaluate(self.clock.now(), facts);
-        self.workers.iter().for_each(|worker| worker.lease.set_end(self.readiness.lease_end()));
+        let lease_end = self.meta.state().time().at(self.readiness.lease_end());
+        self.workers.iter().for_each(|worker| worker.lease.set_end(lease_end));
         let is_settled = status.phase == RaftPhase::Serving && verdict.gate == GateState::Open;
         self.look_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };

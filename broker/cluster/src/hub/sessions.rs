@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::core::Core;
 use crate::raft::{ProposeError, RaftGroup, SessionUpdates, SessionsProposed};
 use crate::threads::{ToWorker, WorkerId};
-use crate::{Environment, WallClock, spawn};
+use crate::{Environment, spawn};
 use broker_process::sync::lock;
 
 /// Retry delay for announcing this process.
@@ -105,17 +105,12 @@ impl CatchUp {
     }
 
     /// Checks whether contact with a leader has been regained.
-    pub(super) fn follow<E: Environment>(
-        &mut self,
-        is_serving: bool,
-        meta: &RaftGroup<E>,
-        clock: E::Clock,
-    ) {
+    pub(super) fn follow<E: Environment>(&mut self, is_serving: bool, meta: &RaftGroup<E>) {
         let may_have_orphans = || meta.state().wills().keeping() != WillStorage::StandAlone;
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
             let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;
-            spawn::<E>(announce_process(meta.clone(), clock, sender));
+            spawn::<E>(announce_process(meta.clone(), sender));
         }
         self.was_serving = is_serving;
     }
@@ -133,13 +128,9 @@ impl CatchUp {
     }
 }
 
-async fn announce_process<E: Environment>(
-    meta: RaftGroup<E>,
-    clock: E::Clock,
-    reached: watch::Sender<bool>,
-) {
+async fn announce_process<E: Environment>(meta: RaftGroup<E>, reached: watch::Sender<bool>) {
     loop {
-        match meta.propose_sessions(clock.now(), Bytes::new()).await {
+        match meta.propose_sessions(meta.now(), Bytes::new()).await {
             Ok(proposed) => {
                 meta.applied_here(proposed.log_index).await;
                 // A newer attempt may have replaced this one.

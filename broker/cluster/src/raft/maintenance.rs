@@ -18,13 +18,14 @@ use super::Leadership;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
 use super::state_machine::StateMachine;
+use super::time::NodeTime;
 use super::type_config::Raft;
-use crate::environment::{Environment, PeerLinks, WallClock};
+use crate::environment::{Environment, PeerLinks};
 
 /// Maximum retained messages expired per command, which blocks readers while it runs.
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;
 
-/// Maximum sleep between deadline checks, because the clock may be adjusted.
+/// Maximum sleep between deadline checks, because cluster time may be corrected.
 const REST_MAX: Duration = Duration::from_secs(10);
 
 /// Publishes the leader, and passes the members to the links. Disables Raft ticks in a single-node
@@ -63,21 +64,22 @@ pub(super) async fn follow_leadership<E: Environment>(
     }
 }
 
-/// Frees expired retained messages, which are already invisible. Runs on the leader's clock.
+/// Frees expired retained messages, which are already invisible. Runs on the leader.
 pub(super) async fn expire_retained<E: Environment>(
     raft: Raft<E>,
-    clock: E::Clock,
+    time: NodeTime<E>,
     retained: Arc<RetainedStore>,
     proposals: ProposalQueue<E>,
     every: Duration,
 ) {
+    time.known().await;
     loop {
         E::Runtime::sleep(every).await;
         loop {
             if raft.metrics().borrow_watched().running_state.is_err() {
                 return;
             }
-            let now = clock.now();
+            let now = time.now();
             let is_due = retained.next_expiry().is_some_and(|at| at <= now);
             if !is_due || !raft.is_leader() {
                 break;
@@ -131,16 +133,16 @@ const LOOKS_GONE: u32 = 10;
 /// Maximum wait for a worker to route a batch of wills.
 const ROUTING_MAX: Duration = Duration::from_secs(1);
 
-/// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader's
-/// clock.
+/// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader.
 pub(super) async fn keep_sessions<E: Environment>(
     raft: Raft<E>,
     links: E::Links,
-    clock: E::Clock,
+    time: NodeTime<E>,
     machine: StateMachine<E>,
     proposer: SessionProposer<E>,
     every: Duration,
 ) {
+    time.known().await;
     let (mut silent, mut metrics) = (BTreeMap::new(), raft.metrics());
     let (state, events) = (machine.state(), machine.session_events());
     let (mut pause, mut looked_at) = (every, InstantOf::<E>::now());
@@ -161,7 +163,7 @@ pub(super) async fn keep_sessions<E: Environment>(
             looked_at = InstantOf::<E>::now();
             continue;
         }
-        let now = clock.now();
+        let now = time.now();
         let mut operations = Vec::new();
         if state.next_due().is_some_and(|at| at <= now) {
             let expire = Operation::Expire { sessions_max: SESSIONS_AT_ONCE_MAX };

@@ -32,6 +32,7 @@ mod start;
 mod state_checksums;
 mod state_machine;
 mod status;
+mod time;
 mod type_config;
 mod wills;
 
@@ -43,6 +44,7 @@ use broker_core::engine::CommitLevel;
 use broker_core::state::{ReplicatedState, SessionLimits};
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
+use futures::future::{Either, FutureExt as _};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
@@ -109,7 +111,7 @@ pub struct RaftGroup<E: Environment = Process> {
     level: Arc<FeatureLevel<E>>,
     enforced: Arc<PolicyBarrier<E>>,
     health: Health,
-    clock: E::Clock,
+    time: time::NodeTime<E>,
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -126,7 +128,8 @@ impl<E: Environment> RaftGroup<E> {
         self.proposals.propose(command)
     }
 
-    /// Like [`Self::propose`], for durable session operations. They are also queued in call order.
+    /// Like [`Self::propose`], for durable session operations. They are also queued in call order,
+    /// once this node knows the cluster time. Earlier calls wait for it, and ignore `now`.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -135,7 +138,7 @@ impl<E: Environment> RaftGroup<E> {
         now: Millis,
         operations: Bytes,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
-        self.session_proposer.propose(now, operations, false)
+        self.propose_operations(now, operations, CommitLevel::AppliedHere)
     }
 
     /// Like [`Self::propose_sessions`], but [`CommitLevel::Later`] operations wait briefly to share a log
@@ -149,7 +152,16 @@ impl<E: Environment> RaftGroup<E> {
         operations: Bytes,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
-        self.session_proposer.propose(now, operations, reach == CommitLevel::Later)
+        let can_wait = reach == CommitLevel::Later;
+        if self.time.is_known() {
+            return Either::Left(self.session_proposer.propose(now, operations, can_wait));
+        }
+        let meta = self.clone();
+        let deferred = async move {
+            meta.time_known().await?;
+            meta.session_proposer.propose(meta.now(), operations, can_wait).await
+        };
+        Either::Right(deferred.boxed())
     }
 
     /// The data directory's start counter for this process.
@@ -244,10 +256,14 @@ impl<E: Environment> RaftGroup<E> {
     pub fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let within = self.heard_within;
-        GroupStatus::read(&metrics, within, |leader| {
+        let mut status = GroupStatus::read(&metrics, within, |leader| {
             let leads = !self.is_view_followed || self.views.leads(leader, within);
             leads && self.heard.is_recent(leader, within)
-        })
+        });
+        if status.phase == RaftPhase::Serving && !self.time.is_known() {
+            status.phase = RaftPhase::Joining;
+        }
+        status
     }
 
     /// Watches the current leader.
@@ -290,7 +306,11 @@ impl<E: Environment> RaftGroup<E> {
             }
             // Link changes do not update the metrics, so poll as well.
             let pause = E::Runtime::timeout(left.min(STATUS_POLL), metrics.changed());
-            let _ = pause.await;
+            tokio::select! {
+                biased;
+                _ = pause => {}
+                () = self.time.known(), if !self.time.is_known() => {}
+            }
         }
         true
     }

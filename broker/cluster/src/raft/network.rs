@@ -49,6 +49,8 @@ pub(super) mod kind {
     pub(in crate::raft) const ROUTED: u8 = APPEND + 12;
     /// Requests copies of damaged messages (`message_copies.rs`). Since feature level 8.
     pub(in crate::raft) const COPIES: u8 = APPEND + 13;
+    /// Returns the system clock and the cluster time, eight bytes each. Since feature level 9.
+    pub(in crate::raft) const TIME: u8 = APPEND + 15;
 }
 
 /// Content bytes of one part of a snapshot.

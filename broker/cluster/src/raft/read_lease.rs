@@ -153,7 +153,7 @@ impl<E: Environment> ReadLeases<E> {
             let time = Duration::from_millis(VIEW_MILLIS_MAX);
             if E::Runtime::timeout(time, reached).await.is_ok() {
                 let as_of = asked.0.saturating_sub(u64::from(confirmation.silent_millis));
-                state.confirm_until(Millis(as_of + VIEW_MILLIS_MAX));
+                state.confirm_until(state.time().at(Millis(as_of + VIEW_MILLIS_MAX)));
             }
         }
     }

@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_core::cluster_state::EditId;
-use broker_core::types::Millis;
 use broker_records::audit::Trail;
 use openraft::AsyncRuntime;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::{PROPOSE_TIMEOUT, ProposeError, RaftGroup};
-use crate::environment::{Environment, WallClock};
+use crate::environment::Environment;
 
 /// Maximum wait for conflicted edits, whose writers may have given up.
 const YIELD_MAX: Duration = Duration::from_millis(500);
@@ -65,10 +64,5 @@ impl<E: Environment> RaftGroup<E> {
     /// Watches the applied audit trail.
     pub fn trail(&self) -> watch::Receiver<Trail> {
         self.machine.trail.subscribe()
-    }
-
-    /// The timestamp for changes.
-    pub fn now(&self) -> Millis {
-        self.clock.now()
     }
 }

@@ -78,6 +78,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         if kind == kind::ROUTED {
             return self.meta.answer_routed(&body, replier);
         }
+        if kind == kind::TIME {
+            return self.meta.answer_time(replier);
+        }
         if kind == kind::CONFIRM {
             return self.views.answer_confirm(from, replier);
         }

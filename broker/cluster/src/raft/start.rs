@@ -22,6 +22,7 @@ use super::service::{IncomingSnapshots, LeaderContact, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
+use super::time::NodeTime;
 use super::type_config::Raft;
 use super::{Leadership, RaftGroup};
 use crate::environment::{Environment, PeerLinks, spawn};
@@ -151,6 +152,7 @@ impl<E: Environment> RaftGroup<E> {
             retained_limits: config.retained_limits,
         };
         let meta = Self {
+            time: NodeTime::new(clock, machine.state()),
             raft,
             links,
             log,
@@ -168,7 +170,6 @@ impl<E: Environment> RaftGroup<E> {
             level: Arc::new(level.clone()),
             enforced: Arc::default(),
             health: config.health.clone(),
-            clock,
         };
         if config.is_view_followed {
             let replicated = meta.state();
@@ -176,7 +177,7 @@ impl<E: Environment> RaftGroup<E> {
             spawn::<E>(meta.views.clone().stay_in_touch());
             spawn::<E>(meta.views.clone().follow(clock, replicated));
         }
-        meta.spawn_upkeep(&config.timing, clock);
+        meta.spawn_upkeep(&config.timing);
         spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
         meta.serve();
@@ -212,7 +213,7 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
-    fn spawn_upkeep(&self, timing: &RaftTiming, clock: E::Clock) {
+    fn spawn_upkeep(&self, timing: &RaftTiming) {
         let (raft, machine) = (&self.raft, &self.machine);
         spawn::<E>(finish_joint(raft.clone()));
         spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
@@ -224,17 +225,18 @@ impl<E: Environment> RaftGroup<E> {
         self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));
         self.spawn_while_running(self.clone().propose_checksums(timing.checksum_interval));
         self.spawn_while_running(self.clone().compare_checksums(timing.checksum_interval));
-        spawn::<E>(expire_retained(
+        self.spawn_while_running(self.clone().keep_time());
+        self.spawn_while_running(expire_retained(
             raft.clone(),
-            clock,
+            self.time.clone(),
             machine.retained(),
             self.proposals.clone(),
             timing.expiry_interval,
         ));
-        spawn::<E>(keep_sessions(
+        self.spawn_while_running(keep_sessions(
             raft.clone(),
             self.links.clone(),
-            clock,
+            self.time.clone(),
             machine.clone(),
             self.session_proposer.clone(),
             timing.session_interval,

@@ -1,6 +1,7 @@
 //! Formats audit entries for the admin API and the log output.
 
 use broker_admin_api::AuditLine;
+use broker_process::date;
 use broker_records::Via;
 use broker_records::audit::AuditEntry;
 
@@ -19,7 +20,7 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
     };
     AuditLine {
         number: entry.number,
-        time: (entry.time_millis / 1_000).cast_signed(),
+        time: (date::of(entry.time_millis) / 1_000).cast_signed(),
         event: note.event.as_str().to_owned(),
         via: via.to_owned(),
         actor: note.actor.name,
@@ -33,7 +34,7 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
     }
 }
 
-/// Logs an entry. Number 0 marks an entry that is not in the audit trail.
+/// Logs an entry whose time is a date. Number 0 marks an entry that is not in the audit trail.
 pub fn log(entry: &AuditEntry) {
     // A restart replays the Raft log, which must not log erased names again.
     if telemetry::is_before_start(entry.time_millis) {
@@ -44,7 +45,7 @@ pub fn log(entry: &AuditEntry) {
     tracing::info!(
         target: AUDIT_TARGET,
         number = Some(line.number).filter(|number| *number > 0),
-        time = line.time,
+        time = entry.time_millis / 1_000,
         event = line.event,
         via = line.via,
         actor = given(line.actor),

@@ -161,6 +161,7 @@ impl<E: Environment> Records<E> {
         trail: TrailChange,
     ) -> Result<Option<u64>, RecordsError> {
         RecordsError::unless_known(Feature::OwnedRecords, self.level())?;
+        self.meta.time_known().await?;
         let command = RecordsCommand { id, time_millis: self.meta.now().0, edit, trail };
         let Proposed { outcome, log_index } =
             self.meta.propose(&Command::Records(Box::new(command))).await?;
@@ -175,7 +176,7 @@ impl<E: Environment> Records<E> {
 
     /// Logs notes that cannot be stored in the audit trail.
     fn log_only(&self, notes: Vec<AuditNote>) {
-        let time_millis = self.meta.now().0;
+        let time_millis = self.meta.date().0;
         for note in notes {
             crate::records::log(&AuditEntry { number: 0, time_millis, note, erasures: [].into() });
         }

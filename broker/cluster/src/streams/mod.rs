@@ -9,27 +9,33 @@ use broker_core::cluster_state::Feature;
 use broker_core::feed::FeedError;
 use broker_core::state::streams::{Read, StreamOperation, StreamSpec, StreamStore};
 use broker_core::state::{Operation, OperationOutcome, ReplicatedState};
+use broker_core::time::ClusterTime;
 
 use crate::raft::{ProposeError, RaftGroup, SessionsProposed};
-use crate::{Environment, Process, WallClock};
+use crate::{Environment, Process};
 
 /// The streams of the cluster. Cheap to clone. All futures are cancel-safe.
 #[derive(Clone)]
 pub struct Streams<E: Environment = Process> {
     meta: RaftGroup<E>,
     state: Arc<ReplicatedState>,
-    clock: E::Clock,
 }
 
 impl<E: Environment> Streams<E> {
-    pub(crate) fn new(meta: RaftGroup<E>, clock: E::Clock) -> Self {
-        Self { state: meta.state(), meta, clock }
+    pub(crate) fn new(meta: RaftGroup<E>) -> Self {
+        Self { state: meta.state(), meta }
     }
 
     /// The local replica.
     #[must_use]
     pub fn store(&self) -> &StreamStore {
         self.state.streams()
+    }
+
+    /// Converts between message IDs, cluster time and dates.
+    #[must_use]
+    pub fn time(&self) -> &ClusterTime {
+        self.state.time()
     }
 
     /// Replaces the set of streams with that of policy `serial`, unless a newer one is active.
@@ -71,7 +77,7 @@ impl<E: Environment> Streams<E> {
         }
         let mut encoded = Vec::new();
         let _ = operation.encode(&mut encoded);
-        let proposed = self.meta.propose_sessions(self.clock.now(), encoded.into()).await;
+        let proposed = self.meta.propose_sessions(self.meta.now(), encoded.into()).await;
         proposed.map_err(|error| match error {
             ProposeError::TooLong { .. } => FeedError::TooLarge,
             _ => FeedError::Unavailable,
@@ -94,7 +100,7 @@ impl<E: Environment> Streams<E> {
         let incarnation = || store.bounds(name).map(|bounds| bounds.incarnation);
         let (mut seen, first) = (store.changes(), incarnation());
         while incarnation() == first {
-            let read = store.read(name, offset, self.clock.now());
+            let read = store.read(name, offset, self.meta.now());
             if !waits(&read) {
                 return read;
             }

@@ -1,10 +1,20 @@
 //! A monotonic process clock in Unix milliseconds.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
+use broker_core::time::Uptime;
 use broker_core::types::Millis;
+use rustix::time::{ClockId, clock_gettime};
+
+/// Half of the random UUID that Linux generates at each boot.
+static BOOT: LazyLock<Option<u64>> = LazyLock::new(|| {
+    let uuid = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.replace('-', "");
+    u64::from_str_radix(uuid.get(..16)?, 16).ok()
+});
 
 /// Unix time at startup plus monotonic time, so that system clock steps do not affect timers.
+/// Its values are local to the process.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     started: Instant,
@@ -15,7 +25,7 @@ impl Clock {
     /// Reads the system's clock once.
     #[must_use]
     pub fn start() -> Self {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since_epoch = broker_process::date::system();
         Self {
             started: Instant::now(),
             started_unix: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),
@@ -26,6 +36,13 @@ impl Clock {
     #[must_use]
     pub fn now(&self) -> Millis {
         self.at(Instant::now())
+    }
+
+    /// The time now, and the nanoseconds within its millisecond.
+    #[must_use]
+    pub fn precise_now(&self) -> (Millis, u64) {
+        let now = Instant::now();
+        (self.at(now), u64::from((now - self.started).subsec_nanos() % 1_000_000))
     }
 
     /// The value of [`Clock::now`] at `instant`, clamped to the start time.
@@ -42,7 +59,12 @@ impl Clock {
         let from_start = at.0.saturating_sub(self.started_unix);
         // A year is as good as never, and cannot overflow an `Instant`.
         let bounded = from_start.min(self.elapsed_millis() + 365 * 24 * 3_600_000);
-        self.started + std::time::Duration::from_millis(bounded)
+        self.started + Duration::from_millis(bounded)
+    }
+
+    pub(crate) fn machine_uptime() -> Option<Uptime> {
+        let uptime = Duration::try_from(clock_gettime(ClockId::Monotonic)).ok()?;
+        Some(Uptime { boot: (*BOOT)?, millis: uptime.as_millis() as u64 })
     }
 
     fn elapsed_millis(&self) -> u64 {

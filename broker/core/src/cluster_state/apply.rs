@@ -27,7 +27,7 @@ pub enum Effect {
     Audited {
         /// The command.
         id: EditId,
-        /// The new audit entries.
+        /// The new audit entries, with dates in place of cluster time.
         entries: Vec<Arc<AuditEntry>>,
     },
     /// An edit was planned on an outdated policy: let its next attempt go first.
@@ -193,6 +193,10 @@ impl ClusterState {
                     effects.extend(live.map(|message| Effect::Live { message }));
                     Outcome::Sessions { outcomes: applied.outcomes }
                 }
+                Command::MarkTime(mark) => {
+                    self.replicated.time().mark(mark);
+                    Outcome::TimeMarked
+                }
                 Command::SetSecret(secret) => {
                     self.secret.get_or_init(|| secret);
                     Outcome::SecretSet
@@ -241,6 +245,9 @@ fn apply_sessions(
     let is_retained: Option<&dyn Fn(&Message) -> bool> =
         Feature::CurrentRetainedOnly.is_in(feature_level).then_some(&is_retained);
     let context = ApplyContext { log_index, policy, retain: &mut retain, is_retained };
+    if Feature::ClusterTime.is_in(feature_level) {
+        replicated.time().applied(batch.now);
+    }
     replicated.apply(batch, context)
 }
 

@@ -15,6 +15,7 @@ use super::records::RecordsCommand;
 use super::secret::ClusterSecret;
 use crate::retained::RetainedChange;
 use crate::state::{OperationOutcome, SessionBatch};
+use crate::time::TimeMark;
 use crate::types::Millis;
 
 /// Version of the batch's layout.
@@ -36,6 +37,8 @@ const KIND_RECORDS: u8 = 7;
 const KIND_DELETE_RETAINED: u8 = 8;
 /// Since feature level 9.
 const KIND_CHECKSUM: u8 = 20;
+/// Since feature level 9.
+const KIND_MARK_TIME: u8 = 12;
 
 /// A change to the replicated state. All commands are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +54,7 @@ pub enum Command {
     DeleteRetained(Box<str>),
     /// Drop retained messages that have expired by `now`, in order of expiry.
     ExpireRetained {
-        /// The proposer's clock.
+        /// The cluster time.
         now: Millis,
         /// Maximum messages to drop.
         messages_max: u32,
@@ -60,6 +63,8 @@ pub enum Command {
     Checksum,
     /// Change durable sessions.
     Sessions(SessionBatch),
+    /// Record the time. Requires [`Feature::ClusterTime`](super::Feature::ClusterTime).
+    MarkTime(TimeMark),
     /// Set the cluster secret, unless it is already set.
     SetSecret(ClusterSecret),
     /// Raise the feature level. Proposed only when every member supports it.
@@ -120,6 +125,8 @@ pub enum Outcome {
     RecordsConflict,
     /// The brokers compute their checksums.
     Checksum,
+    /// The time was recorded.
+    TimeMarked,
 }
 
 /// Retained message limits. Each batch carries them, so that nodes agree even while their
@@ -216,6 +223,9 @@ impl Command {
                 let body = batch.header().ok_or_else(|| failed("session batch".to_owned()))?;
                 (KIND_SESSIONS, body)
             }
+            Self::MarkTime(mark) => {
+                (KIND_MARK_TIME, postcard::to_stdvec(mark).map_err(|e| failed(e.to_string()))?)
+            }
             Self::SetSecret(secret) => (KIND_SET_SECRET, secret.as_bytes().to_vec()),
             Self::RaiseFeatureLevel { level } => {
                 (KIND_RAISE_FEATURE_LEVEL, level.to_le_bytes().to_vec())
@@ -257,6 +267,9 @@ impl Command {
             KIND_SESSIONS => SessionBatch::decode(content)
                 .map(Self::Sessions)
                 .ok_or(CommandError::Damaged { what: "session batch" }),
+            KIND_MARK_TIME => postcard::from_bytes(body)
+                .map(Self::MarkTime)
+                .map_err(|_| CommandError::Damaged { what: "time mark" }),
             KIND_SET_SECRET => body
                 .try_into()
                 .map(|bytes| Self::SetSecret(ClusterSecret(bytes)))

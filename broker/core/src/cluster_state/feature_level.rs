@@ -74,6 +74,8 @@ pub enum Feature {
     BoundedSearches,
     /// A stored user name may carry the ACL of its login. Older brokers would ignore it.
     LoginAcls,
+    /// The state records cluster time and its offset from the date.
+    ClusterTime,
     /// A stream, consumer group or feed outlives its definition for a limited time.
     Orphans,
     /// Brokers compare checksums of their state at a log entry.
@@ -98,7 +100,7 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
-            Self::LoginAcls | Self::Orphans | Self::StateChecksums => 9,
+            Self::LoginAcls | Self::Orphans | Self::StateChecksums | Self::ClusterTime => 9,
         }
     }
 

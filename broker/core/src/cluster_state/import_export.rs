@@ -11,6 +11,7 @@ use crate::message_store::MessageLost;
 use crate::router::Message;
 use crate::sorted_list::Sorted;
 use crate::state::{PlainSession, ReplicatedSnapshot};
+use crate::time::shifted;
 
 /// The part of the state that every MQTT broker has.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -19,6 +20,24 @@ pub struct PlainState {
     pub retained: BTreeMap<Arc<str>, Arc<Message>>,
     /// Sessions, with distinct client IDs.
     pub sessions: Vec<PlainSession>,
+}
+
+impl PlainState {
+    /// Converts cluster time to dates, which other brokers expect.
+    fn move_deadlines(&mut self, millis: i64) {
+        let move_expiry = |message: &mut Arc<Message>| {
+            let at = shifted(message.expires_at(), millis);
+            if at != message.expires_at() {
+                *message = Arc::new(Message::clone(message).expiring_at(at));
+            }
+        };
+        self.retained.values_mut().for_each(move_expiry);
+        for PlainSession { state, expires_at } in &mut self.sessions {
+            *expires_at = shifted(*expires_at, millis);
+            let sent = state.in_flight.iter_mut().filter_map(|sent| sent.delivery.as_mut());
+            sent.chain(&mut state.queue).for_each(|delivery| move_expiry(&mut delivery.message));
+        }
+    }
 }
 
 impl StateSnapshot {
@@ -46,6 +65,8 @@ impl StateSnapshot {
     pub fn to_plain(&self) -> Result<PlainState, MessageLost> {
         let items = self.retained.iter().cloned();
         let retained = items.map(|item| (item.topic, item.message)).collect();
-        Ok(PlainState { retained, sessions: self.sessions.to_plain()? })
+        let mut state = PlainState { retained, sessions: self.sessions.to_plain()? };
+        state.move_deadlines(self.records.calendar.offset());
+        Ok(state)
     }
 }

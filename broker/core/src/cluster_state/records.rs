@@ -1,6 +1,7 @@
 //! The records and the audit trail in the replicated state. Pure and deterministic.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use broker_policy::records::Label;
 use broker_policy::records::audit::{Trail, TrailChange};
@@ -12,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::apply::Effect;
 use super::command::Outcome;
 use crate::state::ReplicatedState;
+use crate::time::Calendar;
+use crate::types::Millis;
 
 /// Number of recent commands tracked for deduplication.
 const REMEMBERED_MAX: usize = 4_096;
@@ -25,7 +28,7 @@ pub type EditId = u64;
 pub struct RecordsCommand {
     /// Deduplicates a command that is retried after a lost response.
     pub id: EditId,
-    /// The proposer's clock, in Unix milliseconds.
+    /// The cluster time, in milliseconds.
     pub time_millis: u64,
     /// The serial of the policy that an edit was planned on, and the edit.
     pub edit: Option<(u64, Edit)>,
@@ -38,6 +41,8 @@ pub struct RecordsCommand {
 pub(super) struct RecordsState {
     pub(super) policy: Policy,
     pub(super) trail: Trail,
+    /// Set only in a snapshot, whose records section stores it.
+    pub(super) calendar: Calendar,
     /// Recently applied commands, with their resulting serials.
     applied: VecDeque<(EditId, u64)>,
 }
@@ -50,28 +55,31 @@ pub(super) struct Section {
     labels: Vec<Label>,
     trail: Trail,
     applied: VecDeque<(EditId, u64)>,
+    /// Since feature level 9.
+    #[serde(default, skip_serializing_if = "Calendar::is_unused")]
+    calendar: Calendar,
 }
 
 impl From<Policy> for RecordsState {
     fn from(policy: Policy) -> Self {
-        Self { policy, trail: Trail::default(), applied: VecDeque::new() }
+        Self { policy, ..Self::default() }
     }
 }
 
 impl RecordsState {
     pub(super) fn section(&self) -> Section {
-        let Self { policy, trail, applied } = self.clone();
+        let Self { policy, trail, applied, calendar } = self.clone();
         let labels = policy.records().labels().cloned().collect();
-        Section { serial: policy.serial(), labels, trail, applied }
+        Section { serial: policy.serial(), labels, trail, applied, calendar }
     }
 
     /// Returns `None` if a record is invalid or the section does not match the records.
     pub(super) fn restore(records: Vec<Record>, section: Section) -> Option<Self> {
-        let Section { serial, labels, trail, applied } = section;
+        let Section { serial, labels, trail, applied, calendar } = section;
         let labelled = (records.len() == labels.len()).then(|| records.into_iter().zip(labels))?;
         let mut policy = Policy::from(Catalogue::restore(labelled).ok()?);
         policy.set_serial(serial);
-        Some(Self { policy, trail, applied })
+        Some(Self { policy, trail, applied, calendar })
     }
 
     pub(super) fn apply(
@@ -102,7 +110,12 @@ impl RecordsState {
         if !trail.erasures.is_empty() {
             state.messages().erased();
         }
-        effects.push(Effect::Audited { id, entries: self.trail.apply(time_millis, trail) });
+        let (mut entries, date) =
+            (self.trail.apply(time_millis, trail), state.time().date_of(Millis(time_millis)));
+        if date.0 != time_millis {
+            entries.iter_mut().for_each(|entry| Arc::make_mut(entry).time_millis = date.0);
+        }
+        effects.push(Effect::Audited { id, entries });
         Outcome::RecordsApplied { serial: self.policy.serial() }
     }
 

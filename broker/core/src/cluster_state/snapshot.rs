@@ -96,8 +96,10 @@ impl ClusterState {
     /// The state as of the last applied entry.
     #[must_use]
     pub fn snapshot(&self) -> StateSnapshot {
+        let mut records = self.records.clone();
+        records.calendar = self.replicated().time().calendar();
         StateSnapshot {
-            records: self.records.clone(),
+            records,
             retained: self.retained().snapshot(),
             sessions: self.replicated().snapshot(),
             secret: self.secret().get().copied(),
@@ -112,7 +114,8 @@ impl ClusterState {
     }
 
     /// The fast second phase of [`Self::install`]. Returns the previous state.
-    pub fn swap(&mut self, snapshot: PreparedState) -> Garbage {
+    pub fn swap(&mut self, mut snapshot: PreparedState) -> Garbage {
+        self.replicated().time().install(std::mem::take(&mut snapshot.records.calendar));
         let retained = self.retained().swap(snapshot.retained);
         let sessions = self.replicated().swap(snapshot.sessions);
         let earlier = std::mem::replace(&mut self.records, snapshot.records);

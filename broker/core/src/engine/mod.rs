@@ -58,7 +58,7 @@ mod outgoing;
 mod output;
 mod policy;
 mod publish;
-mod random;
+pub(crate) mod random;
 mod rate_limit;
 mod reason;
 mod rebalance;

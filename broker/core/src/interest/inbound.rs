@@ -16,8 +16,10 @@ pub(super) struct Inbound {
 
 #[derive(Debug, Default)]
 struct Peer {
-    /// Highest epoch seen.
+    /// The current epoch. Lower ones are stale.
     epoch: u64,
+    /// Whether the peer has opened a link since its last snapshot began.
+    has_new_link: bool,
     stage: Stage,
     known: PeerFilters,
     /// Whether the peer has completed a snapshot since it last timed out.
@@ -70,8 +72,8 @@ impl Inbound {
     ) -> PeerUpdate {
         let SnapshotPart { epoch, seq, first, last, mut changes } = part;
         let peer = self.peers.entry(node).or_default();
-        if first && epoch > peer.epoch {
-            (peer.epoch, peer.stage) = (epoch, Stage::Parts(0));
+        if first && (epoch > peer.epoch || epoch < peer.epoch && peer.has_new_link) {
+            (peer.epoch, peer.stage, peer.has_new_link) = (epoch, Stage::Parts(0), false);
             peer.known.begin_round();
         }
         if epoch != peer.epoch {
@@ -110,6 +112,12 @@ impl Inbound {
         peer.stage = Stage::Complete(seq);
         changes.retain(|change| peer.known.apply(change));
         PeerUpdate::Changed { seq, changes }
+    }
+
+    pub(super) fn link_accepted(&mut self, node: NodeId) {
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.has_new_link = true;
+        }
     }
 
     /// Starts the grace period of a disconnected peer.

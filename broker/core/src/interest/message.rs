@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::interest::{InterestChange, SharedMembers};
 
-/// A message between nodes. A sender's epochs increase, even across restarts, and receivers ignore
+/// A message between nodes. A sender's epochs increase within a process, and receivers ignore
 /// messages from older epochs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InterestMessage {

@@ -54,6 +54,8 @@ pub(super) struct Applier<'a> {
     pub(super) control: MutexGuard<'a, Bookkeeping>,
     pub(super) origin: BatchOrigin,
     pub(super) now: Millis,
+    /// The lowest message ID at this time.
+    pub(super) first_id: u64,
     pub(super) limits: SessionLimits,
     pub(super) context: ApplyContext<'a>,
     pub(super) applied: SessionBatchResult,
@@ -76,6 +78,7 @@ impl<'a> Applier<'a> {
             control,
             origin,
             now,
+            first_id: store.time().first_id(now),
             limits: store.in_effect(limits),
             context,
             knows_coverage: false,

@@ -10,7 +10,7 @@ use crate::types::{Millis, NodeId};
 pub struct BatchOrigin {
     /// The node.
     pub node: NodeId,
-    /// The process start time by the node's own clock. Increases with each restart.
+    /// The process's start counter. Increases with each restart.
     pub start: u64,
     /// The batch's sequence number within that process.
     pub seq: u64,
@@ -59,7 +59,7 @@ impl Default for SessionLimits {
 pub struct SessionBatch {
     /// The proposer.
     pub origin: BatchOrigin,
-    /// The proposer's clock.
+    /// The cluster time at the proposer.
     pub now: Millis,
     /// The session limits.
     pub limits: SessionLimits,

@@ -1,4 +1,4 @@
-//! Timed work, driven by the proposer's clock: broadcasts, bulk cleanups, delayed wills and
+//! Timed work, driven by cluster time: broadcasts, bulk cleanups, delayed wills and
 //! messages, session expiry, orphans and stream retention.
 
 use super::sessions::detach::take_will;

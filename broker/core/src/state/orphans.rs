@@ -66,7 +66,7 @@ impl ReplicatedState {
     #[must_use]
     pub fn orphans(&self, now: Millis) -> Vec<Orphan> {
         let all = lock(&self.orphans).clone();
-        let seconds = |time: Millis| (time.0 / 1_000).cast_signed();
+        let seconds = |time: Millis| (self.time().date_of(time).0 / 1_000).cast_signed();
         let described = all.since.iter().filter_map(|(name, since)| {
             let (mut orphan, since) = (Orphan::default(), since.unwrap_or(now));
             orphan.name.clone_from(name);

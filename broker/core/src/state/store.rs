@@ -16,6 +16,7 @@ use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
 use crate::cluster_state::Feature;
 use crate::message_store::{Cache, MessageStore};
 use crate::session::Since;
+use crate::time::ClusterTime;
 use crate::types::{Millis, NodeId};
 
 /// This node's copy of the replicated state. Each part has its own type.
@@ -24,7 +25,7 @@ pub struct ReplicatedState {
     pub(super) seed: u64,
     /// Maximum recipients per batch.
     pub(crate) at_once: u64,
-    /// Until when this node's view of sessions is considered current, in Unix milliseconds.
+    /// Until when this node's view of sessions is considered current, in cluster time.
     confirmed_until: AtomicU64,
     /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
     queued_messages: AtomicU64,
@@ -106,6 +107,12 @@ impl ReplicatedState {
     #[must_use]
     pub const fn streams(&self) -> &StreamStore {
         &self.streams
+    }
+
+    /// Cluster time, and its conversion to dates and message IDs.
+    #[must_use]
+    pub const fn time(&self) -> &ClusterTime {
+        &self.streams.time
     }
 
     /// The store of queued messages.

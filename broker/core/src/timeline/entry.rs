@@ -45,7 +45,8 @@ pub struct Entry {
     pub(crate) address: Option<(IpAddr, u16)>,
     pub(crate) reason: Cow<'static, str>,
     pub(crate) count: u32,
-    pub(crate) first_at_ms: u64,
+    /// The time of the first occurrence.
+    pub first_at_ms: u64,
     /// The claims of the first and the last connection; zero for one that had none.
     pub(crate) claims: [Claim; 2],
     /// Numbers the events of one worker.

@@ -51,7 +51,7 @@ impl ActiveExtensions {
                 return (said, None);
             }
         }
-        (said, message_of(&event, chain.platform.site.clock.now()))
+        (said, message_of(&event, chain.platform.site.meta.now()))
     }
 }
 

@@ -352,7 +352,7 @@ impl Extension {
             message.append(Field::Properties, name.as_bytes());
             message.append(Field::Properties, value.as_bytes());
         }
-        let now: Millis = self.platform.site.clock.now();
+        let now: Millis = self.platform.site.meta.now();
         let (hops, feed) = (cause.hops.saturating_add(1), Some(self.source()));
         let stamp = Stamp { hops, feed, ..Stamp::of(now, self.name(), None) };
         Some(Publication { feed: None, stamp, message: message_of(&message, now)? })

@@ -5,9 +5,9 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use broker_cluster::threads::Clock;
 use broker_config::{EntryError, ExtensionSpec, KeyError, ModuleFile};
 use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleMetadata, run_dry};
+use broker_process::date;
 
 /// The largest secret. Kubernetes has the same limit.
 const SECRET_BYTES_MAX: usize = 1 << 20;
@@ -61,6 +61,6 @@ fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
     let facts = ModuleMetadata { hooks: hooks.clone(), ..ModuleMetadata::default() };
     ExtensionRecord::new(spec, facts).check_hooks()?;
     let secrets = secrets(spec).map_err(|why| KeyError::new("secrets", why))?;
-    run_dry(&*program, spec, secrets, Clock::start().now().0).map_err(named)?;
+    run_dry(&*program, spec, secrets, date::millis()).map_err(named)?;
     Ok(ModuleFile { bytes: bytes.into(), hooks })
 }

@@ -2,7 +2,8 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_cluster::feeds::Feeds;
@@ -11,6 +12,7 @@ use broker_cluster::threads::{Clock, Gate};
 use broker_config::{Config, ExtensionLimits};
 use broker_core::cluster_state::RetainedStore;
 use broker_core::codec::DecodeLimits;
+use broker_core::state::ReplicatedState;
 use broker_extension::HostEnv;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::runtime::{Builder, Handle};
@@ -52,8 +54,9 @@ pub(super) struct Platform {
     /// Serialises dry runs, because each needs its own instance and thread.
     pub(super) trials: Arc<Mutex<()>>,
     retained: Arc<RetainedStore>,
-    /// The same moment on the monotonic clock and in Unix nanoseconds.
-    origin: (Instant, u64),
+    state: Arc<ReplicatedState>,
+    /// The last time that a guest has read.
+    last_ns: AtomicU64,
 }
 
 impl Platform {
@@ -71,10 +74,9 @@ impl Platform {
             .build()?;
         let threads = Box::leak(Box::new(runtime)).handle().clone();
         let outlet = PublishQueue::start(&threads, site.feeds.clone());
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let origin = (Instant::now(), unix.as_nanos() as u64);
+        let (state, last_ns) = (site.meta.state(), AtomicU64::new(0));
         let (retained, trials) = (site.meta.retained(), Arc::default());
-        Ok(Self { site, threads, outlet, disconnects, trials, retained, origin })
+        Ok(Self { site, threads, outlet, disconnects, trials, retained, state, last_ns })
     }
 
     /// The limits for messages that extensions publish.
@@ -116,7 +118,14 @@ impl HostEnv for Platform {
     }
 
     fn now_ns(&self) -> u64 {
-        self.origin.1 + self.origin.0.elapsed().as_nanos() as u64
+        // Guests also measure durations with it, so it must not follow a date that jumps back.
+        let (time, (monotonic, nanos)) = (self.state.time(), self.site.clock.precise_now());
+        let millis = time.id_millis(time.at(monotonic)).0;
+        let now = millis.saturating_mul(1_000_000).saturating_add(nanos);
+        // While drift is corrected, a millisecond repeats.
+        let later = |last: u64| if last / 1_000_000 == millis { last.max(now) } else { now };
+        let last = self.last_ns.fetch_update(Relaxed, Relaxed, |last| Some(later(last)));
+        last.map_or(now, later)
     }
 
     fn random(&self, bytes: &mut [u8]) -> bool {
@@ -125,7 +134,7 @@ impl HostEnv for Platform {
 
     fn retained(&self, topic: &str) -> Option<Vec<u8>> {
         let message = self.retained.message(topic)?;
-        let publish = message.publish().filter(|_| message.expires_at() > self.site.clock.now())?;
+        let publish = message.publish().filter(|_| message.expires_at() > self.site.meta.now())?;
         Some(publish.payload.to_vec())
     }
 

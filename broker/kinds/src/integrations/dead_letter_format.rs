@@ -9,6 +9,7 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
+use broker_process::date;
 use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
@@ -85,7 +86,7 @@ impl DeadLetterWriter {
     }
 
     fn announce(&self, stamp: &Stamp, original: Publish<'_>, cause: &Cause) -> Option<Publication> {
-        let (id, timestamp) = (stamp.id.to_string(), stamp.received_at.0.to_string());
+        let (id, timestamp) = (stamp.id.to_string(), date::of(stamp.received_at.0).to_string());
         let action = cause.action.map(|action| action.to_string());
         let mut pairs = vec![
             ("reason", cause.reason.as_str()),

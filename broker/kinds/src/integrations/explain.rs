@@ -4,6 +4,7 @@ use broker_admin_api::{IntegrationKind, WayIntegration, WayIntegrationOutcome as
 use broker_core::feed::Stamp;
 use broker_core::router::Message;
 use broker_integration_spec::RuleRecord;
+use broker_process::date;
 use broker_records::Opaque;
 use broker_sql::{Context, Query};
 
@@ -67,7 +68,7 @@ impl Integrations {
         let unknown =
             || (Outcome::Queued, "FROM matches, but this version cannot run the SQL".to_owned());
         let Some(query) = query else { return unknown() };
-        let now_ns = stamp.received_at.0.cast_signed().saturating_mul(1_000_000);
+        let now_ns = date::of(stamp.received_at.0).cast_signed().saturating_mul(1_000_000);
         let schemas = self.site.schemas.current();
         let mut named = query.schemas().into_iter().flatten();
         if let Some(name) = named.find(|name| schemas.get(name).is_none()) {

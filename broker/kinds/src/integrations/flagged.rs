@@ -4,6 +4,7 @@ use broker_admin_api::{
     DeadLettersTaken, FlaggedList, FlaggedMessage, FlaggedRequest, IntegrationKind, Payload,
 };
 use broker_core::feed::{FeedError, Queued};
+use broker_process::date;
 
 use super::plan::Key;
 use super::{Disposal, Integrations};
@@ -39,7 +40,7 @@ fn describe(Queued { stamp, message, .. }: &Queued) -> FlaggedMessage {
     let payload = message.publish().map(|publish| publish.payload).unwrap_or_default();
     FlaggedMessage {
         id: stamp.id,
-        at_ms: stamp.received_at.0.cast_signed(),
+        at_ms: date::of(stamp.received_at.0).cast_signed(),
         topic: message.topic().to_owned(),
         client_id: stamp.client_id.clone(),
         reason: stamp.note.clone().unwrap_or_default(),

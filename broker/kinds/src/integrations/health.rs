@@ -81,7 +81,7 @@ impl Health {
 
     /// Notes the last error. `effect` is the message of its log line.
     pub(super) fn error(&self, error: &str, effect: &'static str) {
-        let at = jiff::Timestamp::now().as_second();
+        let at = broker_process::date::seconds();
         let mut history = lock(&self.history);
         history.last_error = Some(IntegrationError { message: error.to_owned(), at });
         let logged_at = history.logged_at.entry(effect).or_default();

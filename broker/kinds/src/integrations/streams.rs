@@ -47,6 +47,11 @@ impl Integrations {
         all
     }
 
+    /// When the message with this ID arrived, in Unix seconds.
+    fn arrival(&self, id: u64) -> i64 {
+        (self.site.meta.state().time().date_of_id(id).0 / 1_000).cast_signed()
+    }
+
     fn contents(&self, store: &StreamStore, spec: &StreamSpec) -> Option<StreamStatus> {
         let stats = store.stats(&spec.name)?;
         Some(StreamStatus {
@@ -57,8 +62,8 @@ impl Integrations {
             age_seconds_max: spec.age_millis_max.map(|millis| millis / 1_000),
             refuses_when_full: spec.refuses,
             refusing: stats.is_refusing,
-            oldest_at: stats.oldest_id.map(seconds),
-            newest_at: stats.oldest_id.map(|_| seconds(stats.bounds.last_id)),
+            oldest_at: stats.oldest_id.map(|id| self.arrival(id)),
+            newest_at: stats.oldest_id.map(|_| self.arrival(stats.bounds.last_id)),
             appended: stats.bounds.end,
             refused: stats.refused,
             groups: self.stream_groups(&spec.name),
@@ -68,7 +73,7 @@ impl Integrations {
     /// The groups of a stream, except orphans, ordered by name.
     pub fn stream_groups(&self, stream: &str) -> Vec<StreamGroupStatus> {
         let state = self.site.meta.state();
-        let time_of = |offset| state.streams().id_near(stream, offset).map(seconds);
+        let time_of = |offset| state.streams().id_near(stream, offset).map(|id| self.arrival(id));
         let groups = state.stream_groups(stream).into_iter().map(|group| StreamGroupStatus {
             name: group.name,
             declared: group.is_declared,
@@ -99,7 +104,7 @@ pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
             Start::First => GroupStart::First,
             Start::New => GroupStart::New,
             Start::Ago(millis) => GroupStart::Ago(millis),
-            Start::From(id) => GroupStart::From(id),
+            Start::At(id) | Start::From(id) => GroupStart::From(id),
         },
         name: group.name,
         ack_timeout_millis: u64::from(group.ack_timeout_seconds) * 1_000,
@@ -131,9 +136,4 @@ pub(super) fn in_words(error: FeedError) -> String {
         }
         other => other.to_string(),
     }
-}
-
-/// The timestamp in a message ID, in Unix seconds.
-const fn seconds(id: u64) -> i64 {
-    (id / 1_000_000).cast_signed()
 }

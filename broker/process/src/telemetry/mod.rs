@@ -46,7 +46,7 @@ pub fn is_before_start(millis: u64) -> bool {
     let since_epoch = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
     STARTED.get().is_some_and(|(time, instant)| {
         // The clock may have been set back since.
-        let by_clock_now = since_epoch(SystemTime::now()).saturating_sub(instant.elapsed());
+        let by_clock_now = crate::date::now().saturating_sub(instant.elapsed());
         u128::from(millis) < since_epoch(*time).min(by_clock_now).as_millis()
     })
 }

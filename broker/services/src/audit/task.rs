@@ -14,7 +14,7 @@ use super::aggregate::{Refused, Tally};
 use broker_cluster::raft::RaftGroup;
 use broker_cluster::records::log;
 use broker_cluster::records::{Records, RecordsError};
-use broker_cluster::threads::Clock;
+use broker_process::date;
 use broker_process::sync::lock;
 
 /// Shortest time between two commits of either job.
@@ -93,7 +93,7 @@ async fn commit(records: &Records, change: TrailChange) -> Result<(), RecordsErr
 /// nothing shows them there, so they are not worth a write to its disk.
 pub async fn run(meta: RaftGroup, only_logs: bool) {
     let _rest = FlushOnDrop;
-    tokio::join!(commit_notes(&meta, only_logs), erase_names(Records::new(meta.clone())));
+    tokio::join!(commit_notes(&meta, only_logs), erase_names(&meta));
 }
 
 async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
@@ -118,11 +118,13 @@ async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
 }
 
 /// Every broker runs this, since a second erasure changes nothing.
-async fn erase_names(records: Records) {
+async fn erase_names(meta: &RaftGroup) {
+    while meta.time_known().await.is_err() {}
+    let records = Records::new(meta.clone());
     let mut trail = records.trail();
     loop {
         let next = trail.borrow_and_update().next_erasure();
-        let changed = match next.map(|at| Duration::from_millis(at.saturating_sub(now_millis()))) {
+        let changed = match next.map(|at| Duration::from_millis(at.saturating_sub(meta.now().0))) {
             None => trail.changed().await,
             Some(Duration::ZERO) => {
                 // After a failure the erasure is still due, and is tried again.
@@ -138,14 +140,15 @@ async fn erase_names(records: Records) {
     }
 }
 
-fn now_millis() -> u64 {
-    Clock::start().now().0
-}
-
 /// Logs entries that are not stored in the trail.
 pub fn log_unnumbered(notes: Vec<AuditNote>) {
     for note in notes {
-        log(&AuditEntry { number: 0, time_millis: now_millis(), note, erasures: BTreeMap::new() });
+        log(&AuditEntry {
+            number: 0,
+            time_millis: date::millis(),
+            note,
+            erasures: BTreeMap::new(),
+        });
     }
 }
 

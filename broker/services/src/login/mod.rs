@@ -14,7 +14,7 @@ mod topic_acl;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use broker_config::{ProviderKind, TokenFrom};
 use broker_core::cluster_state::Feature;
@@ -195,7 +195,7 @@ impl Logins {
     }
 }
 
-/// Expiry follows the system's clock, which may be set after the broker has started.
+/// Expiry follows the date, which may be corrected after the broker has started.
 fn unix_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    broker_process::date::now()
 }

@@ -55,7 +55,9 @@ pub enum Start {
     New,
     /// `-15m`: this many milliseconds ago.
     Ago(u64),
-    /// At or after this ID. A timestamp parses inclusively, a message ID exclusively.
+    /// A timestamp: at or after this Unix time in microseconds.
+    At(u64),
+    /// At or after this ID. A message ID parses exclusively.
     From(u64),
 }
 
@@ -76,7 +78,7 @@ impl Start {
             Self::First => Some(0),
             Self::New => None,
             Self::Ago(millis) => Some(now.saturating_sub(millis).saturating_mul(1_000)),
-            Self::From(id) => Some(id),
+            Self::At(id) | Self::From(id) => Some(id),
         }
     }
 
@@ -87,10 +89,12 @@ impl Start {
     pub fn reached_at(self, now: u64) -> Result<Self, AddressError> {
         let is_recent = |millis: u64| millis.abs_diff(now) < now / 2;
         match self {
-            Self::From(id) if id / 1_000 > now.saturating_add(AHEAD_MILLIS_MAX) => {
+            Self::At(id) | Self::From(id) if id / 1_000 > now.saturating_add(AHEAD_MILLIS_MAX) => {
                 Err(AddressError::Future)
             }
-            Self::From(id) if is_recent(id) || is_recent(id.saturating_mul(1_000)) => {
+            Self::At(id) | Self::From(id)
+                if is_recent(id) || is_recent(id.saturating_mul(1_000)) =>
+            {
                 Err(AddressError::Unit)
             }
             _ => Ok(self),
@@ -108,7 +112,7 @@ impl FromStr for Start {
             (_, Some(("", age))) => millis(age).map(Self::Ago).ok_or(AddressError::Age),
             (_, Some((year, _))) if number(year).is_some() => {
                 let time: jiff::Timestamp = text.parse().map_err(|_| AddressError::Time)?;
-                Ok(Self::From(time.as_microsecond().try_into().unwrap_or(0)))
+                Ok(Self::At(time.as_microsecond().try_into().unwrap_or(0)))
             }
             _ => number(text).map(|id| Self::From(id.saturating_add(1))).ok_or(AddressError::Start),
         }

@@ -20,7 +20,7 @@ pub(crate) use validation::gate_of;
 
 use crate::client::{Numbers, inspect, report};
 use crate::cluster::Cluster;
-use crate::environment::{SimClock, Simulated, sleep, spawn};
+use crate::environment::{Simulated, sleep, spawn};
 use crate::event::{Event, MessageId};
 use crate::history::History;
 use crate::liveness::within;
@@ -110,7 +110,7 @@ impl Ledger {
 }
 
 /// The entry point through which a node's rules and bridges publish.
-pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
+pub(crate) fn entry_of(node: &Node) -> Feeds<Simulated> {
     let policy = node.meta.policy();
     let gates = Arc::new(move || {
         let gate = gate_of(&policy.borrow().policy);
@@ -118,7 +118,7 @@ pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
             Box::new(move |it, _| gate.decide(it))
         }))
     });
-    Feeds::new(node.meta.clone(), clock).with_gates(gates)
+    Feeds::new(node.meta.clone()).with_gates(gates)
 }
 
 /// Applies the permanent schema, and starts the clients.
@@ -186,7 +186,7 @@ async fn republish(cluster: Cluster, ledger: Ledger, mut random: Random) {
         };
         let Ok(message) = Message::new(&publish, Millis::NEVER) else { continue };
         let publication = Publication { feed: None, stamp: Stamp::default(), message };
-        let entry = entry_of(&node, cluster.place(place, |host| host.clock));
+        let entry = entry_of(&node);
         let answers = tokio::select! {
             biased;
             () = node.life.ended() => continue,

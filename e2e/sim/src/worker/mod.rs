@@ -130,7 +130,7 @@ pub(crate) fn start(mut parts: WorkerParts) {
 
 impl Worker {
     fn now(&self) -> Millis {
-        self.parts.clock.now()
+        self.parts.sessions.time().at(self.parts.clock.now())
     }
 
     async fn run(mut self) {

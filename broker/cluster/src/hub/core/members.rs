@@ -50,6 +50,7 @@ impl<E: Environment> Core<E> {
     /// Handles a new inbound link, discarding any partial message from the previous one.
     pub(in crate::hub) fn begins_anew(&mut self, node: NodeId) {
         self.parts.remove(&node);
+        self.interest.link_accepted(node);
     }
 
     /// Handles the loss of a node's last inbound link.

@@ -115,6 +115,12 @@ impl DurablePart {
         self.proposer().map(|durable| &durable.store)
     }
 
+    /// The date at the cluster time `now`.
+    #[inline]
+    pub(super) fn date(&self, now: Millis) -> Millis {
+        self.store().map_or(now, |store| store.time().date(now))
+    }
+
     /// Returns the state, even if only feeds are replicated.
     fn proposer(&self) -> Option<&Durable> {
         self.0.as_deref()

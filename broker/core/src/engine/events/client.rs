@@ -79,7 +79,7 @@ impl Engine {
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let mut fields = terms(pending.clean_start, keep_alive_seconds, expiry);
         fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
-        fields["connected_at"] = json!(now.0);
+        fields["connected_at"] = json!(self.durable.date(now).0);
         self.emit_of_connection(Event::Connected, id, stamp, fields);
     }
 
@@ -98,7 +98,7 @@ impl Engine {
             self.ask_hooks(now, slot_of(id), |_| Ticket::Nobody, HookEvent::Disconnect(&reason));
         }
         let Some(stamp) = stamp else { return };
-        let fields = json!({"reason": reason, "disconnected_at": now.0});
+        let fields = json!({"reason": reason, "disconnected_at": self.durable.date(now).0});
         self.emit_of_connection(Event::Disconnected, id, stamp, fields);
     }
 

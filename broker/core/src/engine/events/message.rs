@@ -187,9 +187,10 @@ impl Deliveries<'_> {
 pub(crate) fn failure_event(
     failure: &Failure,
     stamp: &Stamp,
+    date: Millis,
     publish: Option<&Publish<'_>>,
 ) -> String {
-    payload_of(Event::SchemaFailed, stamp, failure_fields(failure, publish))
+    payload_of(Event::SchemaFailed, stamp, date, failure_fields(failure, publish))
 }
 
 fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {

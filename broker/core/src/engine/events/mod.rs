@@ -84,17 +84,18 @@ impl DurablePart {
 
     /// Buffers an event. `stamp` identifies the client that it concerns.
     fn emit(&mut self, event: Event, stamp: Stamp, fields: Value) {
+        let date = self.date(stamp.received_at);
         let Some(events) = self.events() else { return };
-        let payload = payload_of(event, &stamp, fields);
+        let payload = payload_of(event, &stamp, date, fields);
         events.bytes += payload.len();
         events.made.push((NAMES[event as usize].0, payload, stamp));
     }
 }
 
 /// Adds the fields that all events have.
-fn payload_of(event: Event, stamp: &Stamp, mut fields: Value) -> String {
+fn payload_of(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -> String {
     fields["event"] = json!(NAMES[event as usize].1);
-    fields["timestamp"] = json!(stamp.received_at.0);
+    fields["timestamp"] = json!(date.0);
     fields["clientid"] = json!(stamp.client_id);
     fields["username"] = json!(stamp.username);
     fields["peername"] = json!(stamp.address);

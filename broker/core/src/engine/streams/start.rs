@@ -10,6 +10,7 @@ use crate::engine::reason::Fault;
 use crate::session::{ReaderTag, SessionSlot, Subscription};
 use crate::state::streams::{StreamSpec, StreamStats, StreamStore};
 use crate::state::{Position, ReaderState, Selection};
+use crate::time::ClusterTime;
 use crate::topic::is_shared;
 use crate::types::{Millis, QoS};
 
@@ -45,6 +46,7 @@ fn invalid(why: impl ToString) -> Refusal {
 
 fn parse<'a>(
     now: Millis,
+    time: Option<&ClusterTime>,
     packet: &Subscribe<'_>,
     text: &'a str,
 ) -> Result<(StreamAddress<'a>, Start), AddressError> {
@@ -56,15 +58,14 @@ fn parse<'a>(
             offset.map_or(Ok(Start::New), |(_, value)| Start::of_offset(value))?
         }
     };
-    Ok((address, start.reached_at(now.0)?))
+    Ok((address, time.map_or(Ok(start), |time| time.check_start(start, now))?))
 }
 
 /// Whether the reader resumes after a message that retention has removed. A start time is only a
 /// lower bound, but a message ID requests every later message.
 fn resumes_too_late(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
-    let is_time = address.prefix.rsplit('/').next().is_some_and(|level| level.contains('-'));
     let oldest = stats.oldest_id.unwrap_or(stats.bounds.last_id + 1);
-    matches!(address.start, Some(Start::From(id)) if !is_time && (2..oldest).contains(&id))
+    matches!(address.start, Some(Start::From(id)) if (2..oldest).contains(&id))
 }
 
 /// Whether the filter begins with a start position missing its `@`, and not with a stream topic.
@@ -98,7 +99,8 @@ impl Engine {
         text: &str,
         inner: &SubscribeFilter<'_>,
     ) -> Result<Plan, Refusal> {
-        let (address, start) = parse(now, packet, text).map_err(invalid)?;
+        let time = self.durable.store().map(|store| store.time());
+        let (address, start) = parse(now, time, packet, text).map_err(invalid)?;
         if text.len() > TEXT_BYTES_MAX {
             return Err(invalid(format!("a stream filter is limited to {TEXT_BYTES_MAX} bytes")));
         } else if is_shared(inner.filter) {
@@ -127,7 +129,8 @@ impl Engine {
         if lacks_at_sign(streams, &address, &filter) {
             return Err(invalid("put @ before the start, as in $stream/NAME/@first/#"));
         }
-        let mut position = position_at(streams, name, start.least_id(now.0), stats.bounds.end);
+        let least_id = self.durable.store().and_then(|store| store.time().least_id(start, now));
+        let mut position = position_at(streams, name, least_id, stats.bounds.end);
         let has_begun = start == Start::New || !is_member && resumes_too_late(&address, &stats);
         if has_begun && start != Start::New {
             position.offset = 0;

@@ -117,8 +117,8 @@ impl Engine {
         let slot = self.sessions.get(session)?.connection;
         let connection = slot.and_then(|slot| self.connections.at(slot));
         let address = connection.and_then(|connection| self.connections.address(connection.id));
-        let username = name_of(username);
-        let arrival = ValidationInput { publish, client_id, username, address, now, purpose };
+        let (username, date) = (name_of(username), self.durable.date(now));
+        let arrival = ValidationInput { publish, client_id, username, address, now, date, purpose };
         let memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
         let passage = gate.evaluate(checks, &arrival, memory);
         self.gating.steps += passage.steps;
@@ -226,7 +226,7 @@ impl Engine {
             && let memory @ Some(_) = std::mem::take(visitor).memory
             && let (Some(gate), Some(session)) = (&mut self.gating.gate, self.sessions.get(of))
         {
-            let failures = gate.part(now, session.client_id.as_str(), memory);
+            let failures = gate.part(self.durable.date(now), session.client_id.as_str(), memory);
             if !failures.is_empty() {
                 let stamp = self.proposals().stamp_of(now, of);
                 self.report(&failures, &stamp, None);

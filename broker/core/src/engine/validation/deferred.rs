@@ -44,7 +44,8 @@ impl Engine {
     ) {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
-        let decision = self.gating.evaluate_alone(now, author, publish, Purpose::Publish);
+        let date = self.durable.date(now);
+        let decision = self.gating.evaluate_alone(now, date, author, publish, Purpose::Publish);
         if let Some(decision) = &decision {
             self.report(&decision.failures, &Stamp::of(now, client_id, username), Some(publish));
         }

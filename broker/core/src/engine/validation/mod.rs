@@ -60,7 +60,7 @@ impl Engine {
         author: Author<'_>,
         publish: &Publish<'_>,
     ) -> Option<Box<Decision>> {
-        self.gating.evaluate_alone(now, author, publish, Purpose::DryRun)
+        self.gating.evaluate_alone(now, self.durable.date(now), author, publish, Purpose::DryRun)
     }
 
     /// Counts a rejected message and returns its trace verdict. A discard is not an error.
@@ -131,6 +131,7 @@ impl ValidationState {
     fn evaluate_alone(
         &mut self,
         now: Millis,
+        date: Millis,
         Author { client_id, username }: Author<'_>,
         publish: &Publish<'_>,
         purpose: Purpose,
@@ -138,7 +139,8 @@ impl ValidationState {
         let gate = self.gate.as_mut()?;
         let checks = gate.checks(publish.topic)?;
         let username = name_of(username);
-        let arrival = ValidationInput { publish, client_id, username, address: None, now, purpose };
+        let arrival =
+            ValidationInput { publish, client_id, username, address: None, now, date, purpose };
         let passage = gate.evaluate(&checks, &arrival, None);
         self.steps += passage.steps;
         passage.decision

@@ -84,7 +84,7 @@ struct Unconfirmed {
 
 impl InterestGossip {
     /// An exchange for `workers` workers, which have the destinations below `first_peer`; peers get
-    /// those from there. `first_epoch` must be above all epochs that an earlier process of this
+    /// those from there. `first_epoch` must differ from all epochs that an earlier process of this
     /// node has used (Unix time in nanoseconds will do). `seed` is for [`FilterTable::new`].
     #[must_use]
     pub fn new(workers: u8, first_peer: u8, first_epoch: u64, seed: u64) -> Self {
@@ -185,6 +185,12 @@ impl InterestGossip {
             self.set_unknown(node, false);
         }
         self.confirm();
+    }
+
+    /// Handles a new inbound link. Its first snapshot may have a lower epoch, because `node` may
+    /// have restarted with an earlier system clock.
+    pub fn link_accepted(&mut self, node: NodeId) {
+        self.inbound.link_accepted(node);
     }
 
     /// Handles the loss of `node`'s inbound link. Its filters remain for a grace period.

@@ -165,7 +165,7 @@ impl Applier<'_> {
     fn emit_given_up(&mut self, selection: &Selection, job: Job) {
         let fields = json!({
             "event": "stream.given_up",
-            "timestamp": self.now.0,
+            "timestamp": self.store.time().date(self.now).0,
             "stream_name": selection.stream,
             "stream_group": selection.group,
             "stream_id": job.id,

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use super::work_queue::{Job, MEMBERS_MAX, Tally, WorkQueue};
 use super::{MemberId, Position, Selection};
-use crate::state::feeds::NUMBERS_PER_MILLI;
 use crate::state::streams::{Bounds, GroupStart, StreamStore};
 use crate::state::{OperationOutcome, ReplicatedState};
 use crate::types::{Millis, NodeId};
@@ -146,7 +145,7 @@ impl Groups {
                     GroupStart::New => None,
                     GroupStart::First => Some(0),
                     GroupStart::Ago(millis) => {
-                        Some(now.0.saturating_sub(millis).saturating_mul(NUMBERS_PER_MILLI))
+                        Some(streams.time.first_id(Millis(now.0.saturating_sub(millis))))
                     }
                     GroupStart::From(id) => Some(id),
                 };

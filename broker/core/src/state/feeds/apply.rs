@@ -3,7 +3,7 @@
 use std::task::Waker;
 
 use super::queue::{COMMON_LANE, Feed, Member};
-use super::{FeedFill, FeedOperation, NUMBERS_PER_MILLI, envelope};
+use super::{FeedFill, FeedOperation, envelope};
 use crate::feed::{FeedSpec, Stamp};
 use crate::state::{Applier, BatchOrigin, MessageForm, OperationOutcome, SessionHolder};
 
@@ -111,7 +111,7 @@ impl Applier<'_> {
     /// Queues a window of a stream in a feed. The operation contains the messages.
     fn fill_feed(&mut self, name: &str, fill: FeedFill<'_>) -> OperationOutcome {
         let mut state = self.store.feeds().state();
-        let mut number = state.last_number.max(self.now.0.saturating_mul(NUMBERS_PER_MILLI));
+        let mut number = state.last_number.max(self.first_id);
         let Some(feed) = state.get_mut(name) else { return OperationOutcome::NoFeed };
         if feed.place != fill.from || !feed.head.spec.filters.is_empty() {
             return OperationOutcome::Stale;
@@ -164,7 +164,7 @@ impl Applier<'_> {
     /// Numbers a message and stores it once for these feeds. Returns false if none accepts it.
     fn enqueue(&mut self, positions: &[usize], message: MessageForm<'_>, mut stamp: Stamp) -> bool {
         let mut state = self.store.feeds().state();
-        let (number, node) = (state.next_number(self.now), self.origin.node);
+        let (number, node) = (state.next_number(self.first_id), self.origin.node);
         if stamp.id == 0 {
             (stamp.id, stamp.node) = (number, node);
         }

@@ -51,8 +51,7 @@ impl FeedsState {
     }
 
     /// The number of a new message of a feed or a stream.
-    pub(crate) fn next_number(&mut self, now: Millis) -> u64 {
-        let by_time = now.0.saturating_mul(NUMBERS_PER_MILLI);
+    pub(crate) fn next_number(&mut self, by_time: u64) -> u64 {
         self.last_number = by_time.max(self.last_number.saturating_add(1));
         self.last_number
     }

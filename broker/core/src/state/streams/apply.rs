@@ -64,7 +64,7 @@ impl Applier<'_> {
         stamp: &mut Stamp,
     ) -> bool {
         let (store, node) = (self.store, self.origin.node);
-        let next_id = || store.feeds().state().next_number(self.now);
+        let next_id = || store.feeds().state().next_number(self.first_id);
         let id =
             store.streams().append(topic, (node, &*stamp), message, next_id, &**store.messages());
         if let Some(id) = id.filter(|_| stamp.id == 0) {

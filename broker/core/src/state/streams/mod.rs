@@ -32,6 +32,7 @@ pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
 
 use crate::message_store::{AwaitRepair, Health};
 use crate::state::store::lock;
+use crate::time::ClusterTime;
 use crate::topic::FilterTrie;
 use signal::Signal;
 use stream::Stream;
@@ -107,6 +108,8 @@ struct Inner {
 #[derive(Debug, Default)]
 pub struct StreamStore {
     inner: Mutex<Inner>,
+    /// Stored here, because every read derives the age of messages from their IDs.
+    pub(in crate::state) time: ClusterTime,
     has_streams: AtomicBool,
     /// Whether readers must be notified at the end of the current batch.
     has_news: AtomicBool,

@@ -44,7 +44,7 @@ impl StreamStore {
     pub fn read(&self, name: &str, offset: u64, now: Millis) -> Read {
         let inner = self.inner();
         let Some(stream) = inner.state.get(name) else { return Read::Gone };
-        let (bounds, least_id) = (stream.bounds(), stream.least_id(now));
+        let (bounds, least_id) = (stream.bounds(), stream.least_id(now, &self.time));
         let incarnation = bounds.incarnation;
         if offset >= bounds.end {
             return Read::End;

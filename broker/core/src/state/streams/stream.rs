@@ -13,6 +13,7 @@ use crate::message_store::{MessageStore, StoredMessage};
 use crate::router::Message;
 use crate::state::MessageForm;
 use crate::state::feeds::NUMBERS_PER_MILLI;
+use crate::time::ClusterTime;
 use crate::types::{Millis, NodeId};
 
 /// Maximum size of a chunk with several messages.
@@ -112,9 +113,9 @@ impl Stream {
     }
 
     /// Messages with a lower ID exceed the age limit.
-    pub(super) fn least_id(&self, now: Millis) -> u64 {
+    pub(super) fn least_id(&self, now: Millis, time: &ClusterTime) -> u64 {
         let last_old = self.head.spec.age_millis_max.and_then(|age| now.0.checked_sub(age));
-        last_old.map_or(0, |at| at.saturating_add(1).saturating_mul(NUMBERS_PER_MILLI))
+        last_old.map_or(0, |at| time.first_id(Millis(at).plus(1)))
     }
 
     /// Whether a message of this size is accepted, possibly by evicting older ones.
@@ -188,13 +189,13 @@ impl Stream {
     }
 
     /// When [`Self::drop_oldest`] is due.
-    pub(super) fn next_due(&self) -> Option<Millis> {
+    pub(super) fn next_due(&self, time: &ClusterTime) -> Option<Millis> {
         if self.is_over() {
             return Some(Millis(0));
         }
         let age = self.head.spec.age_millis_max.filter(|_| self.bytes() > 0)?;
         let last_id = self.oldest().map_or(self.head.last_id, |oldest| oldest.last_id);
-        Some(Millis((last_id / NUMBERS_PER_MILLI).saturating_add(age)))
+        Some(time.time_of_id(last_id).plus(age))
     }
 
     /// Drops the first chunk, or the tail if there is none.

@@ -146,14 +146,14 @@ impl StreamStore {
 
     /// When [`Self::trim`] has something to do.
     pub(crate) fn next_due(&self) -> Option<Millis> {
-        self.inner().state.streams.iter().filter_map(Stream::next_due).min()
+        self.inner().state.streams.iter().filter_map(|stream| stream.next_due(&self.time)).min()
     }
 
     /// Runs one batch of retention.
     pub(crate) fn trim(&self, now: Millis) {
         let mut left = TRIMMED_MAX;
         for stream in &mut self.inner().state.streams {
-            while left > 0 && stream.next_due().is_some_and(|at| at <= now) {
+            while left > 0 && stream.next_due(&self.time).is_some_and(|at| at <= now) {
                 stream.drop_oldest();
                 left -= 1;
                 self.note_change();

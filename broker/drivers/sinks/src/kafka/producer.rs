@@ -243,7 +243,7 @@ impl Producer {
         entries: &[&Entry<'_>],
     ) -> Result<Bytes> {
         let first = if pen.id == NO_PRODUCER_ID { NO_SEQUENCE } else { pen.sequence(place) };
-        let timestamp = jiff::Timestamp::now().as_millisecond();
+        let timestamp = broker_process::date::millis().cast_signed();
         let record = |(Entry { item, record, .. }, offset): (&Entry<'_>, i32)| {
             let mut headers = BTreeMap::from([(ID_HEADER, Bytes::from(item.key()))]);
             headers

@@ -10,6 +10,7 @@ use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_integration_spec::{Action, PublishTemplate, Rule};
+use broker_process::date;
 use broker_redact::Sensitive;
 use broker_schema::Schemas;
 use broker_sql::{Context, Properties, Row, SharedInput};
@@ -182,7 +183,7 @@ pub fn with_sql_message<T>(
         client_id: &stamp.client_id,
         username: stamp.username.as_deref(),
         peer: stamp.address,
-        received_ms: stamp.received_at.0.cast_signed(),
+        received_ms: date::of(stamp.received_at.0).cast_signed(),
         node,
         node_id: stamp.node.0,
         properties: Properties {

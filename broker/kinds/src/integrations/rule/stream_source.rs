@@ -71,7 +71,8 @@ impl<'a> Filler<'a> {
             && from.as_ref().is_none_or(|place| place.serial < serial)
         {
             let last_id = self.streams.store().bounds(stream).map_or(0, |it| it.last_id);
-            let least_id = self.source.start().least_id(meta.now().0).unwrap_or(last_id + 1);
+            let least_id = self.state.time().least_id(self.source.start(), meta.now());
+            let least_id = least_id.unwrap_or(last_id + 1);
             let (stream, start) = (stream.clone(), start.clone());
             let to = FeedPosition { stream, start, serial, least_id, next: None };
             self.commit(FeedFill { from, to, missed: 0, messages: Vec::new() })

@@ -20,11 +20,11 @@ pub(super) const BYTES_MAX: usize = 2 << 20;
 pub struct AuditEntry {
     /// The cluster-wide sequence number, starting at 1, without gaps.
     pub number: u64,
-    /// The proposer's clock, in Unix milliseconds.
+    /// The cluster time, in milliseconds.
     pub time_millis: u64,
     /// The content.
     pub note: AuditNote,
-    /// Names pending erasure, each with its due time in Unix milliseconds.
+    /// Names pending erasure, each with its due time in milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub erasures: BTreeMap<String, u64>,
 }
@@ -84,7 +84,7 @@ impl Trail {
         last(&self.changes).max(last(&self.refusals))
     }
 
-    /// The time at which a change should be applied to erase names, in Unix milliseconds.
+    /// The time at which a change should be applied to erase names, in milliseconds.
     #[must_use]
     pub const fn next_erasure(&self) -> Option<u64> {
         self.next_erasure

@@ -1,0 +1,213 @@
+//! Decides a broker's cluster time and the date from the clocks of all brokers. Pure.
+//!
+//! A value changes only if a majority contradicts it, and only as far as that majority demands.
+
+use super::{Calendar, TimeMark, Uptime, difference, shifted};
+use crate::types::Millis;
+
+/// Smaller differences are drift, which is corrected gradually. Larger ones are jumps.
+pub(super) const DRIFT_MILLIS_MAX: u64 = 1_000;
+
+/// The largest gradual correction per round. It must stay well within the margin of a read lease.
+const SLEW_MILLIS_MAX: i64 = 20;
+
+/// The longest downtime that counts towards deadlines if only one system clock attests it.
+pub(super) const UNCONFIRMED_GAP_MILLIS_MAX: u64 = 15 * 60_000;
+
+/// Intervals between marks, which bound the time from below after a restart. A single broker writes
+/// fewer, to spare flash storage.
+const MARK_MILLIS: u64 = 60_000;
+const MARK_MILLIS_ALONE: u64 = 10 * 60_000;
+
+/// Bounds on the current value of a clock. Subtracting an offset may make them negative.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Interval {
+    low: i64,
+    high: i64,
+}
+
+impl Interval {
+    /// Bounds, at `now`, a clock that showed `value` between `asked` and `answered`. These three
+    /// are readings of the local monotonic clock.
+    #[must_use]
+    pub fn measured(value: Millis, asked: Millis, answered: Millis, now: Millis) -> Self {
+        // All readings are rounded down to milliseconds.
+        Self {
+            low: signed(value.plus(now.since(answered))) - 2,
+            high: signed(value.plus(now.since(asked) + 2)),
+        }
+    }
+
+    /// The values that no `quorum` of the clocks contradicts; `None` if there are too few clocks.
+    fn agreed(clocks: &[Self], quorum: usize) -> Option<Self> {
+        let (mut lows, mut highs): (Vec<_>, Vec<_>) =
+            clocks.iter().map(|clock| (clock.low, clock.high)).unzip();
+        lows.sort_unstable_by(|a, b| b.cmp(a));
+        highs.sort_unstable();
+        Some(Self { low: *lows.get(quorum - 1)?, high: *highs.get(quorum - 1)? })
+    }
+
+    /// The signed distance from a time to the interval.
+    fn distance(self, from: Millis) -> i64 {
+        signed(from).max(self.low).min(self.high).saturating_sub(signed(from))
+    }
+
+    fn nearest(self, to: Millis) -> Millis {
+        shifted(to, self.distance(to))
+    }
+}
+
+/// A peer's clocks.
+#[derive(Debug, Clone, Copy)]
+pub struct Reading {
+    /// Its system clock.
+    pub system: Interval,
+    /// Its cluster time, if it is a member and knows the time.
+    pub time: Option<Interval>,
+}
+
+/// The inputs of one decision.
+#[derive(Debug, Clone, Copy)]
+pub struct Round<'a> {
+    /// This broker's cluster time, which is only a guess unless `is_known`.
+    pub now: Millis,
+    /// Whether an earlier round of this process has set the time.
+    pub is_known: bool,
+    /// This broker's system clock.
+    pub system: Interval,
+    /// This machine's uptime.
+    pub uptime: Option<Uptime>,
+    /// The peers that responded.
+    pub peers: &'a [Reading],
+    /// The number of voters that did not respond.
+    pub silent: usize,
+    /// Whether this broker is the leader.
+    pub is_leader: bool,
+    /// `None` below the feature level of cluster time.
+    pub calendar: Option<&'a Calendar>,
+}
+
+/// The result of one decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Adjustment {
+    /// The corrected value of [`Round::now`].
+    pub time: Millis,
+    /// Whether the time jumps: at startup, or if the monotonic clock was paused.
+    pub is_step: bool,
+    /// A mark to commit.
+    pub mark: Option<TimeMark>,
+}
+
+impl Round<'_> {
+    /// Returns `None` if the time cannot be determined yet.
+    #[must_use]
+    pub fn decide(&self) -> Option<Adjustment> {
+        let systems = self.peers.iter().map(|peer| peer.system).chain([self.system]);
+        let systems: Vec<_> = systems.map(|system| self.as_time(system)).collect();
+        let system = Interval::agreed(&systems, self.quorum());
+        let times: Vec<_> = self.peers.iter().filter_map(|peer| peer.time).collect();
+        if self.is_known {
+            return Some(self.follow(system, times));
+        }
+        let own = self.as_time(self.system).nearest(self.now);
+        let guess = system.map_or(own, |system| system.nearest(own));
+        let step = |time, mark| Some(Adjustment { time, is_step: true, mark });
+        // During an upgrade, a peer's time may come from its own clock alone.
+        let Some(calendar) = self.calendar else { return step(guess, None) };
+        if let Some(running) = Interval::agreed(&times, times.len() / 2 + 1) {
+            return step(running.nearest(guess), None);
+        }
+        let system = system.filter(|_| self.is_leader)?;
+        let measured = self.measured(calendar);
+        let time = measured.unwrap_or_else(|| self.after_gap(calendar.latest, system));
+        let time = if is_near(time, guess) { guess } else { time }.max(calendar.latest);
+        step(time, Some(TimeMark { follows_gap: measured.is_none(), ..self.mark(time, system) }))
+    }
+
+    /// Keeps a known time in agreement with the peers and, apart from jumps, the system clocks.
+    fn follow(&self, system: Option<Interval>, mut times: Vec<Interval>) -> Adjustment {
+        let now = self.now;
+        // Brokers converge on the fastest, even if their system clocks have no majority.
+        let near = times.iter().map(|time| time.nearest(now)).filter(|time| is_near(*time, now));
+        let fastest = near.fold(now, Millis::max);
+        let wanted = system.map_or(fastest, |system| system.nearest(fastest));
+        times.push(Interval { low: signed(now), high: signed(now) });
+        let agreed = Interval::agreed(&times, self.quorum());
+        // The width of an interval is measurement error, and no reason for a step.
+        let has_far_peer = times.iter().any(|time| !is_near(time.nearest(now), now));
+        let required = agreed.map_or(now, |agreed| agreed.nearest(wanted));
+        if has_far_peer && !is_near(required, now) {
+            return Adjustment { time: required, is_step: true, mark: None };
+        }
+        let drift = difference(if is_near(wanted, now) { wanted } else { fastest }, now);
+        let time = shifted(now, drift.clamp(-SLEW_MILLIS_MAX, SLEW_MILLIS_MAX));
+        let system = system.filter(|_| self.is_leader && agreed.is_some());
+        let mark = system.map(|system| self.mark(time, system)).filter(|mark| self.is_due(mark));
+        Adjustment { time, is_step: false, mark }
+    }
+
+    /// The time of a single broker whose machine has not rebooted since the last mark.
+    fn measured(&self, calendar: &Calendar) -> Option<Millis> {
+        let mark = calendar.mark.filter(|_| self.is_alone())?;
+        let (then, now) = (mark.uptime?, self.uptime?);
+        let elapsed = now.millis.checked_sub(then.millis).filter(|_| now.boot == then.boot)?;
+        Some(mark.at.plus(elapsed))
+    }
+
+    /// The earliest plausible time after all brokers were down: no deadline may pass early.
+    fn after_gap(&self, latest: Millis, system: Interval) -> Millis {
+        // A clock that is behind the Raft log is certainly wrong.
+        let is_behind = latest.since(unsigned(system.low)) > DRIFT_MILLIS_MAX;
+        let time = unsigned(if is_behind { system.high } else { system.low });
+        match self.is_alone() && latest != Millis(0) {
+            true => time.min(latest.plus(UNCONFIRMED_GAP_MILLIS_MAX)),
+            false => time,
+        }
+    }
+
+    /// A mark whose offset absorbs any jump of the system clocks.
+    fn mark(&self, at: Millis, system: Interval) -> TimeMark {
+        let distance = system.distance(at);
+        let jump = if distance.unsigned_abs() > DRIFT_MILLIS_MAX { distance } else { 0 };
+        let offset = self.offset().saturating_add(jump);
+        TimeMark { at, offset, follows_gap: false, uptime: self.uptime }
+    }
+
+    fn is_due(&self, mark: &TimeMark) -> bool {
+        let every = if self.is_alone() { MARK_MILLIS_ALONE } else { MARK_MILLIS };
+        let is_stale =
+            |last: TimeMark| last.offset != mark.offset || mark.at.since(last.at) >= every;
+        self.calendar.is_some_and(|calendar| calendar.mark.is_none_or(is_stale))
+    }
+
+    /// The cluster time that a system clock implies.
+    fn as_time(&self, system: Interval) -> Interval {
+        let [low, high] = [system.low, system.high].map(|it| it.saturating_sub(self.offset()));
+        Interval { low, high }
+    }
+
+    fn offset(&self) -> i64 {
+        self.calendar.map_or(0, Calendar::offset)
+    }
+
+    const fn quorum(&self) -> usize {
+        let brokers = 1 + self.peers.len() + self.silent;
+        brokers / 2 + 1
+    }
+
+    const fn is_alone(&self) -> bool {
+        self.quorum() == 1
+    }
+}
+
+fn signed(time: Millis) -> i64 {
+    i64::try_from(time.0).unwrap_or(i64::MAX)
+}
+
+fn unsigned(millis: i64) -> Millis {
+    Millis(u64::try_from(millis).unwrap_or(0))
+}
+
+const fn is_near(one: Millis, other: Millis) -> bool {
+    one.0.abs_diff(other.0) <= DRIFT_MILLIS_MAX
+}
