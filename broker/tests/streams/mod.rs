@@ -1,6 +1,7 @@
 //! Streams in real broker processes.
 
 mod acl;
+mod clocks;
 mod groups;
 mod orphans;
 mod reader;

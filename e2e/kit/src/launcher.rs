@@ -35,7 +35,7 @@ pub struct Launcher {
     /// A reserved loopback address. Its port replaces `PORT` in files and arguments.
     pub address: SocketAddr,
     wrapper: Vec<String>,
-    environment: Vec<(&'static str, OsString)>,
+    pub(crate) environment: Vec<(&'static str, OsString)>,
     is_graceful: bool,
     is_running: bool,
     forgotten_lines: AtomicUsize,

@@ -4,6 +4,7 @@
 
 pub mod authorisation;
 pub mod certificates;
+mod fake_clock;
 pub mod guest;
 pub mod http;
 mod launcher;
@@ -15,6 +16,7 @@ mod release_fixtures;
 pub mod stream_checker;
 mod wait;
 
+pub use fake_clock::FakeClock;
 pub use launcher::Launcher;
 pub use openssl::Openssl;
 pub use ports::{free_address, free_port, free_ports};

@@ -122,6 +122,18 @@ fn a_batch_keeps_its_form() {
 }
 
 #[test]
+fn the_offset_of_the_date_goes_along_with_a_snapshot() {
+    let (mut state, at) = (newest(), crate::types::Millis(5_000));
+    let mark = crate::time::TimeMark { at, offset: 70_000, follows_gap: true, uptime: None };
+    state.apply(2, &batch(&[Command::MarkTime(mark)])).unwrap();
+    let mut other = ClusterState::default();
+    other.install(read(written(&state)).unwrap());
+    let time = other.replicated().time();
+    assert_eq!(time.calendar(), state.replicated().time().calendar());
+    assert_eq!((time.date(at).0, time.first_id(at)), (75_000, 75_000_000));
+}
+
+#[test]
 fn the_first_secret_stays_and_goes_along_with_a_snapshot() {
     let secret = |byte| ClusterSecret([byte; CLUSTER_SECRET_BYTES]);
     let mut state = ClusterState::default();

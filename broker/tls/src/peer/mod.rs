@@ -62,7 +62,7 @@ impl PeerTls {
         anchors: &[CertificateDer<'_>],
     ) -> Result<Self, PeerTlsError> {
         const TLS13: &str = "ring has ciphers for TLS 1.3";
-        let peers = Arc::new(PeerVerifier(Trust::strict(anchors)?));
+        let peers = Arc::new(PeerVerifier::new(Trust::strict(anchors)?, &chain));
         let shown = Arc::new(SingleCertAndKey::from(certified_key(chain, key)?));
         let client = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use broker_certificates::hosts::dns_names;
 use broker_certificates::name::common_name;
-use broker_certificates::{ChainError, Purpose, Trust, unix_seconds, verify_signatures};
+use broker_certificates::{
+    CertificateFields, ChainError, Purpose, Trust, unix_seconds, verify_signatures,
+};
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -81,7 +83,29 @@ pub fn refused_certificate(error: &std::io::Error) -> Option<&RefusedCertificate
 
 /// Verifies the peers that this broker dials, and those that dial it.
 #[derive(Debug)]
-pub(super) struct PeerVerifier(pub(super) Trust);
+pub(super) struct PeerVerifier {
+    trust: Trust,
+    /// The start of this broker's own certificate, in Unix seconds.
+    own_start: i64,
+}
+
+impl PeerVerifier {
+    pub(super) fn new(trust: Trust, own_chain: &[CertificateDer<'_>]) -> Self {
+        Self { trust, own_start: own_chain.first().map_or(i64::MIN, start_of) }
+    }
+
+    /// The date on which to verify a peer. A clock that precedes the broker's own certificate is
+    /// behind, and the broker can only learn the date from its peers. A later date never admits an
+    /// expired certificate.
+    fn date(&self, now: UnixTime, peer: &CertificateDer<'_>) -> i64 {
+        let now = unix_seconds(now);
+        if now < self.own_start { self.own_start.max(start_of(peer)) } else { now }
+    }
+}
+
+fn start_of(certificate: &CertificateDer<'_>) -> i64 {
+    CertificateFields::of(certificate).map_or(i64::MIN, |fields| fields.not_before)
+}
 
 impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
@@ -92,7 +116,8 @@ impl ServerCertVerifier for PeerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verdict = self.0.verify_host(end_entity, intermediates, server_name, unix_seconds(now));
+        let now = self.date(now, end_entity);
+        let verdict = self.trust.verify_host(end_entity, intermediates, server_name, now);
         verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
         Ok(ServerCertVerified::assertion())
     }
@@ -102,7 +127,7 @@ impl ServerCertVerifier for PeerVerifier {
 
 impl ClientCertVerifier for PeerVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.hints()
+        self.trust.hints()
     }
 
     fn verify_client_cert(
@@ -111,7 +136,8 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verdict = self.0.verify(end_entity, intermediates, Purpose::Client, unix_seconds(now));
+        let now = self.date(now, end_entity);
+        let verdict = self.trust.verify(end_entity, intermediates, Purpose::Client, now);
         verdict.map_err(|fault| name_refusal(end_entity, &fault))?;
         Ok(ClientCertVerified::assertion())
     }
