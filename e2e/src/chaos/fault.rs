@@ -20,6 +20,10 @@ pub enum Kind {
     Stop,
     /// SIGTERM, followed by a restart.
     Terminate,
+    /// The broker's system clock jumps, and later jumps back.
+    Clock,
+    /// `kill -9`, and an immediate restart with a wrong system clock.
+    ClockRestart,
     /// Partitions a broker from its peers, but not from clients.
     Isolate,
     /// Partitions a broker from both peers and clients.
@@ -30,6 +34,8 @@ pub enum Kind {
     OneWay,
     /// The broker's disk is full.
     DiskFull,
+    /// `kill -9`, damage to one file, and a restart.
+    Damage,
 }
 
 impl Kind {
@@ -41,6 +47,21 @@ impl Kind {
     /// Whether the fault isolates its broker from all peers.
     pub(super) const fn parts(self) -> bool {
         matches!(self, Self::Isolate | Self::CutOff)
+    }
+
+    /// Whether the fault sets a clock.
+    pub(super) const fn sets_clock(self) -> bool {
+        matches!(self, Self::Clock | Self::ClockRestart)
+    }
+
+    /// Whether both faults may be active at once. Only one clock or disk may be faulty.
+    fn may_overlap(self, first: Self) -> bool {
+        match self {
+            Self::KillAll => false,
+            Self::Clock | Self::ClockRestart => !first.sets_clock(),
+            Self::Damage => first != Self::Damage,
+            _ => true,
+        }
     }
 
     /// Whether the fault may target the current leader.
@@ -85,6 +106,9 @@ impl fmt::Display for Fault {
             Kind::Sever => write!(f, "no link between broker {node} and broker {other}"),
             Kind::OneWay => write!(f, "nothing of broker {node} reaches broker {other}"),
             Kind::DiskFull => write!(f, "the disk of broker {node} is full"),
+            Kind::Clock => write!(f, "the clock of broker {node} is wrong"),
+            Kind::ClockRestart => write!(f, "broker {node} restarts with a wrong clock"),
+            Kind::Damage => write!(f, "kill -9 of broker {node}, and damage to a file"),
         }
     }
 }
@@ -115,7 +139,7 @@ pub(super) fn plan(seed: u64, count: usize, kinds: &[Kind]) -> Vec<Round> {
         // A second fault has no effect when all brokers are killed.
         if planned + 1 < count && random.once_in(4) && first.kind != Kind::KillAll {
             let second = second(&mut random, kinds, first);
-            faults.extend(Some(second).filter(|second| second.kind != Kind::KillAll));
+            faults.extend(Some(second).filter(|second| second.kind.may_overlap(first.kind)));
         }
         planned += faults.len();
         rounds.push(Round {
@@ -195,6 +219,8 @@ mod tests {
             if let [one, other] = round.faults.as_slice() {
                 assert_ne!(one.node, other.node);
                 assert!(one.kind != Kind::KillAll && other.kind != Kind::KillAll);
+                assert!(!one.kind.sets_clock() || !other.kind.sets_clock());
+                assert_ne!([one.kind, other.kind], [Kind::Damage; 2]);
             }
             for fault in round.faults {
                 assert_ne!(fault.node, fault.pair());

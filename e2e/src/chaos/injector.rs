@@ -1,4 +1,4 @@
-//! Injects and clears process, network and disk faults.
+//! Injects and clears process, network, disk and clock faults.
 
 use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -6,11 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{RepairState, path};
 use mqtt_bench::brokers::{Brokers, ClusterSettings, Placement, loopback};
+use test_kit::FakeClock;
 
+use super::damage::damage;
 use super::disk::Disks;
 use super::fault::{BROKERS, Fault, Kind};
 use super::network::Network;
+use super::random::Random;
 
 /// How long a broker may take to end after SIGTERM.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
@@ -18,9 +23,14 @@ const SIGTERM: i32 = 15;
 /// The timeout of a leader query, which a stopped broker never answers.
 const LEADS_WITHIN: Duration = Duration::from_millis(300);
 
+/// How wrong a clock may be, in seconds: up to ten years.
+const CLOCK_ERRORS: [i64; 5] = [5, 120, 7_200, 172_800, 315_360_000];
+
 /// The cluster and its infrastructure. The fields are in drop order.
 pub(super) struct Injector {
     pub(super) brokers: Brokers,
+    clocks: Vec<FakeClock>,
+    random: Random,
     disks: Option<Disks>,
     network: Option<Network>,
 }
@@ -48,12 +58,13 @@ pub(super) fn accept(left_out: &[String], is_all_required: bool) -> Result<()> {
 pub(super) struct Infrastructure {
     network: Option<Network>,
     disks: Option<Disks>,
+    has_clocks: bool,
     pub(super) left_out: LeftOut,
 }
 
 impl Infrastructure {
-    /// Creates namespaces unless `is_loopback`, and disks if `wants_disks`.
-    pub(super) fn prepare(dir: &Path, is_loopback: bool, wants_disks: bool) -> Self {
+    /// Creates namespaces unless `is_loopback`, and the disks that `kinds` need.
+    pub(super) fn prepare(dir: &Path, is_loopback: bool, kinds: &[Kind]) -> Self {
         let mut left_out = LeftOut::new();
         let made = || super::network::remove_leftovers().and_then(|()| Network::create());
         let network = (!is_loopback).then(made).and_then(|network| {
@@ -65,17 +76,23 @@ impl Infrastructure {
             noted.ok()
         });
         let mounted = || super::disk::remove_leftovers().and_then(|()| Disks::mount(dir));
-        let disks = wants_disks.then(mounted).and_then(|disks| {
+        let disks = kinds.contains(&Kind::DiskFull).then(mounted).and_then(|disks| {
             let noted = disks.map_err(|error| left_out.push(format!("no full disks: {error:#}")));
             noted.ok()
         });
-        Self { network, disks, left_out }
+        let wants_clocks = kinds.iter().any(|kind| kind.sets_clock());
+        let has_clocks = wants_clocks && FakeClock::library().is_some();
+        if wants_clocks && !has_clocks {
+            left_out.push(format!("no wrong clocks: {}", FakeClock::NEED));
+        }
+        Self { network, disks, has_clocks, left_out }
     }
 
     /// Whether this kind of fault can be injected.
     pub(super) const fn allows(&self, kind: Kind) -> bool {
         match kind {
             Kind::DiskFull => self.disks.is_some(),
+            Kind::Clock | Kind::ClockRestart => self.has_clocks,
             kind => self.network.is_some() || !kind.needs_network(),
         }
     }
@@ -84,7 +101,7 @@ impl Infrastructure {
     ///
     /// # Errors
     /// It does not become ready.
-    pub(super) fn start(self, program: PathBuf, dir: &Path) -> Result<Injector> {
+    pub(super) fn start(self, program: PathBuf, dir: &Path, seed: u64) -> Result<Injector> {
         let mut places = match &self.network {
             None => loopback(BROKERS, dir),
             Some(network) => (0..BROKERS)
@@ -101,8 +118,16 @@ impl Infrastructure {
             }
         }
         let settings = ClusterSettings { program, dir: dir.to_owned(), places, workers: 2 };
-        let brokers = Brokers::start(&settings)?;
-        Ok(Injector { brokers, disks: self.disks, network: self.network })
+        let (mut brokers, mut clocks) = (Brokers::start(&settings)?, Vec::new());
+        if self.has_clocks {
+            for node in &mut brokers.nodes {
+                clocks.push(FakeClock::attach(node));
+                node.start()?;
+            }
+            brokers.ready(ENDS_WITHIN)?;
+        }
+        let random = Random::new(seed, u64::MAX);
+        Ok(Injector { brokers, clocks, random, disks: self.disks, network: self.network })
     }
 }
 
@@ -157,6 +182,18 @@ impl Injector {
                 Ok(())
             }
             Kind::DiskFull => self.disks()?.fill(fault.node),
+            Kind::Clock | Kind::ClockRestart => {
+                let sign = if self.random.once_in(2) { 1 } else { -1 };
+                let seconds = sign * CLOCK_ERRORS[self.random.below(CLOCK_ERRORS.len())];
+                println!("{:16}by {seconds} s", "");
+                self.clocks[fault.node].set(seconds);
+                if fault.kind == Kind::ClockRestart { node.start() } else { Ok(()) }
+            }
+            Kind::Damage => {
+                node.kill();
+                println!("{:16}{}", "", damage(node.data(), &mut self.random)?);
+                Ok(())
+            }
             Kind::Isolate => self.isolate(fault.node),
             Kind::CutOff => {
                 self.isolate(fault.node)?;
@@ -186,7 +223,7 @@ impl Injector {
         let node = &mut self.brokers.nodes[fault.node];
         match fault.kind {
             Kind::Stop if node.pid().is_some() => node.try_signal("CONT"),
-            Kind::Kill | Kind::Terminate | Kind::Stop => match node.pid() {
+            Kind::Kill | Kind::Terminate | Kind::Stop | Kind::Damage => match node.pid() {
                 None => node.start(),
                 Some(_) => Ok(()),
             },
@@ -194,9 +231,29 @@ impl Injector {
                 let down = self.brokers.nodes.iter_mut().filter(|node| node.pid().is_none());
                 down.into_iter().try_for_each(|node| node.start())
             }
+            Kind::Clock | Kind::ClockRestart => {
+                self.clocks[fault.node].set(0);
+                Ok(())
+            }
             Kind::DiskFull => self.disks()?.free(fault.node),
             Kind::Isolate | Kind::CutOff | Kind::Sever | Kind::OneWay => self.network()?.heal(),
         }
+    }
+
+    /// Waits until a broker is ready, and has repaired all damage that it has found.
+    ///
+    /// # Errors
+    /// A repair does not finish in time, or data was lost.
+    pub(super) fn repaired(&self, node: usize, within: Duration) -> Result<()> {
+        let node = &self.brokers.nodes[node];
+        test_kit::within(within).until(&format!("{} is repaired", node.name), || {
+            let (_, body) = node.admin.call("GET", path::STATUS, "", within)?;
+            let status: BrokerStatus = serde_json::from_str(&body)?;
+            let is_intact =
+                status.health.repairs.iter().all(|it| it.state == RepairState::Repaired);
+            ensure!(status.ready && is_intact, "{status:?}");
+            Ok(())
+        })
     }
 
     /// The first broker that exited unexpectedly.

@@ -120,7 +120,8 @@ fn stream(name: &str, bytes: u64, groups: &[&str]) -> Result<Record> {
     let spec = json!({
         "name": name,
         "topics": KEPT.map(|flow| format!("chaos/{flow}")),
-        "retention": {"bytes": bytes},
+        // Only a wrong clock reaches this age.
+        "retention": {"bytes": bytes, "age_seconds": 86_400},
         "groups": Vec::from_iter(groups.iter().map(group)),
     });
     Ok(Record::of(&StreamRecord(from_value(spec)?))?)

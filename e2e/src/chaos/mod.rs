@@ -3,6 +3,7 @@
 
 mod checker;
 mod client;
+mod damage;
 mod disk;
 mod extension_swap;
 mod extension_versions;

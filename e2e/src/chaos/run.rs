@@ -85,8 +85,7 @@ fn in_dir(
     interrupted: &AtomicBool,
 ) -> Result<Option<bool>> {
     let mut kinds = args.kinds();
-    let ground =
-        Infrastructure::prepare(dir, args.loopback, kinds.contains(&super::Kind::DiskFull));
+    let ground = Infrastructure::prepare(dir, args.loopback, &kinds);
     if args.loopback {
         println!("left out: partitions, as --loopback says");
     }
@@ -97,7 +96,7 @@ fn in_dir(
     }
     let rounds = plan(seed, args.faults, &kinds);
     let program = args.binaries.join("mqtt-broker");
-    let injector = ground.start(program.clone(), dir)?;
+    let injector = ground.start(program.clone(), dir, seed)?;
     let shared = Arc::new(Shared {
         history: History::create(&dir.join(HISTORY))?,
         addresses: injector.brokers.nodes.iter().map(|node| node.plain).collect(),
@@ -172,6 +171,11 @@ impl Run<'_> {
         }
         for (_, fault) in &faults {
             self.injector.end(fault)?;
+        }
+        for (_, fault) in faults.iter().filter(|(_, fault)| fault.kind == super::Kind::Damage) {
+            if let Err(error) = self.injector.repaired(fault.node, READY_WITHIN) {
+                self.shared.history.violate(format!("repair: {error:#}"));
+            }
         }
         if round.settles && !self.is_over() {
             self.until_ready();

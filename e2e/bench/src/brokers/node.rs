@@ -85,7 +85,8 @@ impl Node {
     }
 
     /// The data directory.
-    pub(crate) fn data(&self) -> &Path {
+    #[must_use]
+    pub fn data(&self) -> &Path {
         &self.place.data
     }
 
