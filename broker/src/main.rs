@@ -1,6 +1,7 @@
 //! Entry point of `mqtt-broker`: parses the command line and runs the command.
 
 use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::LazyLock;
@@ -91,7 +92,17 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
     if args.exit_when_stdin_closes {
         signals::stop_when_stdin_closes()?;
     }
-    run::run(args, &VERSION).map_err(anyhow::Error::from)
+    // Resolved now, because an upgrade may replace the file.
+    let program = std::env::current_exe();
+    let result = run::run(args, &VERSION);
+    if let (Err(run::RunError::Repair { .. }), Ok(program)) = (&result, program) {
+        // There may be no supervisor. The process ID stays the same.
+        telemetry::finish();
+        let mut arguments = std::env::args_os();
+        let name = arguments.next().unwrap_or_default();
+        let _failed = std::process::Command::new(program).arg0(name).args(arguments).exec();
+    }
+    Ok(result?)
 }
 
 fn check(args: &CheckArgs) -> anyhow::Result<()> {

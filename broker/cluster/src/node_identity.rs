@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use broker_core::types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::storage::{DataDirectory, DataDirectoryError};
+use crate::health::Part;
+use crate::storage::{Checkpoint, DataDirectory, Expected, is_unreadable};
 
 /// Version of the identity file's layout.
 const VERSION: u32 = 1;
@@ -112,9 +113,6 @@ pub enum IdentityError {
     /// The system random number generator failed.
     #[error("cannot generate a node ID: the system random number generator failed")]
     NoRandomness,
-    /// A damaged file cannot be quarantined.
-    #[error(transparent)]
-    Directory(#[from] DataDirectoryError),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -124,6 +122,15 @@ struct File {
     node_id: String,
     cluster_id: String,
     name: String,
+    /// Absent from the files of 0.2.0 and earlier.
+    checksum: Option<u32>,
+}
+
+impl File {
+    fn expected_checksum(&self) -> u32 {
+        let Self { version, node_id, cluster_id, name, .. } = self;
+        crc32fast::hash(format!("{version} {node_id} {cluster_id} {name}").as_bytes())
+    }
 }
 
 #[derive(Deserialize)]
@@ -220,14 +227,61 @@ impl Identity {
         Ok(identity)
     }
 
+    /// Restores the file from its copy in the checkpoint, or the reverse, if necessary.
+    pub(crate) fn repair(directory: &DataDirectory) -> Result<(), IdentityError> {
+        let path = directory.root().join(FILE_NAME);
+        let failed = |source| IdentityError::Io { path: path.path().to_owned(), source };
+        let content = path.read().or_else(|it| is_unreadable(&it).then(Vec::new).ok_or(it));
+        let content = content.map_err(failed)?;
+        let stored = match parse(path.path(), &content) {
+            Err(error) if error.is_damage() => None,
+            stored => Some(stored?),
+        };
+        let copy = directory.checkpoint.get(|it| it.identity.clone());
+        let copy =
+            copy.map(|(id, cluster_id, name)| Self { node_id: NodeId(id), cluster_id, name });
+        let is_own = |copy: &Self| {
+            stored.iter().all(|it| it.cluster_id == copy.cluster_id && it.name == copy.name)
+        };
+        match (copy.filter(is_own), stored) {
+            (Some(copy), stored) if stored.as_ref() != Some(&copy) => {
+                directory.quarantine(&path).map_err(failed)?;
+                directory.report_repair(Part::Identity, FILE_NAME, "restored from its copy");
+                copy.write(directory)
+            }
+            (None, Some(stored)) => {
+                if serde_json::from_slice::<File>(&content).is_ok_and(|it| it.checksum.is_some()) {
+                    directory.report_repair(Part::Identity, Checkpoint::FILE_NAME, "rewritten");
+                    // Nothing shows any more how long the log must be, so it counts as a copy.
+                    let copy = Some((stored.node_id.0, stored.cluster_id, stored.name));
+                    let doubted =
+                        Expected { identity: copy, created: Some(0), ..Expected::default() };
+                    return directory.checkpoint.update(|it| *it = doubted).map_err(failed);
+                }
+                stored.write(directory)
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn write(&self, directory: &DataDirectory) -> Result<(), IdentityError> {
         let path = directory.path().join(FILE_NAME);
-        let file = File {
+        let copy = Some((self.node_id.0, self.cluster_id.clone(), self.name.clone()));
+        let copied = directory.checkpoint.update(|expected| {
+            if expected.identity != copy {
+                *expected = Expected::default();
+            }
+            expected.identity = copy;
+        });
+        copied.map_err(|source| IdentityError::Io { path: path.clone(), source })?;
+        let mut file = File {
             version: VERSION,
             node_id: self.node_id.to_string(),
             cluster_id: self.cluster_id.clone(),
             name: self.name.clone(),
+            checksum: None,
         };
+        file.checksum = Some(file.expected_checksum());
         let mut content = serde_json::to_vec_pretty(&file)
             .map_err(|source| IdentityError::Damaged { path: path.clone(), source })?;
         content.push(b'\n');
@@ -237,10 +291,11 @@ impl Identity {
 }
 
 impl IdentityError {
-    /// Whether the file is corrupt.
+    /// Whether the file is corrupt, unreadable or missing.
     #[must_use]
-    pub const fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged { .. } | Self::BadNodeId { .. })
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { .. } | Self::BadNodeId { .. } | Self::Missing { .. })
+            || matches!(self, Self::Io { source, .. } if is_unreadable(source))
     }
 }
 
@@ -250,6 +305,11 @@ fn random(directory: &DataDirectory) -> Result<u64, IdentityError> {
 
 fn parse(path: &Path, content: &[u8]) -> Result<Identity, IdentityError> {
     let damaged = |source| IdentityError::Damaged { path: path.to_owned(), source };
+    if let Ok(file) = serde_json::from_slice::<File>(content)
+        && file.checksum.is_some_and(|stored| stored != file.expected_checksum())
+    {
+        return Err(damaged(serde::de::Error::custom("wrong checksum")));
+    }
     let FileVersion { version } = serde_json::from_slice(content).map_err(damaged)?;
     if version > VERSION {
         return Err(IdentityError::Newer { path: path.to_owned(), version });

@@ -157,6 +157,12 @@ pub enum RunError {
         /// The file and the error.
         reason: String,
     },
+    /// Stored data is damaged in a way that start-up repairs.
+    #[error("a repair requires a restart: {reason}")]
+    Repair {
+        /// The damage.
+        reason: String,
+    },
     /// A listener, the admin API or the TLS file watcher exited unexpectedly.
     #[error("a main thread task exited unexpectedly")]
     Task,

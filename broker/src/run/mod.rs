@@ -236,7 +236,10 @@ async fn serve(
                 Request::Save => user_signals::save(&broker),
                 Request::Tell => user_signals::tell(&broker),
             },
-            reason = broker.cluster.meta.failure() => break Err(RunError::Consensus { reason }),
+            reason = broker.cluster.meta.failure() => break Err(match broker.cluster.meta.needs_restart() {
+                true => RunError::Repair { reason },
+                false => RunError::Consensus { reason },
+            }),
             reason = broker.cluster.meta.messages().failure() => {
                 break Err(RunError::SegmentSync { reason });
             }
@@ -247,7 +250,10 @@ async fn serve(
     if let Err(error) = &result {
         tracing::error!(error = %ErrorChain(error), "the broker cannot continue");
     }
-    systemd.stopping();
+    match result {
+        Err(RunError::Repair { .. }) => systemd.reloading(),
+        _ => systemd.stopping(),
+    }
     stop::stop(broker).await;
     result
 }

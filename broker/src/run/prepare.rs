@@ -18,7 +18,7 @@ use crate::console::ConsolePort;
 use crate::listener::{BindError, BoundListener, Clients};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
-use broker_cluster::threads::{Clock, ListenerId};
+use broker_cluster::threads::ListenerId;
 use broker_process::telemetry::ErrorChain;
 use broker_services::enrolment::{Endpoint, EndpointError};
 use broker_tls::{TlsFiles, TlsStore};
@@ -185,7 +185,7 @@ fn identify(
     name: &str,
 ) -> Result<Identity, StartError> {
     let cluster_id = config.cluster.as_ref().map(|cluster| cluster.id.as_str());
-    broker_cluster::raft::identify(directory, cluster_id, name, Clock::start().now())
+    broker_cluster::raft::identify(directory, cluster_id, name)
         .map_err(|source| StartError::Identity { source })
 }
 

@@ -162,7 +162,7 @@ async fn try_start(
     });
     let directory = DataDirectory::unlocked(disk.mount(&life))?;
     let has_cluster = !cluster.features.standalone;
-    let id = identify(&directory, has_cluster.then_some(CLUSTER_ID), &name, clock.now())?.node_id;
+    let id = identify(&directory, has_cluster.then_some(CLUSTER_ID), &name)?.node_id;
     let start = cluster.place(place, |host| {
         (host.id, host.starts) = (id, host.starts + 1);
         host.starts

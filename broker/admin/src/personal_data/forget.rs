@@ -23,7 +23,10 @@ pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> A
     let (request, started) = (checked(&context, body)?, Instant::now());
     let name = &request.username;
     let (shown, broker) = (cut(name), context.links.name());
-    audit::acted(AuditNote::action(actor.clone(), format!("forgot {shown} on {broker}")));
+    audit::acted(AuditNote::action(
+        actor.clone(),
+        format!("{} {shown} on {broker}", Erasure::NOTE),
+    ));
     if request.after.is_none() {
         let edited = context.records.edit(&actor, |policy| (removal(policy, name), ())).await?;
         context.records.enforced(edited.serial).await;

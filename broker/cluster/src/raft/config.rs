@@ -98,15 +98,12 @@ pub enum RaftStartError {
         source: std::io::Error,
     },
     /// There is a gap between the snapshot and the log.
-    #[error(
-        "the log begins at entry {first}, but the snapshot ends at {applied}: \
-         start this broker with an empty data directory"
-    )]
+    #[error("entries {covered} to {} are in neither the snapshot nor the log", first - 1)]
     SnapshotMissing {
         /// First entry of the log.
         first: u64,
-        /// Last entry that the snapshot covers.
-        applied: u64,
+        /// The number of entries that the snapshot covers.
+        covered: u64,
     },
     /// The data directory can't be written.
     #[error("cannot update the data directory")]
@@ -154,6 +151,8 @@ pub(super) fn raft_config(config: &RaftConfig, is_alone: bool) -> Config {
         heartbeat_interval: millis(config.timing.heartbeat),
         election_timeout_min: millis(config.timing.election_min),
         election_timeout_max: millis(config.timing.election_max),
+        // A repaired follower keeps its node ID, and abstains until it has its entries again.
+        allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(is_alone),
         // `snapshot_timing` triggers snapshots and purges, based on entry and state sizes.

@@ -1,18 +1,17 @@
 //! The first step of startup: determines the node's identity, which the peer links need. IO.
-//!
-//! A stand-alone broker quarantines a damaged metadata file if it can be reconstructed or nothing
-//! else depends on it.
 
-use broker_core::types::{Millis, NodeId};
-use broker_process::telemetry::ErrorChain;
+use std::io;
+
+use broker_core::types::NodeId;
 
 use super::encoding::decode;
 use super::type_config::Vote;
+use crate::health::Part;
 use crate::node_identity::{FILE_NAME, Identity, IdentityError};
-use crate::storage::{DataDirectory, DiskPath, GroupId, LogWriter};
+use crate::storage::{DataDirectory, RecordKind, salvage};
 
-/// Loads the directory's identity and checks its start counter. A stand-alone broker has no
-/// `cluster_id`. `now` is the system time.
+/// Loads the directory's identity, replacing it if both its copies are lost. A stand-alone broker
+/// has no `cluster_id`.
 ///
 /// # Errors
 /// See [`IdentityError`].
@@ -20,63 +19,39 @@ pub fn identify(
     directory: &DataDirectory,
     cluster_id: Option<&str>,
     name: &str,
-    now: Millis,
 ) -> Result<Identity, IdentityError> {
-    if let Some(cluster_id) = cluster_id {
-        return Identity::open(directory, cluster_id, name);
-    }
-    let identity = match Identity::open_alone(directory, name) {
-        Err(error) if error.is_damage() => {
-            let error = ErrorChain(&error).to_string();
-            restore_identity(directory, name, &error)?
-        }
-        identity => identity?,
+    let path = directory.root().join(FILE_NAME);
+    let failed = |source| IdentityError::Io { path: path.path().to_owned(), source };
+    let open = || match cluster_id {
+        Some(cluster_id) => Identity::open(directory, cluster_id, name),
+        None => Identity::open_alone(directory, name),
     };
-    // Unix seconds exceed any start count, and also increase.
-    if let Some(aside) = directory.repair_starts(now.0 / 1000)? {
-        let set_aside = aside.display();
-        tracing::error!(%set_aside, "the start counter is damaged and was set aside: nothing is lost");
+    Identity::repair(directory)?;
+    let has_copy = || directory.checkpoint.get(|it| it.identity.is_some());
+    match open() {
+        Err(error) if error.is_damage() && !has_copy() => {
+            directory.quarantine(&path).map_err(failed)?
+        }
+        identity => return identity,
     }
-    Ok(identity)
-}
-
-/// Recovers the node ID from the Raft log. Failing that, the log is unusable and is quarantined
-/// with the snapshots.
-fn restore_identity(
-    directory: &DataDirectory,
-    name: &str,
-    error: &str,
-) -> Result<Identity, IdentityError> {
-    let aside = directory.set_file_aside(FILE_NAME)?;
-    let node_id = node_of_log(directory);
-    let set_aside = aside.display();
-    if node_id.is_some() {
-        tracing::error!(error, %set_aside, "the identity is damaged; set aside and rebuilt from the Raft log: nothing is lost");
-    } else if is_empty(&directory.log_path()) && is_empty(&directory.snapshots_path()) {
-        tracing::error!(error, %set_aside, "the identity is damaged and was set aside: nothing is lost, as no data was stored");
-    } else {
-        let state = directory.set_aside()?;
-        tracing::error!(
-            error,
-            %set_aside,
-            state = %state.display(),
-            "the identity and the Raft log are damaged and were set aside: sessions and retained \
-             messages are lost"
-        );
+    if cluster_id.is_some() {
+        // The data may even belong to another cluster.
+        directory.quarantine_replica().map_err(failed)?;
+        directory.report_repair(Part::Identity, FILE_NAME, "the broker rejoins with a new node ID");
+        return open();
     }
-    Identity::restore_alone(directory, node_id, name)
+    directory.report_repair(Part::Identity, FILE_NAME, "rebuilt from the Raft log");
+    Identity::restore_alone(directory, node_of_log(directory).map_err(failed)?, name)
 }
 
-/// Recovers a stand-alone broker's node ID from the vote in its log; `None` if the log is empty or
-/// unreadable. Modifies the log only by truncating an incomplete last batch.
-fn node_of_log(directory: &DataDirectory) -> Option<NodeId> {
-    let (writer, recovered, _) = LogWriter::open(&directory.log_path()).ok()?;
-    writer.close();
-    let vote = recovered.get(&GroupId::META)?.vote.as_ref()?;
-    let vote: Vote = decode("vote", vote).ok()?;
-    Some(NodeId(vote.leader_id.voted_for))
-}
-
-fn is_empty(directory: &DiskPath) -> bool {
-    directory.list().is_ok_and(|entries| entries.is_empty())
+/// A stand-alone broker votes only for itself.
+fn node_of_log(directory: &DataDirectory) -> io::Result<Option<NodeId>> {
+    let mut node = None;
+    salvage(&directory.log_path(), |found| {
+        if found.record.kind == RecordKind::Vote {
+            node = Some(NodeId(decode::<Vote>("vote", &found.record.payload)?.leader_id.voted_for));
+        }
+        Ok(())
+    })?;
+    Ok(node)
 }

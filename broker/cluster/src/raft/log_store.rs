@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::{Stream, stream};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogStorage};
-use openraft::{LogState, Membership, OptionalSend, RaftLogReader};
+use openraft::{EntryPayload, LogState, Membership, OptionalSend, RaftLogReader};
 
 use super::encoding::{decode, encode};
 use super::log_tail::Tail;
@@ -76,9 +76,29 @@ impl<E: Environment> LogStore<E> {
         tail.vote.is_none() && tail.is_empty() && tail.purged.is_none()
     }
 
-    /// The last membership in the log when it was opened, if any.
-    pub(super) fn last_membership(&self) -> Option<Membership<u64, MemberNode>> {
-        lock(&self.tail).membership.clone()
+    /// The last membership in the log when it was opened, unless it precedes index `first`.
+    pub(super) fn membership_from(&self, first: u64) -> Option<Membership<u64, MemberNode>> {
+        lock(&self.tail).membership.clone().filter(|it| it.0 >= first).map(|it| it.1)
+    }
+
+    pub(super) fn last_id(&self) -> Option<LogId> {
+        let tail = lock(&self.tail);
+        tail.last().or(tail.purged)
+    }
+
+    /// Finds an entry of a current leader that contradicts a committed one.
+    pub(super) fn contradiction(
+        &self,
+        leader: Vote,
+        ids: impl IntoIterator<Item = LogId>,
+    ) -> Option<LogId> {
+        let tail = lock(&self.tail);
+        ids.into_iter().find(|id| Some(leader) >= tail.vote && tail.is_contradicted_by(*id))
+    }
+
+    /// Whether an entry was unreadable, which stops Raft.
+    pub(super) fn has_read_failed(&self) -> bool {
+        lock(&self.tail).has_read_failed
     }
 
     /// Waits until all earlier log writes are durable.
@@ -93,6 +113,10 @@ impl<E: Environment> LogStore<E> {
 
     /// Reads the entries in `range` that exist.
     async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        self.try_read(range).await.inspect_err(|_| lock(&self.tail).has_read_failed = true)
+    }
+
+    async fn try_read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         for _ in 0..READ_TRIES {
             let (elsewhere, cached) = lock(&self.tail).find(range.clone());
             let (Some(first), Some(last)) = (elsewhere.first(), elsewhere.last()) else {
@@ -221,8 +245,16 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut records = Vec::with_capacity(entries.len());
+        let mut voters = None;
         for entry in &entries {
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                voters = Some(Vec::from_iter(membership.voter_ids()));
+            }
             records.push(self.record(RecordKind::Entry, entry.index(), encode(entry)?));
+        }
+        if let Some(voters) = voters {
+            let checkpoint = self.writer.checkpoint.clone();
+            E::blocking(move || checkpoint.set_voters(&voters)).await?;
         }
         let last = entries.last().map_or(0, RaftEntry::index);
         {
@@ -259,7 +291,10 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let record = self.record(RecordKind::Purge, upto.index, encode(&upto)?);
         lock(&self.tail).purge(upto);
-        self.writer.append_durably(vec![record]).await
+        // After a crash during a rotation, the vote is only in a segment that this may delete.
+        let vote = lock(&self.tail).vote.as_ref().map(encode).transpose()?;
+        let vote = vote.map(|vote| self.record(RecordKind::Vote, 0, vote));
+        self.writer.append_durably(vote.into_iter().chain([record]).collect()).await
     }
 }
 

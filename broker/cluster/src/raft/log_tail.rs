@@ -25,11 +25,12 @@ pub(super) struct Tail {
     bare: usize,
     bytes: u64,
     cached_bytes: usize,
+    pub(super) has_read_failed: bool,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
-    /// The most recently appended membership.
-    pub(super) membership: Option<Membership<u64, MemberNode>>,
+    /// The most recently appended membership, with its index.
+    pub(super) membership: Option<(u64, Membership<u64, MemberNode>)>,
 }
 
 impl Tail {
@@ -64,11 +65,26 @@ impl Tail {
         place.unwrap_or(usize::MAX).min(self.slots.len())
     }
 
+    fn id_at(&self, index: u64) -> Option<LogId> {
+        let ids = self.slots.get(self.place(index)).map(|slot| slot.log_id).into_iter();
+        ids.chain(self.purged).find(|id| id.index == index)
+    }
+
+    /// Whether a log with this entry must lack one that is committed here.
+    pub(super) fn is_contradicted_by(&self, id: LogId) -> bool {
+        let Some(committed) = self.committed.max(self.purged) else { return false };
+        if id.index > committed.index {
+            return id < committed;
+        }
+        let differs = self.id_at(id.index).is_some_and(|own| own != id);
+        id > committed || differs && self.id_at(committed.index) == Some(committed)
+    }
+
     pub(super) fn push(&mut self, entry: Entry) {
         let bytes = match &entry.payload {
             EntryPayload::Normal(batch) => batch.as_bytes().len(),
             EntryPayload::Membership(membership) => {
-                self.membership = Some(membership.clone());
+                self.membership = Some((entry.log_id.index, membership.clone()));
                 0
             }
             EntryPayload::Blank => 0,

@@ -7,8 +7,10 @@ mod config;
 mod disk_pressure;
 mod encoding;
 mod feature_level;
+mod file_upkeep;
 mod identify;
 mod joint_consensus;
+mod log_repair;
 mod log_store;
 mod log_tail;
 mod maintenance;
@@ -22,6 +24,7 @@ mod proposals;
 mod proposer;
 mod read_lease;
 mod record_edits;
+mod rejoin;
 mod restore;
 mod scrub;
 mod service;
@@ -33,7 +36,9 @@ mod state_checksums;
 mod state_machine;
 mod status;
 mod time;
+mod stores;
 mod type_config;
+mod voting;
 mod wills;
 
 use std::sync::Arc;
@@ -112,6 +117,10 @@ pub struct RaftGroup<E: Environment = Process> {
     enforced: Arc<PolicyBarrier<E>>,
     health: Health,
     time: time::NodeTime<E>,
+    directory: crate::storage::DataDirectory,
+    voting: watch::Sender<voting::Voting>,
+    /// Why this node must restart, once it is ready to.
+    stopped: watch::Sender<Option<String>>,
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -262,6 +271,9 @@ impl<E: Environment> RaftGroup<E> {
         });
         if status.phase == RaftPhase::Serving && !self.time.is_known() {
             status.phase = RaftPhase::Joining;
+}
+        if status.phase == RaftPhase::Serving && self.is_abstaining() {
+            (status.phase, status.is_caught_up) = (RaftPhase::Joining, false);
         }
         status
     }
@@ -315,13 +327,18 @@ impl<E: Environment> RaftGroup<E> {
         true
     }
 
-    /// Waits for a fatal Raft error (a disk failure or a bug) and returns it. The broker must then
+    /// Waits for a fatal Raft error (damage, a disk failure or a bug) and returns it. The broker must then
     /// stop, because it cannot uphold its guarantees.
     pub async fn failure(&self) -> String {
         // The full metrics would wake this thread on every log entry. The server metrics channel
         // also closes whenever Raft stops.
         let mut server = self.raft.server_metrics();
-        while server.changed().await.is_ok() {}
+        let mut stopped = self.stopped.subscribe();
+        tokio::select! {
+            biased;
+            Ok(reason) = stopped.wait_for(Option::is_some) => return reason.clone().unwrap_or_default(),
+            () = async { while server.changed().await.is_ok() {} } => {}
+        }
         match &self.raft.metrics().borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),
             Ok(()) => "it has panicked".to_owned(),

@@ -1,26 +1,30 @@
 //! The Raft RPC client, on top of the peer links.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
+use openraft::alias::WatchReceiverOf;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AsyncRuntime, OptionalSend, RPCTypes};
+use openraft::{AsyncRuntime, OptionalSend, RPCTypes, RaftMetrics};
 
 use super::encoding::{
     Layout, SnapshotMetaForm, VoteForm, decode, decode_form, encode, encode_form,
 };
+use super::state_machine::StateMachine;
 use super::type_config::{Entry, MemberNode, Snapshot, TypeConfig, Vote};
+use super::voting::ABSTAINS;
 use crate::environment::{Environment, PeerLinks};
 use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::link_types::LinkError;
-use crate::storage::{SegmentRef, Segments, SnapshotContent};
+use crate::storage::{SegmentRef, SnapshotContent};
 
 /// Raft frame kinds.
 pub(super) mod kind {
@@ -51,6 +55,8 @@ pub(super) mod kind {
     pub(in crate::raft) const COPIES: u8 = APPEND + 13;
     /// Returns the system clock and the cluster time, eight bytes each. Since feature level 9.
     pub(in crate::raft) const TIME: u8 = APPEND + 15;
+    /// One-way: the follower lacks an entry that it acknowledged. Older versions ignore it.
+    pub(in crate::raft) const REVERTED: u8 = APPEND + 14;
 }
 
 /// Content bytes of one part of a snapshot.
@@ -80,10 +86,14 @@ pub(super) struct SnapshotPart {
     pub(super) content_bytes: u32,
 }
 
+/// Set once Raft has started.
+type Metrics<E> = Arc<OnceLock<WatchReceiverOf<TypeConfig<E>, RaftMetrics<TypeConfig<E>>>>>;
+
 /// Creates openraft's per-node RPC clients.
 pub(super) struct NetworkFactory<E: Environment> {
     pub(super) links: E::Links,
-    pub(super) segments: Arc<Segments>,
+    pub(super) machine: StateMachine<E>,
+    pub(super) metrics: Metrics<E>,
 }
 
 impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
@@ -92,16 +102,19 @@ impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
     async fn new_client(&mut self, target: u64, _node: &MemberNode) -> Network<E> {
         Network {
             links: self.links.clone(),
-            segments: Arc::clone(&self.segments),
+            machine: self.machine.clone(),
+            metrics: Arc::clone(&self.metrics),
             target: NodeId(target),
         }
     }
 }
 
 /// The RPC client for one node. It survives reconnections.
+#[derive(Clone)]
 pub(super) struct Network<E: Environment> {
     links: E::Links,
-    segments: Arc<Segments>,
+    machine: StateMachine<E>,
+    metrics: Metrics<E>,
     target: NodeId,
 }
 
@@ -139,6 +152,37 @@ impl<E: Environment> Network<E> {
         self.call(kind, &body, option.soft_ttl(), action).await
     }
 
+    /// An abstention counts as a vote if all other voters grant theirs, because one of them has
+    /// each committed entry. Otherwise two voters could not elect a leader to repair one of them.
+    async fn request_vote(
+        &self,
+        kind: u8,
+        request: &VoteRequest<TypeConfig<E>>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        let response = self.ask(kind, request, option, RPCTypes::Vote).await;
+        let abstains = response.as_ref().is_err_and(|error| error.to_string().contains(ABSTAINS));
+        let Some(metrics) = self.metrics.get().filter(|_| abstains) else { return response };
+        let mut others = Vec::from_iter(metrics.borrow_watched().membership_config.voter_ids());
+        others.retain(|voter| ![self.target.0, self.links.node_id().0].contains(voter));
+        for voter in others {
+            let other = Self { target: NodeId(voter), ..self.clone() };
+            let vote: VoteResponse<TypeConfig<E>> =
+                other.ask(kind, request, option, RPCTypes::Vote).await?;
+            if !vote.vote_granted {
+                return response;
+            }
+        }
+        Ok(VoteResponse::new(request.vote, None, true))
+    }
+
+    /// Whether the target has acknowledged the entry that a request builds on.
+    fn has_acknowledged(&self, request: &AppendEntriesRequest<TypeConfig<E>>) -> bool {
+        let Some(metrics) = self.metrics.get().map(|it| it.borrow_watched()) else { return false };
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&self.target.0)?);
+        metrics.vote == request.vote && matched >= request.prev_log_id
+    }
+
     /// Sends the part of a segment that the peer is missing.
     async fn send_segment(&self, segment: &SegmentRef) -> io::Result<()> {
         let (mut offset, mut part) = (0u64, Vec::new());
@@ -151,7 +195,7 @@ impl<E: Environment> Network<E> {
             if offset >= segment.range.bytes() {
                 return Ok(());
             }
-            let (segment, segments) = (segment.clone(), Arc::clone(&self.segments));
+            let (segment, segments) = (segment.clone(), Arc::clone(&self.machine.segments));
             part = E::blocking(move || {
                 // Corrupt data must not replace a peer's good copy.
                 if part.is_empty() && !segments.is_intact(&segment) {
@@ -172,11 +216,20 @@ impl<E: Environment> Network<E> {
             self.send_segment(segment).await.map_err(|error| unreachable(&error.to_string()))?;
         }
         let content = snapshot.snapshot.range();
-        let mut offset = 0;
+        let (initial, expected) = snapshot.snapshot.crcs;
+        let (mut offset, mut crc) = (0, crc32fast::Hasher::new_with_initial(initial));
         loop {
             let range = content.clone();
             let read = E::blocking(move || range.read(offset, SNAPSHOT_PART_BYTES)).await;
-            let read = read.map_err(|error| unreachable(&error.to_string()))?;
+            // The receiver computes a new checksum, which would hide any damage.
+            let read = read.ok().filter(|read| {
+                crc.update(read);
+                offset + (read.len() as u64) < content.bytes() || crc.clone().finalize() == expected
+            });
+            let Some(read) = read else {
+                self.machine.replace_damaged_snapshot();
+                return Err(unreachable("the snapshot is damaged"));
+            };
             let part = SnapshotPart {
                 vote: vote.to_form(),
                 meta: snapshot.meta.to_form(),
@@ -243,6 +296,10 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
             AppendEntriesResponse::Success if is_cut => {
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
+            AppendEntriesResponse::Conflict if self.has_acknowledged(&request) => {
+                let _ = self.links.send(self.target, kind::REVERTED, &[]);
+                Ok(answer)
+            }
             answer => Ok(answer),
         }
     }
@@ -252,7 +309,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         request: VoteRequest<TypeConfig<E>>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        self.ask(kind::VOTE, &request, &option, RPCTypes::Vote).await
+        self.request_vote(kind::VOTE, &request, &option).await
     }
 
     async fn pre_vote(
@@ -260,7 +317,7 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         request: VoteRequest<TypeConfig<E>>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
-        self.ask(kind::PRE_VOTE, &request, &option, RPCTypes::Vote).await
+        self.request_vote(kind::PRE_VOTE, &request, &option).await
     }
 
     async fn full_snapshot(

@@ -30,6 +30,7 @@ pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration
             position = next;
             E::Runtime::sleep(Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND)).await;
         }
+        meta.scrub_files(BYTES_PER_SECOND).await;
         E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
     }
 }

@@ -11,16 +11,16 @@ use bytes::{Buf, Bytes};
 use openraft::Instant;
 use openraft::raft::SnapshotResponse;
 
+use super::RaftGroup;
 use super::encoding::{Layout, VoteForm, decode, decode_form, encode, encode_form};
-use super::log_store::LogStore;
 use super::network::{SnapshotPart, kind};
 use super::policy_barrier::PolicyBarrier;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::proposer::hold_back;
 use super::read_lease::ReadLeases;
-use super::sessions::AppliedIndex;
 use super::state_machine::StateMachine;
 use super::type_config::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
+use super::voting::ABSTAINS;
 use crate::environment::{Environment, spawn};
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
@@ -36,12 +36,10 @@ pub(super) struct RaftService<E: Environment> {
     /// Storage for queued messages.
     pub(super) messages: SpillStore,
     pub(super) proposals: ProposalQueue<E>,
-    pub(super) log: LogStore<E>,
-    pub(super) applied: Arc<AppliedIndex>,
     pub(super) incoming: Arc<IncomingSnapshots<E>>,
     pub(super) heard: LeaderContact<E>,
     pub(super) views: ReadLeases<E>,
-    pub(super) meta: super::RaftGroup<E>,
+    pub(super) meta: Arc<RaftGroup<E>>,
     pub(super) enforced: Arc<PolicyBarrier<E>>,
 }
 
@@ -103,12 +101,14 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             let serve = move || super::message_copies::serve(&state, &body);
             return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
         }
-        let raft = self.raft.clone();
+        if kind == kind::REVERTED {
+            return self.meta.abstain();
+        }
+        let meta = Arc::clone(&self.meta);
         if kind == kind::SNAPSHOT {
-            let (incoming, log) = (Arc::clone(&self.incoming), self.log.clone());
-            let applied = Arc::clone(&self.applied);
+            let incoming = Arc::clone(&self.incoming);
             spawn::<E>(async move {
-                let taken = take_snapshot(&raft, &incoming, &log, &applied, from, &body).await;
+                let taken = take_snapshot(&meta, &incoming, from, &body).await;
                 reply(replier, taken);
             });
             return;
@@ -120,7 +120,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             if let Some(messages) = messages {
                 hold_back::<E>(&messages).await;
             }
-            reply(replier, answer(&raft, kind, &body).await);
+            reply(replier, answer(&meta, kind, &body).await);
         });
     }
 
@@ -149,10 +149,8 @@ fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
 /// Everything that the response covers must be durable, because the leader never resends it.
 /// openraft skips a snapshot that is already applied or being installed, without syncing.
 async fn take_snapshot<E: Environment>(
-    raft: &Raft<E>,
+    meta: &RaftGroup<E>,
     incoming: &IncomingSnapshots<E>,
-    log: &LogStore<E>,
-    applied: &AppliedIndex,
     from: NodeId,
     body: &Bytes,
 ) -> io::Result<Bytes> {
@@ -161,28 +159,33 @@ async fn take_snapshot<E: Environment>(
     };
     let last = snapshot.meta.last_log_id.map_or(0, |last| last.index);
     let vote = Vote::from_form(vote)?;
-    let answer = raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+    meta.check_leader(vote, snapshot.meta.last_log_id)?;
+    let answer = meta.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
     if answer.vote == vote {
-        applied.reached(last).await;
-        log.synced().await?;
+        meta.applied_here(last).await;
+        meta.log.synced().await?;
     }
     encode(&Some(answer))
 }
 
-async fn answer<E: Environment>(raft: &Raft<E>, kind: u8, body: &Bytes) -> io::Result<Bytes> {
+async fn answer<E: Environment>(meta: &RaftGroup<E>, kind: u8, body: &Bytes) -> io::Result<Bytes> {
+    let raft = &meta.raft;
     match kind {
         kind::APPEND => {
             let request = decode("AppendEntries", body)?;
-            encode(&raft.append_entries(request).await.map_err(io::Error::other)?)
+            encode(&meta.append_entries(request).await?)
         }
         kind::VOTE => {
             let request = decode("RequestVote", body)?;
+            meta.check_candidate(&request)?;
             encode(&raft.vote(request).await.map_err(io::Error::other)?)
         }
         kind::PRE_VOTE => {
             let request = decode("pre-vote", body)?;
+            meta.check_candidate(&request)?;
             encode(&raft.pre_vote(request).await.map_err(io::Error::other)?)
         }
+        kind::TRANSFER if meta.is_abstaining() => Err(io::Error::other(ABSTAINS)),
         kind::TRANSFER => {
             let request = decode("TransferLeader", body)?;
             encode(&raft.handle_transfer_leader(request).await.map_err(io::Error::other)?)

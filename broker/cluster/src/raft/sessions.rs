@@ -71,6 +71,11 @@ impl<E: Environment> SessionProposer<E> {
         self.start
     }
 
+    /// The sequence number of this process's last batch.
+    pub(super) fn last_seq(&self) -> u64 {
+        lock(&self.batches).last
+    }
+
     /// Queues operations immediately and resolves to their outcomes. Non-urgent ones are batched.
     pub(super) fn propose(
         &self,

@@ -48,6 +48,7 @@ impl<E: Environment> SnapshotBuilder<E> {
         let (last, bytes) = (self.meta.last_log_id.map(|last| last.index), content.range().bytes());
         let segments = Arc::clone(&self.machine.segments);
         E::blocking(move || segments.commit(&content)).await?;
+        self.machine.snapshot_replaced(&self.meta).await?;
         self.machine.replace_snapshot(snapshot.clone(), self.replaced);
         tracing::info!(log_index = last, bytes, "snapshot written");
         Ok(snapshot)

@@ -2,9 +2,6 @@
 
 use std::sync::Arc;
 
-use broker_core::cluster_state::ClusterState;
-use broker_core::message_store::MessageStore;
-use broker_core::types::NodeId;
 use tokio::sync::watch;
 
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
@@ -23,86 +20,18 @@ use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
 use super::time::NodeTime;
+use super::stores::Stores;
 use super::type_config::Raft;
+use super::voting::Doubt;
 use super::{Leadership, RaftGroup};
 use crate::environment::{Environment, PeerLinks, spawn};
 use crate::frame::FrameKind;
-use crate::storage::{
-    DataDirectory, GroupId, LogWriter, LogWriterStats, RecoveryReport, SnapshotStore, SpillStore,
-};
+use crate::storage::{DataDirectory, LogWriterStats};
 use crate::streams::loader::load_chunks;
 
 /// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
 /// so that a leader change is not reported as a lost leader.
 const HEARD_ELECTIONS: u32 = 3;
-
-/// A node's storage, as recovered from its data directory.
-struct Stores<E: Environment> {
-    writer: LogWriter,
-    log: LogStore<E>,
-    messages: SpillStore,
-    machine: StateMachine<E>,
-    /// The start counter, higher than that of any earlier process on this disk.
-    start: u64,
-}
-
-impl<E: Environment> Stores<E> {
-    /// A stand-alone broker quarantines damaged state and starts empty, since no other broker can
-    /// serve its clients. A cluster member recovers from its peers, but only after external
-    /// intervention.
-    fn recover(
-        config: &RaftConfig,
-        this: NodeId,
-        directory: &DataDirectory,
-    ) -> Result<Self, RaftStartError> {
-        match Self::open(config, this, directory) {
-            Err(error) if config.is_standalone && error.is_damage() => {
-                let aside =
-                    directory.set_aside().map_err(|source| RaftStartError::Start { source })?;
-                let error = broker_process::telemetry::ErrorChain(&error).to_string();
-                tracing::error!(
-                    error,
-                    set_aside = %aside.display(),
-                    "stored state is damaged and was set aside: sessions and retained messages are lost"
-                );
-                Self::open(config, this, directory)
-            }
-            opened => opened,
-        }
-    }
-
-    fn open(
-        config: &RaftConfig,
-        this: NodeId,
-        directory: &DataDirectory,
-    ) -> Result<Self, RaftStartError> {
-        let (group, failed) = (GroupId::META, |source| RaftStartError::State { source });
-        let (writer, mut groups, report) = LogWriter::open(&directory.log_path())
-            .map_err(|source| RaftStartError::Log { source })?;
-        log_recovery(&report);
-        let recovered = groups.remove(&group).unwrap_or_default();
-        let messages =
-            SpillStore::open(&directory.segments_path(), config.cache_bytes_max).map_err(failed)?;
-        let snapshots = SnapshotStore::new(&directory.snapshots_path());
-        let start = directory.count_start().map_err(|source| RaftStartError::Start { source })?;
-        let seed = directory.root().file_system().random().map_err(failed)?;
-        let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
-        let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
-        let (state, segments) = (
-            ClusterState::sliced(seed, kept, config.timing.sessions_at_once),
-            Arc::clone(messages.as_ref()),
-        );
-        let machine =
-            StateMachine::open(snapshots, segments, group, (this, start), state).map_err(failed)?;
-        let first = recovered.purged.as_ref().map_or(0, |(purged, _)| purged + 1);
-        let applied = machine.applied_index();
-        if recovered.purged.is_some() && applied.is_none_or(|applied| applied + 1 < first) {
-            let applied = applied.unwrap_or(0);
-            return Err(RaftStartError::SnapshotMissing { first, applied });
-        }
-        Ok(Self { writer, log, messages, machine, start })
-    }
-}
 
 impl<E: Environment> RaftGroup<E> {
     /// Counters of the write-ahead log.
@@ -130,9 +59,9 @@ impl<E: Environment> RaftGroup<E> {
         clock: E::Clock,
     ) -> Result<Self, RaftStartError> {
         let this = links.node_id();
-        let Stores { writer, log, messages, machine, start } =
+        let Stores { writer, log, messages, machine, start, voting } =
             Stores::<E>::recover(&config, this, directory)?;
-        let raft = start_raft(&config, &links, &log, &machine).await?;
+        let raft = start_raft(&config, &links, &log, &machine, voting.doubt).await?;
         let (retained, longest) = (config.retained_limits, config.command_bytes_max);
         let (proposer, proposals) =
             Proposer::new(raft.clone(), links.clone(), messages.clone(), retained, longest);
@@ -169,6 +98,9 @@ impl<E: Environment> RaftGroup<E> {
             steps: Arc::clone(&level.steps),
             level: Arc::new(level.clone()),
             enforced: Arc::default(),
+            directory: directory.share(),
+            voting: watch::Sender::new(voting),
+            stopped: watch::Sender::default(),
             health: config.health.clone(),
         };
         if config.is_view_followed {
@@ -189,12 +121,10 @@ impl<E: Environment> RaftGroup<E> {
             raft: self.raft.clone(),
             messages: self.messages.clone(),
             proposals: self.proposals.clone(),
-            log: self.log.clone(),
-            applied: self.machine.applied(),
             incoming: IncomingSnapshots::new(&self.machine),
             heard: self.heard.clone(),
             views: self.views.clone(),
-            meta: self.clone(),
+            meta: Arc::new(self.clone()),
             enforced: Arc::clone(&self.enforced),
         };
         let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
@@ -220,6 +150,9 @@ impl<E: Environment> RaftGroup<E> {
         let (log, writer) = (self.log.clone(), self.writer.clone());
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         spawn::<E>(follow_disk(self.clone()));
+        self.spawn_while_running(self.clone().resolve_doubts(*timing));
+        self.spawn_while_running(self.clone().check_start_counter());
+        self.spawn_while_running(self.clone().expire_quarantine());
         self.spawn_while_running(load_chunks::<E>(self.state()));
         self.spawn_while_running(Repairer::run(self.clone(), timing.sessions_at_once));
         self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));
@@ -249,25 +182,23 @@ async fn start_raft<E: Environment>(
     links: &E::Links,
     log: &LogStore<E>,
     machine: &StateMachine<E>,
+    doubt: Doubt,
 ) -> Result<Raft<E>, RaftStartError> {
     let failed = |reason: String| RaftStartError::Raft { reason };
-    let membership = log.last_membership().unwrap_or_else(|| machine.membership());
+    let membership = log
+        .membership_from(machine.applied_index().unwrap_or(0))
+        .unwrap_or_else(|| machine.membership());
     let is_alone = membership.nodes().all(|(node, _)| *node == links.node_id().0);
-    let raft_config =
-        raft_config(config, is_alone).validate().map_err(|e| failed(e.to_string()))?;
-    let network = NetworkFactory { links: links.clone(), segments: Arc::clone(&machine.segments) };
-    let this = links.node_id().0;
-    Raft::new(this, Arc::new(raft_config), network, log.clone(), machine.clone())
-        .await
-        .map_err(|e| failed(e.to_string()))
-}
-
-fn log_recovery(report: &RecoveryReport) {
-    tracing::info!(
-        segments = report.segments,
-        records = report.records,
-        cut_bytes = report.cut_bytes,
-        cut_records = report.cut_records,
-        "write-ahead log read"
-    );
+    let is_trusted = doubt == Doubt::None;
+    let mut raft_config = raft_config(config, is_alone && is_trusted);
+    raft_config.enable_elect = is_trusted;
+    let raft_config = Arc::new(raft_config.validate().map_err(|e| failed(e.to_string()))?);
+    let network =
+        NetworkFactory { links: links.clone(), machine: machine.clone(), metrics: Arc::default() };
+    let (this, metrics) = (links.node_id().0, Arc::clone(&network.metrics));
+    let raft = Raft::new(this, raft_config, network, log.clone(), machine.clone()).await;
+    let raft = raft.map_err(|e| failed(e.to_string()))?;
+    metrics.get_or_init(|| raft.metrics());
+    machine.with_copies(true, |_| {}).await.map_err(|source| RaftStartError::State { source })?;
+    Ok(raft)
 }

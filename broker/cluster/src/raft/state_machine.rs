@@ -10,8 +10,8 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{
-    ClusterState, Effect, FEATURE_LEVEL_FIRST, Outcome, PreparedState, RetainedStore, SharedSecret,
-    StateSnapshot,
+    ClusterState, Effect, FEATURE_LEVEL_FIRST, Outcome, PreparedState, RetainedStore, Scope,
+    SharedSecret, StateSnapshot,
 };
 use broker_core::message_store::FileRange;
 use broker_core::state::{DeferredWork, Garbage, ReplicatedState};
@@ -33,7 +33,9 @@ use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::environment::{Environment, Process, spawn};
-use crate::storage::{GroupId, Segments, SnapshotContent, SnapshotFile, SnapshotStore, into_io};
+use crate::storage::{
+    Copies, GroupId, Segments, SnapshotContent, SnapshotFile, SnapshotStore, into_io,
+};
 use broker_process::sync::lock;
 
 /// Bytes of a snapshot that are copied at a time.
@@ -88,6 +90,8 @@ pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) file: Arc<tokio::sync::Mutex<()>>,
     policy: watch::Sender<AppliedPolicy>,
     pub(super) trail: watch::Sender<Trail>,
+    /// `None` without a data directory.
+    pub(super) copies: Option<Arc<Copies>>,
     pub(super) turns: Arc<EditQueue>,
     pub(super) checksums: Arc<Checksums>,
     feature_level: watch::Sender<u16>,
@@ -124,6 +128,7 @@ impl<E: Environment> StateMachine<E> {
             file: Arc::default(),
             policy: watch::Sender::new(AppliedPolicy::default()),
             trail: watch::Sender::default(),
+            copies: None,
             turns: Arc::default(),
             checksums: Arc::default(),
             feature_level: watch::Sender::new(FEATURE_LEVEL_FIRST),
@@ -270,19 +275,20 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Applies one entry and returns the outcome for its proposer.
-    fn apply_entry(&self, entry: super::type_config::Entry) -> io::Result<BatchOutcome> {
+    fn apply_entry(&self, entry: &super::type_config::Entry) -> io::Result<(BatchOutcome, Scope)> {
         let mut inner = lock(&self.inner);
         let log_index = entry.log_id.index;
         let mut outcome = BatchOutcome::default();
-        let mut has_new_policy = false;
-        match entry.payload {
+        let (mut has_new_policy, mut scope) = (false, Scope::Messages);
+        match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
-                tell(log_index, &membership);
-                inner.membership = StoredMembership::new(Some(entry.log_id), membership);
+                tell(log_index, membership);
+                scope = Scope::Configuration;
+                inner.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }
             EntryPayload::Normal(batch) => {
-                let applied = inner.state.apply(log_index, &batch).map_err(|error| {
+                let applied = inner.state.apply(log_index, batch).map_err(|error| {
                     io::Error::new(
                         io::ErrorKind::InvalidData,
                         format!("cannot apply log entry {log_index}: {error}"),
@@ -318,7 +324,7 @@ impl<E: Environment> StateMachine<E> {
                         }
                     }
                 }
-                outcome.outcomes = applied.outcomes;
+                (outcome.outcomes, scope) = (applied.outcomes, applied.scope);
             }
         }
         if outcome.outcomes.contains(&Outcome::Checksum) {
@@ -331,7 +337,7 @@ impl<E: Environment> StateMachine<E> {
             self.announce_policy(&inner);
         }
         self.applied.set(log_index);
-        Ok(outcome)
+        Ok((outcome, scope))
     }
 }
 
@@ -362,7 +368,10 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig<E>>>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
-            let outcome = self.apply_entry(entry)?;
+            let (outcome, scope) = self.apply_entry(&entry)?;
+            if scope > Scope::Messages {
+                self.copy_entry(&entry, scope == Scope::Configuration).await?;
+            }
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
@@ -400,6 +409,10 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
     ) -> io::Result<()> {
         let snapshot = Snapshot { meta: meta.clone(), snapshot: content.clone() };
         let _file = self.file.lock().await;
+        if let Some(checkpoint) = self.copies.as_ref().map(|it| it.directory.checkpoint.clone()) {
+            let voters = Vec::from_iter(meta.last_membership.voter_ids());
+            E::blocking(move || checkpoint.set_voters(&voters)).await?;
+        }
         let (replicated, segments) = (self.state(), Arc::clone(&self.segments));
         let state = E::blocking(move || {
             let state = segments.read_state(&content)?;
@@ -408,7 +421,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
         })
         .await?;
         drop_elsewhere::<E>(self.install(snapshot, state));
-        Ok(())
+        self.snapshot_replaced(meta).await
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {

@@ -5,29 +5,42 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
-use super::DiskPath;
+use super::{Checkpoint, DiskPath, OpenMode, is_unreadable};
+use crate::health::{Health, Part};
 
 /// The start counter's file name.
 const STARTS: &str = "starts";
 
-/// Name prefix of quarantine directories for corrupt data.
-const ASIDE: &str = "damaged-";
+/// Maximum increase of the start counter. Random steps keep a rolled-back counter from repeating
+/// a value unnoticed.
+const START_STEP_MAX: u64 = 256;
 
-/// Counts the quarantine directories in a data directory.
-#[must_use]
-pub fn count_set_aside(data_directory: &Path) -> u64 {
-    let entries = fs::read_dir(data_directory).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE)).count() as u64
+/// The increase of a start counter that may be stale.
+const START_LEAP: u64 = 1 << 16;
+
+/// An empty file whose presence is a flag.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Marker {
+    /// The node may have lost synced entries, and has not caught up since.
+    Rebuilding,
+    /// The next start must quarantine the replica.
+    Discard,
+    /// The only voter may start even if it has lost records.
+    AcceptRecordLoss,
 }
 
-/// A locked data directory. Dropping it releases the lock.
-#[derive(Debug)]
+/// A locked data directory. Dropping it, and any clones, releases the lock.
+#[derive(Debug, Clone)]
 pub struct DataDirectory {
     /// The damage found in this directory, and its repairs.
-    pub health: crate::health::Health,
+    pub health: Health,
+    pub(crate) checkpoint: Checkpoint,
+    /// This process's quarantine directory.
+    pub(super) quarantine: Arc<Mutex<Option<DiskPath>>>,
     root: DiskPath,
-    _lock: Option<File>,
+    _lock: Option<Arc<File>>,
 }
 
 /// Why the data directory can't be used.
@@ -101,7 +114,8 @@ impl DataDirectory {
     /// # Errors
     /// `Io`; `InUse` when another process has it open.
     pub fn open(path: &Path) -> Result<Self, DataDirectoryError> {
-        let Self { health, root, .. } = Self::unlocked(path.into())?;
+        let root = DiskPath::from(path);
+        root.create_dir().map_err(failed(&root))?;
         let lock_path = root.join("lock");
         let lock = OpenOptions::new()
             .write(true)
@@ -114,7 +128,7 @@ impl DataDirectory {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
                 let _ = root.join("queues").remove_dir_all();
-                Ok(Self { health, root, _lock: Some(lock) })
+                Ok(Self { _lock: Some(Arc::new(lock)), ..Self::unlocked(root)? })
             }
             Err(TryLockError::WouldBlock) => {
                 let (path, holder) = (path.to_owned(), LockHolder::of(&lock));
@@ -132,93 +146,109 @@ impl DataDirectory {
         if root.free_bytes().is_ok_and(|free| free < super::ballast_bytes(&root)) {
             super::set_ballast(&root, false);
         }
-        let this = Self { health: Default::default(), root, _lock: None };
+        let (checkpoint, (health, quarantine, _lock)) =
+            (Checkpoint::load(&root), Default::default());
+        let this = Self { health, checkpoint, quarantine, root, _lock };
         for path in [&this.root, &this.log_path(), &this.snapshots_path(), &this.segments_path()] {
             path.create_dir().map_err(failed(path))?;
         }
         Ok(this)
     }
 
-    /// Increments and returns the start counter. Unlike a clock, it never decreases.
+    /// A handle that does not keep the directory locked.
+    pub(crate) fn share(&self) -> Self {
+        Self { _lock: None, ..self.clone() }
+    }
+
+    /// Raises and returns the start counter. Unlike a clock, it never decreases.
     ///
     /// # Errors
     /// `Io` if the counter cannot be stored.
     pub fn count_start(&self) -> Result<u64, DataDirectoryError> {
         let path = self.root.join(STARTS);
-        let earlier = self.starts().map_err(failed(&path))?.unwrap_or(0);
-        let start: u64 = u64::saturating_add(earlier, 1);
-        path.write_atomically(start.to_string().as_bytes()).map_err(failed(&path))?;
-        Ok(start)
+        let count = || {
+            let earlier = self.verify_starts()?;
+            let is_stale = self.is_copy() || earlier == 0 && !self.log_path().list()?.is_empty();
+            let step = 1 + self.root.file_system().random()? % START_STEP_MAX;
+            let start = earlier.saturating_add(step + u64::from(is_stale) * START_LEAP);
+            path.write_atomically(start.to_string().as_bytes())?;
+            self.checkpoint.update(|it| it.start = start).map(|()| start)
+        };
+        count().map_err(failed(&path))
     }
 
-    /// `None` before the first start.
-    fn starts(&self) -> io::Result<Option<u64>> {
-        match self.root.join(STARTS).read() {
-            Ok(text) => {
-                let no_number = || io::Error::new(io::ErrorKind::InvalidData, "not a number");
-                String::from_utf8_lossy(&text).trim().parse().map(Some).map_err(|_| no_number())
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
+    /// Returns the start counter, restoring its file from the checkpoint if necessary.
+    pub(crate) fn verify_starts(&self) -> io::Result<u64> {
+        let (path, copy) = (self.root.join(STARTS), self.checkpoint.get(|it| it.start));
+        let stored: Option<u64> = match path.read() {
+            Ok(text) => String::from_utf8_lossy(&text).trim().parse().ok(),
+            Err(error) if is_unreadable(&error) => (!path.exists()).then_some(0),
+            Err(error) => return Err(error),
+        };
+        // Older versions update only the file.
+        if let Some(stored) = stored.filter(|it| (copy..1 << 31).contains(it) || *it == copy) {
+            return Ok(stored);
         }
+        self.quarantine(&path)?;
+        path.write_atomically(copy.to_string().as_bytes())?;
+        self.report_repair(Part::Identity, STARTS, "the start counter was restored from its copy");
+        Ok(copy)
     }
 
-    /// Quarantines a corrupt start counter and resumes from `above`, which must exceed all earlier
-    /// values. Returns the file's new path; `None` if it was intact.
-    ///
-    /// # Errors
-    /// `Io`: it can't be read or written.
-    pub fn repair_starts(&self, above: u64) -> Result<Option<DiskPath>, DataDirectoryError> {
-        let path = self.root.join(STARTS);
-        match self.starts() {
-            Ok(_) => Ok(None),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                let aside = self.set_file_aside(STARTS)?;
-                path.write_atomically(above.to_string().as_bytes()).map_err(failed(&path))?;
-                Ok(Some(aside))
-            }
-            Err(source) => Err(failed(&path)(source)),
+    /// Reports a repair that is already complete.
+    pub(crate) fn report_repair(&self, part: Part, name: &str, detail: &str) {
+        self.health.damaged(part, name, detail);
+        self.health.repaired(part, name);
+    }
+
+    pub(crate) fn marker(&self, marker: Marker) -> DiskPath {
+        self.root.join(match marker {
+            Marker::Rebuilding => "rebuilding",
+            Marker::Discard => "discard",
+            Marker::AcceptRecordLoss => "accept-record-loss",
+        })
+    }
+
+    pub(crate) fn has(&self, marker: Marker) -> bool {
+        self.marker(marker).exists()
+    }
+
+    /// Creates or removes a marker durably.
+    pub(crate) fn set(&self, marker: Marker, is_set: bool) -> io::Result<()> {
+        let path = self.marker(marker);
+        if path.exists() == is_set {
+            return Ok(());
         }
+        if is_set { path.open(OpenMode::Create)?.sync_all() } else { path.remove() }?;
+        path.sync_parent()
     }
 
-    /// Quarantines the log and snapshots, but not the identity. Returns their new location.
-    ///
-    /// # Errors
-    /// `Io`: something can't be moved.
-    pub fn set_aside(&self) -> Result<DiskPath, DataDirectoryError> {
-        let aside = self.new_aside()?;
-        for directory in [&self.log_path(), &self.snapshots_path(), &self.segments_path()] {
-            if directory.exists() {
-                directory.rename(&aside.join(directory.name())).map_err(failed(directory))?;
-            }
-            directory.create_dir().map_err(failed(directory))?;
-        }
-        self.log_path().sync_parent().map_err(failed(&self.root))?;
-        Ok(aside)
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        self.checkpoint.get(|it| it.is_rebuilding) || self.has(Marker::Rebuilding)
     }
 
-    /// Quarantines one file and returns its new path.
-    ///
-    /// # Errors
-    /// `Io`: it can't be moved.
-    pub fn set_file_aside(&self, name: &str) -> Result<DiskPath, DataDirectoryError> {
-        let (path, aside) = (self.root.join(name), self.new_aside()?.join(name));
-        path.rename(&aside).map_err(failed(&path))?;
-        path.sync_parent().map_err(failed(&path))?;
-        Ok(aside)
+    /// Stores the flag twice, so that it survives further damage.
+    pub(crate) fn set_rebuilding(&self, is_rebuilding: bool) -> io::Result<()> {
+        self.checkpoint.update(|it| {
+            it.is_rebuilding = is_rebuilding;
+            it.is_only_voter &= !is_rebuilding;
+        })?;
+        self.set(Marker::Rebuilding, is_rebuilding)
     }
 
-    /// Creates a quarantine directory.
-    fn new_aside(&self) -> Result<DiskPath, DataDirectoryError> {
-        Self::new_aside_in(&self.root)
+    /// Whether the directory was copied or restored since [`Self::accept_copy`].
+    pub(crate) fn is_copy(&self) -> bool {
+        self.checkpoint.get(|it| it.created).is_some_and(|known| Some(known) != self.created())
     }
 
-    pub(super) fn new_aside_in(root: &DiskPath) -> Result<DiskPath, DataDirectoryError> {
-        let names = (1u64..).map(|number| root.join(format!("{ASIDE}{number}")));
-        let mut free = names.skip_while(|path| path.exists());
-        let aside = free.next().unwrap_or_else(|| root.join(ASIDE));
-        aside.create_dir().map_err(failed(&aside))?;
-        Ok(aside)
+    pub(crate) fn accept_copy(&self) -> io::Result<()> {
+        let created = self.created();
+        self.checkpoint.update(|it| it.created = created)
+    }
+
+    /// Uses a subdirectory, because the root may be a mount point that outlives its content.
+    fn created(&self) -> Option<u64> {
+        self.root.file_system().created(self.snapshots_path().path())
     }
 
     /// The directory itself.
@@ -283,46 +313,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_set_aside_is_kept_and_each_time_elsewhere() {
+    fn the_start_counter_rises_even_if_its_file_is_damaged_or_stale() {
         let temporary = tempfile::tempdir().unwrap();
-        let directory = DataDirectory::open(&temporary.path().join("data")).unwrap();
-        for number in 1..3 {
-            fs::write(directory.log_path().join("1.log"), number.to_string()).unwrap();
-            let aside = directory.set_aside().unwrap();
-            assert!(aside.path().ends_with(format!("damaged-{number}")));
-            assert_eq!(fs::read_to_string(aside.join("log/1.log")).unwrap(), number.to_string());
-            assert!(aside.join("snapshots").path().is_dir());
-            assert_eq!(fs::read_dir(directory.log_path()).unwrap().count(), 0);
+        let count = || DataDirectory::open(temporary.path()).unwrap().count_start().unwrap();
+        let mut last = count();
+        for damage in [&b"\xFF\xFE"[..], b"?", b"", b"1", b"18446744073709551615"] {
+            fs::write(temporary.path().join(STARTS), damage).unwrap();
+            let earlier = std::mem::replace(&mut last, count());
+            assert!((1..=START_STEP_MAX).contains(&(last - earlier)));
         }
-    }
-
-    #[test]
-    fn starts_are_counted_and_a_count_that_is_no_number_is_named() {
-        let temporary = tempfile::tempdir().unwrap();
-        let path = temporary.path().join("data");
-        for expected in 1..4 {
-            let directory = DataDirectory::open(&path).unwrap();
-            assert_eq!(directory.count_start().unwrap(), expected);
-        }
-        fs::write(path.join("starts"), "?").unwrap();
-        let error = DataDirectory::open(&path).unwrap().count_start().unwrap_err();
-        assert!(error.to_string().ends_with("starts"), "{error}");
-    }
-
-    #[test]
-    fn a_count_of_starts_that_is_none_is_set_aside_and_goes_on_above_all_before() {
-        let temporary = tempfile::tempdir().unwrap();
-        let path = temporary.path().join("data");
-        let directory = DataDirectory::open(&path).unwrap();
-        assert_eq!(directory.repair_starts(1_000).unwrap(), None);
-        directory.count_start().unwrap();
-        assert_eq!(directory.repair_starts(1_000).unwrap(), None);
-        for damage in [&b"\xFF\xFE"[..], b"?", b""] {
-            fs::write(path.join("starts"), damage).unwrap();
-            let aside = directory.repair_starts(1_000).unwrap().unwrap();
-            assert_eq!(fs::read(aside).unwrap(), damage);
-            assert_eq!(directory.count_start().unwrap(), 1_001);
-        }
-        assert_eq!(count_set_aside(&path), 3);
     }
 }

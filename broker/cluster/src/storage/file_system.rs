@@ -19,6 +19,11 @@ pub trait FileSystem: Debug + Send + Sync {
     /// Whether a file or directory exists.
     fn exists(&self, path: &Path) -> bool;
 
+    /// The creation time in nanoseconds, which copying does not preserve; `None` if unsupported.
+    fn created(&self, _path: &Path) -> Option<u64> {
+        None
+    }
+
     /// Creates a directory and its parents, unless they exist.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
 

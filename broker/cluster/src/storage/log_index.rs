@@ -70,6 +70,8 @@ struct Locations {
 #[derive(Debug, Default)]
 pub(super) struct EntryIndex {
     groups: BTreeMap<GroupId, Locations>,
+    /// The oldest segment that is not purged.
+    pub(super) first_segment: u64,
 }
 
 impl EntryIndex {

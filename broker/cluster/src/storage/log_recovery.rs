@@ -1,8 +1,7 @@
 //! Recovers the write-ahead log at startup, truncating torn writes. IO.
 //!
 //! Only the last batch of the last segment may be incomplete, as it was never acknowledged.
-//! Corruption elsewhere means that acknowledged records are lost. Continuing would violate Raft's
-//! guarantees, so the broker refuses to start and explains how to recover.
+//! Corruption elsewhere, or before the checkpoint, is an error: acknowledged records are lost.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -13,11 +12,13 @@ use bytes::Bytes;
 
 use super::log_index::{EntryIndex, SegmentReader};
 use super::log_segment::{
-    Header, SEGMENT_HEADER_BYTES, check_header, has_nothing_behind_header, segment_path,
-    segment_sequence,
+    Header, SEGMENT_HEADER_BYTES, check_header, has_nothing_behind_header, segment_bytes,
+    segment_path, segment_sequence,
 };
-use super::record::{ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, frame_at};
-use super::{DiskPath, File, OpenMode};
+use super::record::{
+    ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, corrected_frame_at, frame_at,
+};
+use super::{DiskPath, File, LogPosition, OpenMode, is_unreadable};
 
 /// Why the log can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -31,18 +32,15 @@ pub enum LogError {
         source: io::Error,
     },
     /// Acknowledged records are corrupt.
-    #[error(
-        "log segment {} is damaged at byte {offset}, in data that was already synced: remove this \
-         broker from the cluster and start it with an empty data directory", path.display()
-    )]
+    #[error("log segment {} is damaged at byte {offset}", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
         /// The byte offset.
         offset: u64,
     },
-    /// A segment is missing between two others.
-    #[error("log segment {} is missing: restore it, or start with an empty data directory", path.display())]
+    /// A segment is missing.
+    #[error("log segment {} is missing", path.display())]
     Missing {
         /// The file that should be there.
         path: PathBuf,
@@ -91,7 +89,8 @@ pub struct RecoveredGroup {
 const RECOVERED_BYTES_MAX: usize = 8 << 20;
 
 impl RecoveredGroup {
-    fn next_index(&self) -> Option<u64> {
+    /// The index of the next entry, unless the log has never had one.
+    pub(crate) fn next_index(&self) -> Option<u64> {
         let last = self.entries.back().map(|(index, _)| *index);
         last.or(self.purged.as_ref().map(|(index, _)| *index)).map(|index| index + 1)
     }
@@ -159,7 +158,10 @@ impl RecoveredGroup {
 }
 
 /// The state from which the writer resumes.
+#[derive(Default)]
 pub(super) struct Recovery {
+    /// The position up to which the log is known to have been synced.
+    synced: LogPosition,
     pub(super) groups: BTreeMap<GroupId, RecoveredGroup>,
     pub(super) report: RecoveryReport,
     /// Highest entry index of each group, by segment, for deletion.
@@ -172,16 +174,14 @@ pub(super) struct Recovery {
 }
 
 /// Reads every segment of the directory.
-pub(super) fn recover(directory: &DiskPath) -> Result<Recovery, LogError> {
+pub(super) fn recover(directory: &DiskPath, synced: LogPosition) -> Result<Recovery, LogError> {
     let sequences = list_segments(directory)?;
-    let mut recovery = Recovery {
-        groups: BTreeMap::new(),
-        report: RecoveryReport::default(),
-        segments: BTreeMap::new(),
-        tail: None,
-        last_batch: 0,
-        index: EntryIndex::default(),
-    };
+    let mut recovery = Recovery { synced, ..Recovery::default() };
+    if sequences.last().copied().unwrap_or(0) < synced.0 {
+        return Err(LogError::Missing {
+            path: segment_path(directory, synced.0).path().to_owned(),
+        });
+    }
     for (position, &sequence) in sequences.iter().enumerate() {
         let is_last = position + 1 == sequences.len();
         if position > 0 && sequences[position - 1] + 1 != sequence {
@@ -202,7 +202,7 @@ pub(super) fn recover(directory: &DiskPath) -> Result<Recovery, LogError> {
     Ok(recovery)
 }
 
-fn list_segments(directory: &DiskPath) -> Result<Vec<u64>, LogError> {
+pub(super) fn list_segments(directory: &DiskPath) -> Result<Vec<u64>, LogError> {
     let failed = |source| LogError::Io { path: directory.path().to_owned(), source };
     let mut sequences: Vec<u64> =
         directory.list().map_err(failed)?.iter().filter_map(segment_sequence).collect();
@@ -219,10 +219,14 @@ fn read_segment(
     let segment = segment_path(directory, sequence);
     let path = segment.path().to_owned();
     let failed = |source| LogError::Io { path: path.clone(), source };
-    let content = Bytes::from(segment.read().map_err(failed)?);
+    let content = match segment.read().or_else(|_| segment.read()) {
+        Err(error) if is_unreadable(&error) => return Err(LogError::Damaged { path, offset: 0 }),
+        read => Bytes::from(read.map_err(failed)?),
+    };
+    let is_new = is_last && sequence > recovery.synced.0;
     match check_header(sequence, &content) {
         Header::Whole => {}
-        Header::Unfinished if is_last && has_nothing_behind_header(&content) => {
+        Header::Unfinished if is_new && has_nothing_behind_header(&content) => {
             tracing::warn!(path = %path.display(), "removing a log segment that was never used");
             return segment.remove().map_err(failed);
         }
@@ -243,8 +247,16 @@ fn read_segment(
         offset += frame.bytes;
     }
     let rest = examine_rest(sequence, &content, offset);
+    if sequence == recovery.synced.0 && (offset as u64) < recovery.synced.1
+        || is_truncated(directory, &content, offset)
+    {
+        return Err(LogError::Damaged { path, offset: offset as u64 });
+    }
     if rest.written_bytes > 0 {
-        if !is_last || rest.was_whole_once(recovery.last_batch) {
+        // A torn write leaves zeros, not a flipped bit.
+        let flipped =
+            corrected_frame_at(sequence, &content, offset).filter(|it| content[it.1] != 0);
+        if !is_last || flipped.is_some() || rest.was_whole_once(recovery.last_batch) {
             return Err(LogError::Damaged { path, offset: offset as u64 });
         }
         cut(&segment, offset as u64, rest.written_bytes).map_err(failed)?;
@@ -260,6 +272,15 @@ fn read_segment(
     }
     if is_last {
         let file = segment.open(OpenMode::Write).map_err(failed)?;
+        if (content.len() as u64) < segment_bytes(directory) {
+            file.set_len(segment_bytes(directory)).map_err(failed)?;
+        }
+        // After a kill or a failed fsync, the last batch may be only in the page cache.
+        let from = if sequence == recovery.synced.0 { recovery.synced.1 } else { 0 };
+        if let Some(unsynced) = content.get(from as usize..offset).filter(|it| !it.is_empty()) {
+            file.write_all_at(unsynced, from).and_then(|()| file.sync_all()).map_err(failed)?;
+            segment.sync_parent().map_err(failed)?;
+        }
         recovery.tail = Some((sequence, file, offset as u64));
     }
     Ok(())
@@ -282,6 +303,9 @@ fn take_frame(
         }
         Err(newer) => return Err(LogError::Newer { path: path(), reason: newer.to_string() }),
     };
+    if recovery.last_batch > 0 && frame.batch > recovery.last_batch + 1 {
+        return Err(LogError::Damaged { path: path(), offset });
+    }
     recovery.last_batch = recovery.last_batch.max(frame.batch);
     recovery.report.records += 1;
     if record.kind == RecordKind::Entry {
@@ -318,13 +342,22 @@ impl TrailingData {
     }
 }
 
-fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
+/// The length without trailing zeros.
+pub(super) fn written_bytes(content: &[u8]) -> usize {
     const ZEROS: &[u8] = &[0; 4096];
-    let rest = content.get(offset..).unwrap_or_default();
     // Most of a preallocated segment is zeros, which are skipped a page at a time.
-    let zeros = rest.rchunks_exact(ZEROS.len()).take_while(|page| *page == ZEROS).count();
-    let used = &rest[..rest.len() - zeros * ZEROS.len()];
-    let written = used.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let zeros = content.rchunks_exact(ZEROS.len()).take_while(|page| *page == ZEROS).count();
+    let used = &content[..content.len() - zeros * ZEROS.len()];
+    used.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+}
+
+/// Whether a segment whose records end at `offset` has lost more than unused space.
+pub(super) fn is_truncated(directory: &DiskPath, content: &[u8], offset: usize) -> bool {
+    (content.len() as u64) < segment_bytes(directory) && content.get(offset) != Some(&0)
+}
+
+fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
+    let written = written_bytes(content).saturating_sub(offset);
     let mut found = TrailingData { written_bytes: written as u64, records: 0, batches: None };
     let mut at = offset;
     while at < offset + written {

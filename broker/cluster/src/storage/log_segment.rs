@@ -4,6 +4,7 @@ use std::io;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::log_recovery::written_bytes;
 use super::{DiskPath, File, OpenMode};
 
 /// Batch size from which journalling is cheaper than zero-filling, so blocks are only reserved.
@@ -84,10 +85,12 @@ impl Spare {
         Ok(Self { file: zeros(&spare_path(directory), segment_bytes(directory), batch_bytes)? })
     }
 
-    /// Returns the spare left by an earlier process, if it is complete.
+    /// Returns the spare left by an earlier process, if it is intact.
     pub(super) fn find(directory: &DiskPath) -> Option<Self> {
         let file = spare_path(directory).open(OpenMode::Write).ok()?;
-        (file.size().ok()? == segment_bytes(directory)).then_some(Self { file })
+        let content = spare_path(directory).read().ok()?;
+        let is_whole = content.len() as u64 == segment_bytes(directory);
+        (is_whole && written_bytes(&content) == 0).then_some(Self { file })
     }
 }
 
@@ -133,7 +136,9 @@ pub(super) fn check_header(sequence: u64, content: &Bytes) -> Header {
     }
     bytes.advance(8);
     let version = bytes.get_u16_le();
-    if version > SEGMENT_VERSION {
+    // Every version must keep this checksum, or a flipped bit would pass as a newer version.
+    if version > SEGMENT_VERSION && content[18..22] == crc32fast::hash(&content[..18]).to_le_bytes()
+    {
         return Header::Newer { version };
     }
     let is_whole = content[..SEGMENT_HEADER_BYTES as usize] == header(sequence);
@@ -143,8 +148,7 @@ pub(super) fn check_header(sequence: u64, content: &Bytes) -> Header {
 /// Whether a segment contains no record data. Zeros are synced before the header, so only zeros can
 /// follow a torn header.
 pub(super) fn has_nothing_behind_header(content: &Bytes) -> bool {
-    let behind = content.get(SEGMENT_HEADER_BYTES as usize..).unwrap_or_default();
-    behind.iter().all(|byte| *byte == 0)
+    written_bytes(content) <= SEGMENT_HEADER_BYTES as usize
 }
 
 fn header(sequence: u64) -> Vec<u8> {

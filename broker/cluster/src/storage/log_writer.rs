@@ -15,7 +15,7 @@ use super::log_index::EntryIndex;
 use super::log_recovery::{LogError, RecoveredGroup, RecoveryReport, recover};
 use super::record::{BODY_BYTES_MAX, GroupId, LogRecord};
 use super::segment_file::{SegmentFile, WriteError};
-use super::{DiskPath, JobHandle, Next};
+use super::{Checkpoint, DiskPath, JobHandle, Next};
 use broker_process::latency::Latency;
 use broker_process::sync::lock;
 
@@ -78,6 +78,7 @@ struct Shared {
 pub struct LogWriter {
     shared: Arc<Shared>,
     job: Arc<dyn JobHandle>,
+    pub(crate) checkpoint: Checkpoint,
 }
 
 impl LogWriter {
@@ -88,9 +89,22 @@ impl LogWriter {
     pub fn open(
         directory: &DiskPath,
     ) -> Result<(Self, BTreeMap<GroupId, RecoveredGroup>, RecoveryReport), LogError> {
+        Self::open_checked(directory, Checkpoint::default(), false)
+    }
+
+    /// Like [`Self::open`], for a log that must reach its checkpoint. With `has_state`, other files
+    /// show that it cannot be empty.
+    pub(crate) fn open_checked(
+        directory: &DiskPath,
+        checkpoint: Checkpoint,
+        has_state: bool,
+    ) -> Result<(Self, BTreeMap<GroupId, RecoveredGroup>, RecoveryReport), LogError> {
         let failed = |source| LogError::Io { path: directory.path().to_owned(), source };
-        let mut recovery = recover(directory)?;
-        let file = SegmentFile::resume(directory, &mut recovery).map_err(failed)?;
+        let mut recovery = recover(directory, checkpoint.get(|it| it.log_end))?;
+        if has_state && recovery.groups.is_empty() {
+            return Err(LogError::Missing { path: directory.path().to_owned() });
+        }
+        let file = SegmentFile::resume(directory, &mut recovery, checkpoint).map_err(failed)?;
         let writer = Self::start(file, directory).map_err(failed)?;
         Ok((writer, recovery.groups, recovery.report))
     }
@@ -106,10 +120,14 @@ impl LogWriter {
             is_rotation_due: AtomicBool::default(),
             index: file.index(),
         });
-        let watch = SpaceWatch::new(directory);
+        let (watch, checkpoint) = (SpaceWatch::new(directory), file.checkpoint.clone());
         let mut writer = BatchWriter { shared: Arc::clone(&shared), file, watch, stalled: None };
         let step = Box::new(move |is_closing| writer.step(is_closing));
-        Ok(Self { shared, job: directory.file_system().spawn("log-writer", step)?.into() })
+        Ok(Self {
+            shared,
+            checkpoint,
+            job: directory.file_system().spawn("log-writer", step)?.into(),
+        })
     }
 
     /// Queues records in order, waiting while the queue is full. After a crash the log contains a
@@ -208,6 +226,11 @@ impl LogWriter {
     /// Makes the next append, even an empty one, start a new file if the disk has space for it.
     pub fn rotate(&self) {
         self.shared.is_rotation_due.store(true, Ordering::Relaxed);
+    }
+
+    /// The sequence number of the oldest segment that is not purged.
+    pub(crate) fn first_segment(&self) -> u64 {
+        lock(&self.shared.index).first_segment
     }
 
     /// Free disk space at the last check, if known.

@@ -6,8 +6,10 @@
 //! Layout of the data directory:
 //! - `lock`: held by the running process.
 //! - `identity.json`: the directory's identity (see [`crate::node_identity`]).
-//! - `damaged-<number>`: corrupt data quarantined by a stand-alone broker: the log, snapshots and
-//!   segments, or `identity.json` or `starts`.
+//! - `checkpoint`: what the other files must contain.
+//! - `copies/`: the only voter's second copies.
+//! - `damaged-<number>/`: quarantined files.
+//! - `rebuilding`, `discard`, `accept-record-loss`: markers.
 //! - `ballast`: space that is released when the disk is completely full.
 //! - `repairs.json`: the recent repairs and losses (see [`crate::health`]).
 //! - `starts`: the process start counter.
@@ -15,14 +17,18 @@
 //! - `snapshots/<group>.snapshot`: one per group; `….unfinished`: being written or received.
 //! - `segments/<identifier>.segment`: the bodies of queued messages.
 
+mod checkpoint;
+mod copies;
 mod data_directory;
 mod file_system;
 mod free_space;
 mod log_index;
 mod log_recovery;
+mod log_salvage;
 mod log_segment;
 mod log_writer;
 mod os_file_system;
+mod quarantine;
 mod record;
 mod segment_file;
 mod segments;
@@ -30,12 +36,18 @@ mod snapshot_content;
 mod snapshot_store;
 mod unused_directory;
 
-pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
+pub(crate) use checkpoint::{Checkpoint, Expected, LogPosition};
+pub(crate) use copies::Copies;
+pub(crate) use data_directory::Marker;
+pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder};
 pub use file_system::{DiskPath, File, FileSystem, Job, JobHandle, Next, OpenMode, Sizes};
 pub use free_space::is_full;
 pub(crate) use free_space::{ballast_bytes, into_io, set_ballast};
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
+pub(crate) use log_salvage::{NewLog, Salvaged, salvage, verify_segment};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
+pub use quarantine::count_set_aside;
+pub(crate) use quarantine::is_unreadable;
 pub use record::{GroupId, LogRecord, RecordKind};
 pub(crate) use segments::segment_name;
 pub use segments::{

@@ -43,6 +43,11 @@ impl FileSystem for OsFileSystem {
         path.exists()
     }
 
+    fn created(&self, path: &Path) -> Option<u64> {
+        let created = fs::metadata(path).ok()?.created().ok()?;
+        Some(created.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos() as u64)
+    }
+
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
     }

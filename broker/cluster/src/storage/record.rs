@@ -26,6 +26,13 @@ const BODY_HEADER_BYTES: usize = 14;
 /// segment grows to fit an oversized record.
 pub(super) const BODY_BYTES_MAX: usize = 640 << 20;
 
+/// Maximum size of a corrected frame. At this size, other damage passes as a flipped bit once in
+/// 8,000 cases.
+const CORRECTED_BYTES_MAX: usize = 64 << 10;
+
+/// CRC-32, reflected.
+const CRC_POLYNOMIAL: u32 = 0xEDB8_8320;
+
 /// Which log a record belongs to; all groups of a node share one write-ahead log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub u32);
@@ -157,6 +164,33 @@ pub(super) fn frame_at(segment: u64, content: &Bytes, offset: usize) -> Option<F
     Some(Frame { batch, body: content.slice(start..start + body_bytes), bytes })
 }
 
+/// The frame at `offset` if exactly one of its bits has flipped, and the position of that byte.
+pub(super) fn corrected_frame_at(
+    segment: u64,
+    content: &Bytes,
+    offset: usize,
+) -> Option<(Frame, usize)> {
+    let mut header = content.get(offset..offset + FRAME_HEADER_BYTES)?;
+    if (header.get_u32_le() ^ MAGIC).count_ones() > 1 {
+        return None;
+    }
+    let (bytes, batch, crc) = (header.get_u32_le(), header.get_u64_le(), header.get_u32_le());
+    let window = &content[offset..content.len().min(offset + CORRECTED_BYTES_MAX)];
+    let in_body = window[FRAME_HEADER_BYTES..].get(..bytes as usize).and_then(|body| {
+        // A CRC is linear: a bit's effect depends only on its distance from the end.
+        let (difference, mut effect) = (checksum(segment, batch, body) ^ crc, 1u32);
+        (FRAME_HEADER_BYTES * 8..(FRAME_HEADER_BYTES + body.len()) * 8).rfind(|_| {
+            effect = (effect >> 1) ^ ((effect & 1) * CRC_POLYNOMIAL);
+            effect == difference
+        })
+    });
+    (0..FRAME_HEADER_BYTES * 8).chain(in_body).find_map(|bit| {
+        let mut corrected = window.to_vec();
+        corrected[bit / 8] ^= 1 << (bit % 8);
+        Some((frame_at(segment, &corrected.into(), 0)?, offset + bit / 8))
+    })
+}
+
 /// Includes the segment number, so that stale data in a reused block is never a valid record.
 fn checksum(segment: u64, batch: u64, body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
@@ -165,4 +199,25 @@ fn checksum(segment: u64, batch: u64, body: &[u8]) -> u32 {
     hasher.update(&(body.len() as u64).to_le_bytes());
     hasher.update(body);
     hasher.finalize()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_single_bit_of_a_frame_is_corrected_but_never_two() {
+        let (group, kind, mut whole) = (GroupId::META, RecordKind::Entry, Vec::new());
+        LogRecord { group, kind, index: 7, payload: "sensor".into() }
+            .append_frame(3, 5, &mut whole);
+        let intact = frame_at(3, &whole.clone().into(), 0);
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            let corrected = corrected_frame_at(3, &bytes.clone().into(), 0);
+            assert_eq!(corrected.unzip(), (intact.clone(), Some(bit / 8)));
+            bytes[(bit / 8 + 9) % whole.len()] ^= 1;
+            assert_eq!(corrected_frame_at(3, &bytes.into(), 0), None);
+        }
+    }
 }

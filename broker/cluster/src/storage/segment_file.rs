@@ -13,7 +13,7 @@ use super::log_segment::{
     SEGMENT_HEADER_BYTES, Spare, create_segment, segment_bytes, segment_path,
 };
 use super::record::{GroupId, LogRecord, RecordKind};
-use super::{DiskPath, File};
+use super::{Checkpoint, DiskPath, File};
 use broker_process::sync::lock;
 
 /// The state that each new segment repeats, so that earlier segments can be deleted.
@@ -98,20 +98,33 @@ pub(super) struct SegmentFile {
     batch_bytes: u64,
     active: Option<Active>,
     spare: Option<Spare>,
+    pub(super) checkpoint: Checkpoint,
     index: Arc<Mutex<EntryIndex>>,
 }
 
 impl SegmentFile {
     /// Resumes after the recovered records, taking the segments and tail from `recovery`.
-    pub(super) fn resume(directory: &DiskPath, recovery: &mut Recovery) -> io::Result<Self> {
+    pub(super) fn resume(
+        directory: &DiskPath,
+        recovery: &mut Recovery,
+        checkpoint: Checkpoint,
+    ) -> io::Result<Self> {
         let active = match recovery.tail.take() {
             Some((sequence, file, offset)) => {
+                let meta = recovery.groups.get(&GroupId::META);
+                let next = meta.and_then(RecoveredGroup::next_index).or(Some(0));
+                checkpoint.advance(
+                    (sequence, offset),
+                    next,
+                    meta.and_then(|it| it.vote.as_deref()),
+                );
                 let end = file.size()?;
                 let reader = SegmentReader::new(directory, sequence);
                 Some(Active { sequence, reader, file, offset, end })
             }
             None => None,
         };
+        recovery.index.first_segment = recovery.segments.keys().next().copied().unwrap_or(1);
         let groups = recovery.groups.iter();
         Ok(Self {
             directory: directory.clone(),
@@ -122,6 +135,7 @@ impl SegmentFile {
             batch_bytes: 0,
             active,
             spare: Spare::find(directory),
+            checkpoint,
             index: Arc::new(Mutex::new(std::mem::take(&mut recovery.index))),
         })
     }
@@ -145,6 +159,7 @@ impl SegmentFile {
                 end,
             }),
             spare: None,
+            checkpoint: Checkpoint::default(),
             index: Arc::default(),
         }
     }
@@ -232,6 +247,13 @@ impl SegmentFile {
         active.file.sync_data().map_err(WriteError::Failed)?;
         active.offset += frames.len() as u64;
         self.batch = batch;
+        let next = records.iter().rev().find_map(|record| match record.kind {
+            RecordKind::Entry => Some(record.index + 1),
+            RecordKind::Truncate => Some(record.index),
+            _ => None,
+        });
+        let vote = self.hard_states.get(&GroupId::META).and_then(|hard| hard.vote.as_deref());
+        self.checkpoint.advance((active.sequence, active.offset), next, vote);
         self.batch_bytes = (self.batch_bytes * 15 + frames.len() as u64) / 16;
         let mut index = lock(&self.index);
         for (record, offset) in records.iter().zip(offsets) {
@@ -277,6 +299,7 @@ impl SegmentFile {
             }
             self.segments.remove(&sequence);
             self.purged.push_back(sequence);
+            lock(&self.index).first_segment = sequence + 1;
         }
     }
 
@@ -285,7 +308,7 @@ impl SegmentFile {
     pub(super) fn remove_one_purged(&mut self) -> io::Result<bool> {
         let Some(sequence) = self.purged.pop_front() else { return Ok(false) };
         let path = segment_path(&self.directory, sequence);
-        path.remove()?;
+        path.remove().or_else(|error| if path.exists() { Err(error) } else { Ok(()) })?;
         path.sync_parent()?;
         Ok(true)
     }

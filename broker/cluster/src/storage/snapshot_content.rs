@@ -23,10 +23,7 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// The file is corrupt.
-    #[error(
-        "snapshot {} is damaged: remove this broker from the cluster and start it with an \
-         empty data directory", path.display()
-    )]
+    #[error("snapshot {} is damaged", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -63,6 +60,8 @@ pub trait Replace: Debug + Send + Sync {
 #[derive(Debug, Clone)]
 pub struct SnapshotContent {
     range: FileRange,
+    /// The file's running CRC before and after the content.
+    pub(crate) crcs: (u32, u32),
     pending: Option<Arc<dyn Replace>>,
     /// The referenced segments, once attached.
     pub segments: Arc<[SegmentRef]>,
@@ -71,14 +70,14 @@ pub struct SnapshotContent {
 impl SnapshotContent {
     /// Wraps a snapshot that is not yet the current one.
     #[must_use]
-    pub fn new(range: FileRange, pending: Arc<dyn Replace>) -> Self {
-        Self { pending: Some(pending), ..Self::in_place(range) }
+    pub fn new(range: FileRange, crcs: (u32, u32), pending: Arc<dyn Replace>) -> Self {
+        Self { pending: Some(pending), ..Self::in_place(range, crcs) }
     }
 
     /// Wraps the current snapshot.
     #[must_use]
-    pub fn in_place(range: FileRange) -> Self {
-        Self { range, pending: None, segments: Arc::default() }
+    pub fn in_place(range: FileRange, crcs: (u32, u32)) -> Self {
+        Self { range, crcs, pending: None, segments: Arc::default() }
     }
 
     /// The bytes.

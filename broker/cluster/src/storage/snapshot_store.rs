@@ -39,6 +39,30 @@ pub struct SnapshotStore {
 }
 
 impl SnapshotStore {
+    /// The file of [`GroupId::META`].
+    pub(crate) const FILE_NAME: &str = "0.snapshot";
+
+    /// Reads the entire snapshot in `directory`, which may be in use. Blocks.
+    pub(crate) fn verify(directory: &DiskPath) -> Result<SnapshotFile, SnapshotError> {
+        let path = directory.join(Self::FILE_NAME);
+        check(path.open(OpenMode::Read).map_err(|source| io_error(&path, source))?, path)
+    }
+
+    /// Replaces the snapshot in one directory with that in another. Blocks.
+    pub(super) fn copy(from: &DiskPath, to: &DiskPath) -> io::Result<()> {
+        let SnapshotFile { meta, content } = Self::verify(from).map_err(io::Error::other)?;
+        let _ = to.join(Self::FILE_NAME).remove();
+        // The log needs the last of the free space more.
+        if to.free_bytes()? < 2 * content.range().bytes() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let mut file = Self::new(to).begin(GroupId::META, &meta).map_err(io::Error::other)?;
+        for offset in (0..content.range().bytes()).step_by(BUFFER_BYTES) {
+            file.write_all(&content.range().read(offset, BUFFER_BYTES)?)?;
+        }
+        file.finish().and_then(|copy| copy.replace_earlier()).map_err(io::Error::other)
+    }
+
     /// Opens the store in an existing `directory`, removing any unfinished snapshots.
     #[must_use]
     pub fn new(directory: &DiskPath) -> Self {
@@ -80,8 +104,9 @@ impl SnapshotStore {
         header.extend_from_slice(meta);
         let start = header.len() as u64;
         let (hasher, buffer) = (crc32fast::Hasher::new(), Vec::new());
-        let (bytes, synced) = (0, 0);
-        let mut writer = SnapshotWriter { pending, file, hasher, buffer, start, bytes, synced };
+        let (header_crc, bytes, synced) = (crc32fast::hash(&header), 0, 0);
+        let mut writer =
+            SnapshotWriter { pending, file, hasher, buffer, start, header_crc, bytes, synced };
         writer.write_all(&header).map_err(failed)?;
         Ok(Box::new(writer))
     }
@@ -114,6 +139,7 @@ struct SnapshotWriter {
     buffer: Vec<u8>,
     /// Where the content begins.
     start: u64,
+    header_crc: u32,
     /// Bytes written or in the buffer.
     bytes: u64,
     synced: u64,
@@ -154,14 +180,14 @@ impl NewSnapshot for SnapshotWriter {
         self.buffer.extend_from_slice(&crc.to_le_bytes());
         self.bytes += size_of_val(&crc) as u64;
         let written = self.write_buffer().and_then(|()| self.file.sync_all());
-        let Self { pending, file, start, .. } = *self;
+        let Self { pending, file, start, header_crc, .. } = *self;
         written.map_err(|source| io_error(&pending.unfinished, source))?;
         let range = FileRange::new(
             Arc::new(Readable { file: Some(file), path: pending.unfinished.clone() }),
             start,
             content_bytes,
         );
-        Ok(SnapshotContent::new(range, Arc::new(pending)))
+        Ok(SnapshotContent::new(range, (header_crc, crc), Arc::new(pending)))
     }
 }
 
@@ -239,19 +265,21 @@ fn check(file: Box<dyn File>, path: DiskPath) -> Result<SnapshotFile, SnapshotEr
     if &header[..MAGIC.len()] != MAGIC {
         return Err(damaged());
     }
+    // Every version must keep this checksum, or a flipped bit would pass as a newer version.
+    let crc = crc_of(&file, end).map_err(failed)?;
+    if crc != stored_crc(&file, end).map_err(failed)? {
+        return Err(damaged());
+    }
     if version > VERSION {
         return Err(SnapshotError::Newer { path: path.path().to_owned(), version });
     }
-    let start = HEADER_BYTES as u64 + meta_bytes;
-    if start > end
-        || crc_of(&file, end).map_err(failed)? != stored_crc(&file, end).map_err(failed)?
-    {
-        return Err(damaged());
-    }
+    let start =
+        Some(HEADER_BYTES as u64 + meta_bytes).filter(|it| *it <= end).ok_or_else(damaged)?;
+    let crcs = (crc_of(&file, start).map_err(failed)?, crc);
     let mut meta = vec![0; meta_bytes as usize];
     file.read_exact_at(&mut meta, HEADER_BYTES as u64).map_err(failed)?;
     let range = FileRange::new(Arc::new(file), start, end - start);
-    Ok(SnapshotFile { meta: Bytes::from(meta), content: SnapshotContent::in_place(range) })
+    Ok(SnapshotFile { meta: Bytes::from(meta), content: SnapshotContent::in_place(range, crcs) })
 }
 
 fn crc_of(file: &Readable, end: u64) -> io::Result<u32> {

@@ -43,6 +43,8 @@ fn a_snapshot_is_read_as_it_was_written_and_damage_is_noticed() {
     }
     let mut newer = whole;
     newer[8] = 9;
+    let (checked, crc) = newer.split_last_chunk_mut().unwrap();
+    *crc = crc32fast::hash(checked).to_le_bytes();
     fs::write(&path, newer).unwrap();
     let error = store.read(GroupId::META).unwrap_err();
     assert!(matches!(error, SnapshotError::Newer { version: 9, .. }), "{error}");

@@ -5,8 +5,10 @@ use std::io;
 use super::{DataDirectory, DiskPath};
 
 /// Entries that a broker may create before joining a cluster. None is replicated state.
-const LOCAL_ENTRIES: [&str; 11] = [
+const LOCAL_ENTRIES: [&str; 13] = [
     "admin.sock",
+    "checkpoint",
+    "checkpoint.new",
     "claimed",
     "history",
     "identity.json",

@@ -61,6 +61,18 @@ pub enum Effect {
     },
 }
 
+/// The most far-reaching change in a batch, which determines the cost of losing it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// Only messages, and their progress.
+    #[default]
+    Messages,
+    /// Sessions, subscriptions, streams or feeds, on which later messages depend.
+    Structure,
+    /// Records, the cluster secret or the feature level.
+    Configuration,
+}
+
 /// The result of applying a batch.
 #[derive(Debug, Clone, Default)]
 pub struct BatchResult {
@@ -68,6 +80,8 @@ pub struct BatchResult {
     pub outcomes: Vec<Outcome>,
     /// Side effects. Only the last policy change of a batch is listed.
     pub effects: Vec<Effect>,
+    /// What the batch may have changed.
+    pub scope: Scope,
 }
 
 /// The Raft state machine of one node.
@@ -161,7 +175,8 @@ impl ClusterState {
         let (limits, commands) = batch.decode()?;
         let mut outcomes = Vec::with_capacity(commands.len());
         let serial = self.policy().serial();
-        let mut effects = Vec::new();
+        let (mut effects, mut is_structural) = (Vec::new(), false);
+        let is_configuration = commands.iter().any(Command::changes_configuration);
         let mut retained = self.retained.begin();
         for command in commands {
             outcomes.push(match command {
@@ -181,17 +196,8 @@ impl ClusterState {
                     let (policy, feature_level) = (&self.records.policy, self.feature_level);
                     let entry = EntryRules { log_index, feature_level, policy, limits };
                     let applied = apply_sessions(&self.replicated, &mut retained, entry, &batch);
-                    if !applied.ready.is_empty() {
-                        effects.push(Effect::SessionsReady { sessions: applied.ready });
-                    }
-                    if applied.drops != Drops::default() {
-                        let (BatchOrigin { node, start, .. }, drops) =
-                            (batch.origin, applied.drops);
-                        effects.push(Effect::Dropped { node, start, drops });
-                    }
-                    let live = applied.live.into_iter();
-                    effects.extend(live.map(|message| Effect::Live { message }));
-                    Outcome::Sessions { outcomes: applied.outcomes }
+                    is_structural |= applied.is_structural;
+                    split_effects(applied, &batch, &mut effects)
                 }
                 Command::MarkTime(mark) => {
                     self.replicated.time().mark(mark);
@@ -220,7 +226,9 @@ impl ClusterState {
         if self.policy().serial() != serial {
             effects.push(Effect::PolicyChanged);
         }
-        Ok(BatchResult { outcomes, effects })
+        let scope = if is_structural { Scope::Structure } else { Scope::Messages };
+        let scope = if is_configuration { Scope::Configuration } else { scope };
+        Ok(BatchResult { outcomes, effects, scope })
     }
 }
 
@@ -249,6 +257,23 @@ fn apply_sessions(
         replicated.time().applied(batch.now);
     }
     replicated.apply(batch, context)
+}
+
+fn split_effects(
+    applied: state::SessionBatchResult,
+    batch: &SessionBatch,
+    effects: &mut Vec<Effect>,
+) -> Outcome {
+    if !applied.ready.is_empty() {
+        effects.push(Effect::SessionsReady { sessions: applied.ready });
+    }
+    if applied.drops != Drops::default() {
+        let (BatchOrigin { node, start, .. }, drops) = (batch.origin, applied.drops);
+        effects.push(Effect::Dropped { node, start, drops });
+    }
+    let live = applied.live.into_iter();
+    effects.extend(live.map(|message| Effect::Live { message }));
+    Outcome::Sessions { outcomes: applied.outcomes }
 }
 
 fn retain(

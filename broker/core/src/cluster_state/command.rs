@@ -193,6 +193,16 @@ pub enum CommandError {
 }
 
 impl Command {
+    /// Whether it changes records, the cluster secret or the feature level.
+    #[must_use]
+    pub fn changes_configuration(&self) -> bool {
+        match self {
+            Self::Records(command) => command.edit.is_some() || !command.trail.erasures.is_empty(),
+            Self::ApplyPolicy(_) | Self::SetSecret(_) | Self::RaiseFeatureLevel { .. } => true,
+            _ => false,
+        }
+    }
+
     /// Encodes the command as a batch item. A batch body is a concatenation of items.
     ///
     /// # Errors

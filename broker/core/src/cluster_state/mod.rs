@@ -18,7 +18,7 @@ mod snapshot;
 #[cfg(test)]
 mod testing;
 
-pub use apply::{BatchResult, ClusterState, Effect};
+pub use apply::{BatchResult, ClusterState, Effect, Scope};
 pub use checksum::majority_checksum;
 pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};

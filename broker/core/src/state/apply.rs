@@ -35,6 +35,7 @@ impl ReplicatedState {
             let outcome = match postcard::take_from_bytes::<Operation<'_>>(rest) {
                 Ok((operation, tail)) => {
                     rest = tail;
+                    applying.applied.is_structural |= is_structural(&operation);
                     applying.carry_out(operation)
                 }
                 Err(_) => {
@@ -298,6 +299,26 @@ impl<'a> Applier<'a> {
 /// Targets a group with round-robin selection.
 pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
     GroupForm { key, pick: Pick::Next, has_live: false }
+}
+
+/// Whether an operation creates or removes something that messages are routed to, or erases data.
+const fn is_structural(operation: &Operation<'_>) -> bool {
+    use super::feeds::FeedOperation::{Declare, Join};
+    matches!(
+        operation,
+        Operation::Attach(_)
+            | Operation::AttachClaimed { .. }
+            | Operation::Discard { .. }
+            | Operation::DiscardClaimed { .. }
+            | Operation::Subscribe { .. }
+            | Operation::Unsubscribe { .. }
+            | Operation::Leave { .. }
+            | Operation::DeleteSubscription { .. }
+            | Operation::Forget { .. }
+            | Operation::Feed(Declare { .. } | Join { .. })
+            | Operation::Stream(_)
+            | Operation::Orphan { .. }
+    )
 }
 
 fn is_held(record: &SessionRecord, session: SessionRef<'_>) -> bool {

@@ -90,6 +90,8 @@ pub struct SessionBatchResult {
     pub live: Vec<LiveMessage>,
     /// The dropped messages.
     pub drops: Drops,
+    /// Whether later operations may depend on this batch.
+    pub(crate) is_structural: bool,
     /// Whether [`Drops::undelivered`] is filled.
     pub(super) lists_undelivered: bool,
 }

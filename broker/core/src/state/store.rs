@@ -245,6 +245,12 @@ impl ReplicatedState {
         processes
     }
 
+    /// The start counter and sequence number of a node's last applied batch, or zeros.
+    #[must_use]
+    pub fn last_proposal_of(&self, node: NodeId) -> (u64, u64) {
+        self.control().proposers.get(&node).map_or((0, 0), |it| (it.start, it.last))
+    }
+
     pub(super) fn control(&self) -> MutexGuard<'_, Bookkeeping> {
         lock(&self.control)
     }

@@ -100,6 +100,11 @@ impl<R: Content> Catalogue<R> {
         self.slots.values().map(|slot| &slot.label)
     }
 
+    /// Whether every record has this owner.
+    pub fn is_owned_by(&self, owner: Owner) -> bool {
+        self.labels().all(|label| label.0 == owner)
+    }
+
     /// The records of the same kind as `first`, in name order, starting at that key.
     pub fn of_kind(&self, first: RecordKey) -> impl Iterator<Item = &R> {
         let slots = self.slots.range(first.clone()..);

@@ -75,7 +75,7 @@ impl SegmentFiles {
         if !path.exists() {
             return Ok(());
         }
-        let aside = DataDirectory::new_aside_in(&self.path.parent()).map_err(io::Error::other)?;
+        let aside = DataDirectory::new_quarantine(&self.path.parent())?;
         path.rename(&aside.join(path.name()))
     }
 

@@ -38,6 +38,11 @@ pub struct Erasure {
     pub term_millis: u64,
 }
 
+impl Erasure {
+    /// The first word of the audit entry that reports an erasure.
+    pub const NOTE: &str = "forgot";
+}
+
 /// An update to the trail. Every update, even an empty one, performs the erasures that are due.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -98,6 +103,14 @@ impl Trail {
         let mut entries: Vec<_> = both.map(|(_, entry)| Arc::clone(entry)).collect();
         entries.sort_by_key(|entry| entry.number);
         entries
+    }
+
+    /// Whether personal data was erased, or may have been before the oldest entry.
+    #[must_use]
+    pub fn may_have_erased(&self) -> bool {
+        let Ring { entries, bytes } = &self.changes;
+        let is_nearly_full = entries.size() > ENTRIES_MAX / 2 || *bytes > BYTES_MAX / 2;
+        is_nearly_full || entries.values().any(|it| it.note.detail.starts_with(Erasure::NOTE))
     }
 
     fn put(&mut self, entry: Arc<AuditEntry>) {

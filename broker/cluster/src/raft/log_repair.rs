@@ -1,0 +1,276 @@
+//! Rewrites a damaged Raft log from its intact records, at startup. IO. See ADR 26.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch};
+use openraft::entry::RaftEntry;
+use openraft::{EntryPayload, Membership};
+
+use super::RaftConfig;
+use super::encoding::{Layout, LogIdForm, decode, encode};
+use super::stores::index_after;
+use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
+use crate::health::Part;
+use crate::storage::{
+    Copies, DataDirectory, GroupId, LogPosition, LogRecord, Marker, NewLog, RecordKind, Salvaged,
+    SnapshotStore, into_io, salvage,
+};
+
+/// More entries than a checkpoint can lag behind the log.
+const UNRECORDED_MAX: u64 = 1 << 20;
+
+/// The intact part of a log, after its snapshot.
+#[derive(Default)]
+struct Survey {
+    entries: BTreeMap<u64, (LogPosition, LogId)>,
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    end: LogPosition,
+    /// Whether entries that the checkpoint does not record may be missing at the end.
+    is_end_unknown: bool,
+}
+
+impl Survey {
+    /// A gap may hide a truncation, so only a log with a single author continues after one.
+    fn of(directory: &DataDirectory, base: Option<LogId>, skips_gaps: bool) -> io::Result<Self> {
+        let expected = directory.checkpoint.get(Clone::clone);
+        let mut this = Self { vote: decode("vote", &expected.vote).ok(), ..Self::default() };
+        let (mut has_gap, mut highest) = (false, expected.log_next.max(index_after(base)));
+        let is_clean = salvage(&directory.log_path(), |Salvaged { record, end, follows_gap }| {
+            has_gap |= follows_gap;
+            this.end = end;
+            let LogRecord { kind, index, payload, .. } = record;
+            // After a gap, a payload that resembles a frame must not replace committed entries.
+            let plausible = index_after(this.committed)..highest + UNRECORDED_MAX;
+            match kind {
+                RecordKind::Vote => {
+                    let vote = decode("vote", &payload).ok();
+                    this.vote = if vote > this.vote { vote } else { this.vote };
+                }
+                _ if has_gap && !(skips_gaps && plausible.contains(&index)) => {}
+                RecordKind::Committed if !has_gap => this.committed = decode("id", &payload).ok(),
+                RecordKind::Entry | RecordKind::Truncate => {
+                    highest = highest.max(index);
+                    drop(this.entries.split_off(&index));
+                    let id = decode::<LogId>("entry", &payload).ok().filter(|id| id.index == index);
+                    let id = id.filter(|id| Some(*id) > base && index >= index_after(base));
+                    this.entries.extend(id.map(|id| (index, (end, id))));
+                }
+                RecordKind::Committed | RecordKind::Purge => {}
+            }
+            Ok(())
+        })?;
+        this.is_end_unknown = !is_clean && this.end >= expected.log_end;
+        Ok(this)
+    }
+
+    /// Reads the entries again, because they may not fit in memory.
+    fn read(
+        &self,
+        directory: &DataDirectory,
+        mut visit: impl FnMut(LogRecord) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut wanted = self.entries.values().peekable();
+        salvage(&directory.log_path(), |found| {
+            wanted.next_if(|(end, _)| *end == found.end).map_or(Ok(()), |_| visit(found.record))
+        })?;
+        wanted.next().map_or(Ok(()), |_| Err(io::Error::other("the log changed during its repair")))
+    }
+
+    /// The vote is uncommitted, so that a former leader must be elected again.
+    fn finish(
+        &self,
+        mut log: NewLog<'_>,
+        last: Option<LogId>,
+        committed: Option<LogId>,
+    ) -> io::Result<()> {
+        let voted = self.vote.map_or((1, 0), |it| (it.leader_id.term, it.leader_id.voted_for));
+        let vote = Vote::new(voted.0.max(term_of(last)), voted.1);
+        log.push(record(RecordKind::Vote, 0, &vote)?)?;
+        committed.map_or(Ok(()), |id| log.push(record(RecordKind::Committed, 0, &id)?))?;
+        log.finish()
+    }
+}
+
+pub(super) fn record(kind: RecordKind, index: u64, value: &impl Layout) -> io::Result<LogRecord> {
+    Ok(LogRecord { group: GroupId::META, kind, index, payload: encode(value)? })
+}
+
+fn term_of(id: Option<LogId>) -> u64 {
+    id.map_or(0, |id| id.leader_id.term)
+}
+
+fn begin(directory: &DataDirectory, base: Option<LogId>) -> io::Result<NewLog<'_>> {
+    let mut log = NewLog::begin(directory)?;
+    base.map_or(Ok(()), |id| log.push(record(RecordKind::Purge, id.index, &id)?))?;
+    Ok(log)
+}
+
+/// For a cluster member: keeps the entries before the damage. The leader resends the rest.
+pub(super) fn keep_prefix(directory: &DataDirectory, base: Option<LogId>) -> io::Result<()> {
+    directory.set_rebuilding(true)?;
+    let mut survey = Survey::of(directory, base, false)?;
+    let mut expected = index_after(base)..;
+    survey.entries.retain(|index, _| expected.next() == Some(*index));
+    let mut log = begin(directory, base)?;
+    survey.read(directory, |record| log.push(record))?;
+    let is_kept = |id: &LogId| survey.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
+    let last = survey.entries.values().next_back().map(|(_, id)| *id);
+    survey.finish(log, last.or(base), survey.committed.filter(is_kept))
+}
+
+/// For the only voter: keeps every intact entry, and reports the others as lost.
+pub(super) fn keep_intact_entries(
+    directory: &DataDirectory,
+    mut base: Option<LogId>,
+    config: &RaftConfig,
+) -> io::Result<()> {
+    let (survey, first) = (Survey::of(directory, base, true)?, index_after(base));
+    let copied = Copies::new(directory).read_entries();
+    let copies = copied.records.into_iter().filter(|record| record.index >= first);
+    let copies: BTreeMap<_, _> = copies.map(|record| (record.index, record)).collect();
+    let intact: BTreeSet<u64> = survey.entries.keys().chain(copies.keys()).copied().collect();
+    let expected = directory.checkpoint.get(Clone::clone);
+    let end = intact.last().map_or(first, |last| last + 1).max(expected.log_next).max(1);
+    let lost = gaps(first..end, &intact);
+    let first_lost = lost.first().map(|gap| gap.start).or(survey.is_end_unknown.then_some(end));
+    let copied_from = copied.complete_from.unwrap_or(u64::MAX);
+    let has_records = first_lost.is_none_or(|lost| lost >= copied_from);
+    if !has_records && !directory.has(Marker::AcceptRecordLoss) {
+        return Err(io::Error::other(format!(
+            "changes to users, ACLs or revocations may be lost with both their copies: restore a \
+             backup, or create the file {} to start without them",
+            directory.marker(Marker::AcceptRecordLoss).display()
+        )));
+    }
+    let (this, _, name) = expected.identity.unwrap_or_default();
+    let nodes = BTreeMap::from([(this, MemberNode { name })]);
+    let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(io::Error::other)?;
+    if let Some(gap) = lost.first().filter(|gap| gap.start == 0) {
+        base = Some(write_empty_snapshot(directory, gap.end - 1, alone.clone(), config)?);
+    }
+    let log = begin(directory, base)?;
+    let mut filler = Filler { log, copies, copied_from, last: base, has_gap: false, times: [0; 2] };
+    survey.read(directory, |record| filler.take(&record))?;
+    filler.fill(end)?;
+    if config.is_standalone {
+        // The node ID is new if it was lost too.
+        filler.push(&Entry::new_membership(filler.next_id()?, alone))?;
+    }
+    if first_lost.is_some() {
+        let detail =
+            describe(&lost, survey.is_end_unknown.then_some(end), filler.times, has_records);
+        directory.health.lost(Part::Log, "", &detail);
+    }
+    survey.finish(filler.log, filler.last, filler.last)?;
+    directory.health.repaired(Part::Log, "");
+    Ok(())
+}
+
+fn gaps(all: Range<u64>, present: &BTreeSet<u64>) -> Vec<Range<u64>> {
+    let starts = [all.start].into_iter().chain(present.iter().map(|index| index + 1));
+    let gaps = starts.zip(present.iter().copied().chain([all.end]));
+    gaps.map(|(start, end)| start..end).filter(|gap| !gap.is_empty()).collect()
+}
+
+fn describe(
+    lost: &[Range<u64>],
+    open_end: Option<u64>,
+    times: [u64; 2],
+    has_records: bool,
+) -> String {
+    let ranges = lost.iter().map(|gap| format!("{} to {}", gap.start, gap.end - 1));
+    let ranges: Vec<_> = ranges.chain(open_end.map(|end| format!("any from {end} on"))).collect();
+    let [after, before] = [(times[0], "the last snapshot"), (times[1], "this start")]
+        .map(|(at, bound)| if at == 0 { bound.to_owned() } else { format!("Unix time {at} ms") });
+    let content = match has_records {
+        true => "messages and acknowledgements, but no users, ACLs, sessions or subscriptions",
+        false => "messages, sessions and records that no policy file defines",
+    };
+    let count: u64 = lost.iter().map(|gap| gap.end - gap.start).sum();
+    format!(
+        "{count} Raft log entries written between {after} and {before}, with {content}: {}",
+        ranges.join(", ")
+    )
+}
+
+/// Writes a log in which copies or blank entries replace the lost ones.
+struct Filler<'a> {
+    log: NewLog<'a>,
+    copies: BTreeMap<u64, LogRecord>,
+    copied_from: u64,
+    last: Option<LogId>,
+    has_gap: bool,
+    /// The latest time before the first lost entry, and the earliest after the last; or 0.
+    times: [u64; 2],
+}
+
+impl Filler<'_> {
+    fn take(&mut self, record: &LogRecord) -> io::Result<()> {
+        self.fill(record.index)?;
+        let Ok(entry) = decode::<Entry>("log entry", &record.payload) else { return Ok(()) };
+        let mut needs_copy = matches!(entry.payload, EntryPayload::Membership(_));
+        if let EntryPayload::Normal(batch) = &entry.payload {
+            for command in batch.decode().map_err(io::Error::other)?.1 {
+                needs_copy |= command.changes_configuration();
+                if let Command::Sessions(batch) = command
+                    && self.times[1] == 0
+                {
+                    self.times[usize::from(self.has_gap)] = batch.now.0;
+                }
+            }
+        }
+        // Without a copy it was never acknowledged, or is a payload that resembles a frame.
+        let is_suspect = needs_copy && self.has_gap && record.index >= self.copied_from;
+        let has_copy = self.copies.contains_key(&record.index);
+        if is_suspect || has_copy { Ok(()) } else { self.push(&entry) }
+    }
+
+    fn fill(&mut self, end: u64) -> io::Result<()> {
+        for index in index_after(self.last)..end {
+            if let Some(copy) = self.copies.remove(&index) {
+                self.push(&decode("log entry", &copy.payload)?)?;
+            } else {
+                (self.has_gap, self.times[1]) = (true, 0);
+                self.push(&Entry::new_blank(self.next_id()?))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn next_id(&self) -> io::Result<LogId> {
+        LogId::from_form(LogIdForm::new(term_of(self.last).max(1), index_after(self.last)))
+    }
+
+    fn push(&mut self, entry: &Entry) -> io::Result<()> {
+        self.last = Some(entry.log_id);
+        self.log.push(record(RecordKind::Entry, entry.index(), entry)?)
+    }
+}
+
+/// Stands in for a lost snapshot that ended at `index`.
+fn write_empty_snapshot(
+    directory: &DataDirectory,
+    index: u64,
+    membership: Membership<u64, MemberNode>,
+    config: &RaftConfig,
+) -> io::Result<LogId> {
+    let id = LogId::from_form(LogIdForm::new(1, index))?;
+    let last_membership = StoredMembership::new(Some(id), membership);
+    let meta = encode(&SnapshotMeta { last_log_id: Some(id), last_membership })?;
+    let level = Command::RaiseFeatureLevel { level: config.feature_level_max }.encode();
+    let batch = CommandBatch::new(config.retained_limits, [&level.map_err(io::Error::other)?]);
+    let mut state = ClusterState::default();
+    state.apply(index, &batch).map_err(io::Error::other)?;
+    directory.quarantine(&directory.segments_path())?;
+    directory.segments_path().create_dir()?;
+    let store = SnapshotStore::new(&directory.snapshots_path());
+    let mut file = store.begin(GroupId::META, &meta).map_err(into_io)?;
+    state.snapshot().write(&mut file).map_err(io::Error::other)?;
+    file.finish().and_then(|content| content.replace_earlier()).map_err(into_io)?;
+    let detail = format!("all state up to Raft log entry {index}");
+    directory.health.lost(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
+    Ok(id)
+}

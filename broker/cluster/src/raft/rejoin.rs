@@ -1,0 +1,295 @@
+//! Restricts a node whose storage is in doubt until it has caught up. See ADR 26.
+
+use std::io;
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::{AsyncRuntime, Instant};
+
+use super::encoding::{decode, encode};
+use super::network::kind;
+use super::proposals::InstantOf;
+use super::type_config::{LogId, TypeConfig, Vote};
+use super::voting::{Doubt, Peers, Voting};
+use super::{RaftGroup, RaftTiming};
+use crate::environment::{Environment, PeerLinks, spawn};
+use crate::health::Part;
+use crate::link_types::LinkError;
+use crate::storage::{DataDirectory, Marker};
+
+/// How long a starting node waits for unreachable voters, in maximum election timeouts.
+const WAIT_ELECTIONS: u32 = 3;
+
+/// How long [`Doubt::Restarted`] lasts at most, because the longest log may be unelectable.
+const RESTARTED_ELECTIONS: u32 = 10;
+
+/// Leaders that support this feature level resend entries that a follower has lost.
+const RESENDS_LEVEL: u16 = 9;
+
+/// The state of a node that has just opened its storage.
+pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io::Result<Voting> {
+    let doubt = if directory.is_rebuilding() {
+        Doubt::Damaged
+    } else if directory.checkpoint.get(|it| it.is_only_voter) {
+        Doubt::None
+    } else if directory.is_copy() {
+        Doubt::Copied
+    } else if is_pristine {
+        Doubt::None
+    } else {
+        Doubt::Restarted
+    };
+    if doubt < Doubt::Copied {
+        directory.accept_copy()?;
+    }
+    Ok(Voting { doubt, ..Voting::default() })
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Whether this node may have lost entries, and withholds its vote until it has caught up.
+    #[must_use]
+    pub fn is_abstaining(&self) -> bool {
+        self.voting.borrow().doubt >= Doubt::Copied
+    }
+
+    /// Declares this node's log complete, so that it votes and campaigns again.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn trust(&self) -> io::Result<()> {
+        if self.is_abstaining() {
+            let voters = self.voters();
+            self.on_disk(move |directory| {
+                directory.set_rebuilding(false)?;
+                directory.accept_copy()?;
+                directory.checkpoint.set_voters(&voters)
+            })
+            .await?;
+            self.health.repaired(Part::Log, "");
+            self.health.repaired_all(Part::Snapshot);
+        }
+        if self.voting.borrow().restart.is_none() {
+            self.voting.send_modify(|it| it.doubt = Doubt::None);
+            self.raft.runtime_config().elect(true);
+        }
+        Ok(())
+    }
+
+    /// Stops this replica, which is damaged or has diverged. The next start quarantines its data
+    /// and fetches the leader's. The only voter has no other source, and continues.
+    pub fn rebuild(&self, part: Part, reason: &str) {
+        if !self.directory.checkpoint.get(|it| it.is_only_voter) {
+            self.health.damaged(part, "", reason);
+            self.restart(reason, |directory| directory.set(Marker::Discard, true));
+        }
+    }
+
+    /// Whether the [`failure`](Self::failure) is one that a restart repairs.
+    #[must_use]
+    pub fn needs_restart(&self) -> bool {
+        self.voting.borrow().restart.is_some() || self.log.has_read_failed()
+    }
+
+    fn restart(
+        &self,
+        reason: &str,
+        prepare: impl FnOnce(&DataDirectory) -> io::Result<()> + Send + 'static,
+    ) {
+        if self.voting.borrow().restart.is_some() {
+            return;
+        }
+        self.voting.send_modify(|it| it.restart = Some(reason.to_owned()));
+        self.abstain();
+        let (this, reason) = (self.clone(), reason.to_owned());
+        spawn::<E>(async move {
+            if let Err(error) = this.on_disk(prepare).await {
+                tracing::error!(%error, "cannot record the need for a repair");
+            }
+            this.stopped.send_replace(Some(reason));
+            let _ = this.raft.shutdown().await;
+        });
+    }
+
+    pub(super) fn abstain(&self) {
+        self.raft.runtime_config().elect(false);
+        self.voting.send_modify(|it| (it.doubt, it.has_matched) = (Doubt::Damaged, false));
+    }
+
+    /// Runs blocking work on the data directory.
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&DataDirectory) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let directory = self.directory.clone();
+        E::blocking(move || work(&directory)).await
+    }
+
+    fn voters(&self) -> Vec<u64> {
+        self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
+    }
+
+    /// Checks a leader's vote, and the IDs of the entries that it sends or refers to.
+    pub(super) fn check_leader(
+        &self,
+        vote: Vote,
+        ids: impl IntoIterator<Item = LogId>,
+    ) -> io::Result<()> {
+        if let Some(id) = self.log.contradiction(vote, ids) {
+            let index = id.index;
+            let reason =
+                format!("the leader's entry {index} contradicts this broker's applied log");
+            self.rebuild(Part::State, &reason);
+            return Err(io::Error::other(reason));
+        }
+        let voting = self.voting.borrow();
+        voting.restart.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)))?;
+        voting.may_follow(vote.leader_id.term).map_err(io::Error::other)
+    }
+
+    /// Polls have term 0, and a leader checks its successor's log itself.
+    pub(super) fn check_candidate(&self, request: &VoteRequest<TypeConfig<E>>) -> io::Result<()> {
+        let voting = self.voting.borrow();
+        let is_exempt = request.vote.leader_id.term == 0 || request.leadership_transfer;
+        match is_exempt && voting.doubt != Doubt::Damaged {
+            true => Ok(()),
+            false => voting.may_elect(request.last_log_id).map_err(io::Error::other),
+        }
+    }
+
+    pub(super) async fn append_entries(
+        &self,
+        request: AppendEntriesRequest<TypeConfig<E>>,
+    ) -> io::Result<AppendEntriesResponse<TypeConfig<E>>> {
+        let (vote, ids) = (request.vote, request.entries.iter().map(|entry| entry.log_id));
+        self.check_leader(vote, request.prev_log_id.into_iter().chain(ids))?;
+        let mut response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
+        let is_old = || {
+            let level = self.links.feature_level_max(NodeId(vote.leader_id.voted_for));
+            level.is_some_and(|level| level < RESENDS_LEVEL)
+        };
+        self.voting.send_if_modified(|it| match response {
+            AppendEntriesResponse::Success => !std::mem::replace(&mut it.has_matched, true),
+            // An older leader forgets this node's position only in a new term.
+            AppendEntriesResponse::Conflict
+                if it.doubt >= Doubt::Copied && !it.has_forced_election && is_old() =>
+            {
+                it.has_forced_election = true;
+                response = AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, 0));
+                false
+            }
+            _ => false,
+        });
+        Ok(response)
+    }
+
+    /// Ends each doubt once this node has caught up.
+    pub(super) async fn resolve_doubts(self, timing: RaftTiming) {
+        let mut voting = self.voting.subscribe();
+        loop {
+            let _ = voting.wait_for(|it| it.doubt != Doubt::None && it.restart.is_none()).await;
+            let doubt = voting.borrow().doubt;
+            if doubt == Doubt::Damaged {
+                self.health.damaged(
+                    Part::Log,
+                    "",
+                    "entries are missing: catching up with the leader",
+                );
+                let _ = self.on_disk(|directory| directory.set_rebuilding(true)).await;
+            } else if doubt == Doubt::Copied {
+                let detail =
+                    "the data directory may be stale: waiting for a leader or for all voters";
+                self.health.damaged(Part::Log, "", detail);
+            }
+            tokio::select! {
+                biased;
+                () = async { drop(voting.wait_for(|it| it.doubt != doubt).await) } => continue,
+                () = self.poll_voters(doubt, timing) => {}
+                () = self.caught_up(timing.heartbeat) => {}
+            }
+            if let Err(error) = self.trust().await {
+                tracing::warn!(%error, "cannot record the end of a repair");
+                E::Runtime::sleep(timing.election_max).await;
+            }
+        }
+    }
+
+    async fn caught_up(&self, pause: Duration) {
+        loop {
+            let has_matched = self.voting.borrow().has_matched;
+            if has_matched || self.raft.is_leader() {
+                self.views.catch_up().await;
+                if self.log.synced().await.is_ok() {
+                    return;
+                }
+            }
+            E::Runtime::sleep(pause).await;
+        }
+    }
+
+    /// Returns only when [`Doubt::Restarted`] expires.
+    async fn poll_voters(&self, doubt: Doubt, timing: RaftTiming) {
+        let began = InstantOf::<E>::now();
+        let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
+        while doubt != Doubt::Restarted || !has_passed(RESTARTED_ELECTIONS) {
+            let has_waited = has_passed(WAIT_ELECTIONS);
+            let peers = Peers { has_waited, ..self.poll(doubt, timing.election_max).await };
+            self.voting.send_modify(|it| it.peers = peers);
+            let may_campaign = self.voting.borrow().may_elect(self.log.last_id()).is_ok();
+            self.raft.runtime_config().elect(may_campaign);
+            E::Runtime::sleep(timing.heartbeat).await;
+        }
+    }
+
+    /// A pre-vote for term 0 changes nothing, and returns a peer's vote and last entry.
+    async fn poll(&self, doubt: Doubt, timeout: Duration) -> Peers {
+        let this = self.node_id();
+        let mut voters: Vec<_> = self.voters().into_iter().map(NodeId).collect();
+        // A truncated log may end with an early, smaller membership.
+        let is_known = voters.len() > if doubt == Doubt::Damaged { 2 } else { 1 };
+        if !is_known {
+            voters = self.links.live();
+        }
+        let request = VoteRequest::<TypeConfig<E>>::new(Vote::new(0, this.0), None);
+        let body = encode(&request).unwrap_or_default();
+        let mut requests = Vec::new();
+        for node in voters.into_iter().filter(|node| *node != this) {
+            requests.push(E::Runtime::timeout(
+                timeout,
+                self.links.request(node, kind::PRE_VOTE, &body),
+            ));
+        }
+        let mut peers = Peers { have_all_responded: is_known, ..Peers::default() };
+        for response in futures::future::join_all(requests).await {
+            let decoded = response.map(|it| it.map(|body| decode("pre-vote response", &body)));
+            match decoded {
+                Ok(Ok(Ok(VoteResponse::<TypeConfig<E>> { vote, last_log_id, .. }))) => {
+                    peers.highest_term = peers.highest_term.max(vote.leader_id.term);
+                    peers.longest_log = peers.longest_log.max(last_log_id);
+                }
+                Ok(Err(LinkError::Refused { .. })) => {}
+                _ => peers.have_all_responded = false,
+            }
+        }
+        peers
+    }
+
+    /// Restarts if an earlier process used this start counter or a higher one, as after a volume
+    /// rollback. The cluster would discard this process's proposals as duplicates.
+    pub(super) async fn check_start_counter(self) {
+        let (state, applied) = (self.state(), self.machine.applied());
+        let last = || state.last_proposal_of(self.node_id());
+        let is_stale = || last() > (self.process_start(), self.session_proposer.last_seq());
+        tokio::select! {
+            biased;
+            () = applied.until(is_stale) => {}
+            () = self.views.catch_up() => {}
+        }
+        if is_stale() {
+            let (start, _) = last();
+            let raise = move |it: &DataDirectory| it.checkpoint.update(|it| it.start = start);
+            self.restart("the start counter is stale", raise);
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Decides whether a node whose storage is in doubt may take part in Raft. Pure. See ADR 26.
+
+use super::type_config::LogId;
+
+/// The response of a node that may have lost entries to a vote request. Peers match this text.
+pub(super) const ABSTAINS: &str = "this broker does not vote until it has caught up";
+
+const POLLING: &str = "this broker is comparing its log with those of the other voters";
+
+/// Why a node's log may lack entries that it acknowledged. Catching up ends every doubt.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    #[default]
+    None,
+    /// A rolled-back volume looks intact, so the node defers to the reachable voters' logs.
+    Restarted,
+    /// The directory is a copy, or has lost its checkpoint, so the node defers to all voters' logs.
+    Copied,
+    /// The node neither votes nor campaigns.
+    Damaged,
+}
+
+/// The other voters' responses to a poll.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Peers {
+    pub(super) highest_term: u64,
+    pub(super) longest_log: Option<LogId>,
+    pub(super) have_all_responded: bool,
+    /// Whether they have had time to connect.
+    pub(super) has_waited: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Voting {
+    pub(super) doubt: Doubt,
+    pub(super) peers: Peers,
+    /// Whether an append has succeeded, so that the leader no longer counts any lost entry.
+    pub(super) has_matched: bool,
+    /// Whether this node has forced an election on an older leader.
+    pub(super) has_forced_election: bool,
+    /// Why the node has stopped in order to restart.
+    pub(super) restart: Option<String>,
+}
+
+impl Voting {
+    /// Checks whether to consider a candidate, possibly this node, with this last entry.
+    pub(super) fn may_elect(&self, last: Option<LogId>) -> Result<(), &'static str> {
+        let Peers { longest_log, have_all_responded, has_waited, .. } = self.peers;
+        let is_informed = match self.doubt {
+            Doubt::None => return Ok(()),
+            Doubt::Restarted => have_all_responded || has_waited,
+            Doubt::Copied => have_all_responded,
+            Doubt::Damaged => return Err(ABSTAINS),
+        };
+        (is_informed && last >= longest_log).then_some(()).ok_or(POLLING)
+    }
+
+    /// Checks whether to follow a leader. A node that lost its vote must not help a deposed one.
+    pub(super) fn may_follow(&self, term: u64) -> Result<(), &'static str> {
+        let Peers { highest_term, have_all_responded, has_waited, .. } = self.peers;
+        let is_informed = self.doubt == Doubt::Restarted || have_all_responded || has_waited;
+        let may = self.doubt == Doubt::None || is_informed && term >= highest_term;
+        may.then_some(()).ok_or(POLLING)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::encoding::{Layout, LogIdForm};
+
+    #[test]
+    fn the_greater_the_doubt_the_more_a_node_must_know_before_it_votes() {
+        let id = |index| LogId::from_form(LogIdForm::new(2, index)).ok();
+        // Before any response, after waiting in vain, and after all responses.
+        for (doubt, votes, follows) in [
+            (Doubt::Restarted, [false, true, true], [true, true, true]),
+            (Doubt::Copied, [false, false, true], [false, true, true]),
+            (Doubt::Damaged, [false, false, false], [false, true, true]),
+        ] {
+            let stages = [(false, false), (true, false), (false, true)].map(|stage| {
+                let (has_waited, have_all_responded) = stage;
+                let peers =
+                    Peers { highest_term: 3, longest_log: id(7), have_all_responded, has_waited };
+                Voting { doubt, peers, ..Voting::default() }
+            });
+            assert_eq!(stages.each_ref().map(|it| it.may_elect(id(7)).is_ok()), votes);
+            assert_eq!(stages.each_ref().map(|it| it.may_follow(3).is_ok()), follows);
+            assert!(stages.iter().all(|it| it.may_elect(id(6)).or(it.may_follow(2)).is_err()));
+        }
+    }
+}
