@@ -48,6 +48,8 @@ impl FrameKind {
     pub const CONTROL: u8 = 65;
     /// Requests a broker's part of an admin API response.
     pub const ADMIN: u8 = 66;
+    /// A broker's free disk space. Ignored by brokers that do not support it.
+    pub const DISK: u8 = 80;
 }
 
 /// A received frame.

@@ -1,7 +1,10 @@
 //! Integration queues (feeds) across cluster nodes.
 
+use std::time::Duration;
+
 use broker_cluster::SupportedVersions;
 use broker_cluster::feeds::{Feeds, Member};
+use broker_cluster::raft::RaftTiming;
 use broker_core::cluster_state::Command;
 use broker_core::feed::{FeedError, FeedMember, FeedSpec, Publication, PublishOutcome, Stamp};
 use broker_core::types::Millis;
@@ -135,4 +138,35 @@ async fn a_nearly_full_disk_takes_a_few_dead_letters_each_time_but_nothing_from_
         node.meta.state().set_disk_low(false);
         feeds.publish(&letter).await.unwrap();
     }
+}
+
+/// Whether a file in this subdirectory of any node contains a long run of `byte`.
+fn is_on_disk(cluster: &Cluster, directory: &str, byte: u8) -> bool {
+    let files = (0..3).flat_map(|at| cluster.path(at).join(directory).read_dir().unwrap());
+    let mut contents = files.filter_map(|file| std::fs::read(file.ok()?.path()).ok());
+    contents.any(|content| content.chunks(512).any(|chunk| chunk == [byte; 512]))
+}
+
+#[tokio::test]
+async fn removed_payloads_leave_every_file_of_an_idle_cluster() {
+    let reclaim_delay = Duration::from_millis(20);
+    let cluster = Cluster::with_timing(3, RaftTiming { reclaim_delay, ..RaftTiming::default() });
+    let [a, _b, _c] = three(&cluster).await;
+    let feeds = feeds_at(9, &a).await;
+    feeds.declare(1, vec![FeedSpec { bytes_max: 9 << 20, ..bridge().remove(0) }]).await.unwrap();
+    // The removed message is a tiny part of its segment.
+    for (byte, length) in [(1, 2_000), (2, 2 << 20)] {
+        let Command::Retain(change) = retain("t/1", &vec![byte; length], Millis::NEVER) else {
+            unreachable!()
+        };
+        let (feed, message) = (Some("f".into()), change.message.unwrap());
+        feeds.publish(&[Publication { feed, stamp: Stamp::default(), message }]).await.unwrap();
+    }
+    propose(&a, retain("other", &[1; 2_000], Millis::NEVER)).await;
+    let places = |byte| ["log", "snapshots", "segments"].map(|it| is_on_disk(&cluster, it, byte));
+    soon("the payloads move out of the log", || places(1) == [false, true, true]).await;
+    feeds.remove("f", &[feeds.peek("f", 0, 1).unwrap()[0].number]).await.unwrap();
+    propose(&a, retain("other", b"replaced", Millis::NEVER)).await;
+    soon("no copy is left", || places(1) == [false; 3]).await;
+    assert!(feeds.peek("f", 0, 1).unwrap()[0].message.bytes() > 2 << 20);
 }

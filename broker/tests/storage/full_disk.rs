@@ -1,7 +1,5 @@
 //! A broker on a full tmpfs. Skipped with a notice if none can be mounted.
 
-use std::process::Command;
-
 use broker_admin_api::{Role, TransferRequest, path};
 
 use crate::support::broker::Broker;
@@ -74,15 +72,7 @@ fn leader(brokers: &[Broker]) -> Option<usize> {
 fn a_leader_whose_disk_is_full_hands_over_and_the_others_go_on_acknowledging() {
     let mut brokers = Broker::cluster(3);
     let data = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(&data.path().join("small")) else { return };
-    // The first broker's data goes to the small disk; then it leads.
-    let full = &mut brokers[0];
-    full.process.stop();
-    let copied =
-        Command::new("cp").arg("-a").arg(full.raw.data_dir.join(".")).arg(&disk.0).status();
-    assert!(copied.unwrap().success());
-    full.raw.data_dir.clone_from(&disk.0);
-    full.restart();
+    let Some(disk) = SmallDisk::under(&mut brokers[0], data.path()) else { return };
     let to = brokers[0].status().node_id;
     let request = serde_json::to_string(&TransferRequest { to: Some(to) }).unwrap();
     eventually("it leads", || {

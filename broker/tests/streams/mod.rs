@@ -2,6 +2,7 @@
 
 mod acl;
 mod clocks;
+mod full_disks;
 mod groups;
 mod orphans;
 mod reader;

@@ -5,6 +5,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::broker::Broker;
+
 /// A 64 MiB file system, unmounted on drop.
 pub(crate) struct SmallDisk(pub(crate) PathBuf);
 
@@ -20,6 +22,18 @@ impl SmallDisk {
             return None;
         }
         Some(Self(path.to_owned()))
+    }
+
+    /// Restarts a broker with its data on a small disk at `path`.
+    pub(crate) fn under(broker: &mut Broker, path: &Path) -> Option<Self> {
+        let disk = Self::mount(path)?;
+        broker.process.stop();
+        let copied =
+            Command::new("cp").arg("-a").arg(broker.raw.data_dir.join(".")).arg(path).status();
+        assert!(copied.unwrap().success());
+        broker.raw.data_dir.clone_from(&disk.0);
+        broker.restart();
+        Some(disk)
     }
 
     pub(crate) fn fill(&self) {

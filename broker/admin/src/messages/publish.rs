@@ -22,7 +22,8 @@ pub(super) async fn publish(
 ) -> Answer<PublishAnswer> {
     let message = admit(&context, request).await?;
     // Rules may use the reserved disk space, because they drain their queues.
-    if context.meta.state().is_disk_low() {
+    let is_deletion = message.retain() && message.publish().is_some_and(|it| it.payload.is_empty());
+    if context.meta.state().is_disk_low() && !is_deletion {
         return Err(refusal(FeedError::DiskFull));
     }
     let kind = if message.retain() { "retained message" } else { "message" };

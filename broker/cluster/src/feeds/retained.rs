@@ -1,6 +1,7 @@
 //! Queues the retained messages that match a feed's filters.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use broker_core::engine::CommitLevel;
 use broker_core::feed::{EVENTS_PREFIX, FeedError};
@@ -9,12 +10,16 @@ use broker_core::router::Message;
 use broker_core::state::MessageForm;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::topic::matches;
+use openraft::AsyncRuntime;
 
 use super::{BATCH_BYTES, Feeds};
 use crate::Environment;
 
 /// Topics scanned per batch while holding the retained store's lock.
 const STEP_TOPICS: usize = 1_024;
+
+/// Interval between checks for free disk space.
+const DISK_PAUSE: Duration = Duration::from_millis(500);
 
 impl<E: Environment> Feeds<E> {
     /// Queues the retained messages of each new filter. An interrupted filter starts again.
@@ -45,8 +50,12 @@ impl<E: Environment> Feeds<E> {
         filter: &str,
         earlier: &[String],
     ) -> Result<(), FeedError> {
-        let mut search = RetainedSearch::Stopped { after: None };
+        let (mut search, mut bytes) = (RetainedSearch::Stopped { after: None }, 0);
         while let RetainedSearch::Stopped { after } = search {
+            // One batch is allowed under disk pressure, so that most feeds can start draining.
+            while bytes >= BATCH_BYTES && self.store.is_disk_low() {
+                E::Runtime::sleep(DISK_PAUSE).await;
+            }
             let mut found = Vec::new();
             search = self.find_retained(filter, after.as_deref(), &mut found);
             if self.checks_retained_source {
@@ -58,6 +67,7 @@ impl<E: Environment> Feeds<E> {
                 !topic.starts_with(EVENTS_PREFIX)
                     && !earlier.iter().any(|filter| matches(filter, topic))
             });
+            bytes += found.iter().map(Message::bytes).sum::<usize>();
             let forms = found.iter().map(MessageForm::of);
             let operations = forms.map(|message| FeedOperation::Retained { feed, message });
             let proposed = self.propose(operations.collect(), CommitLevel::AppliedHere);

@@ -50,6 +50,8 @@ pub struct RaftTiming {
     pub snapshot_entries: u64,
     /// Entries retained after a snapshot, for slightly lagging followers.
     pub kept_entries: u64,
+    /// The delay between a large deletion and the compaction that frees its space.
+    pub reclaim_delay: Duration,
     /// How often the leader looks for expired retained messages.
     pub expiry_interval: Duration,
     /// How often the leader checks for due wills, expired sessions and sessions of failed brokers.
@@ -72,6 +74,7 @@ impl Default for RaftTiming {
             election_max: Duration::from_millis(900),
             snapshot_entries: 5000,
             kept_entries: 1000,
+            reclaim_delay: Duration::from_secs(30),
             expiry_interval: Duration::from_secs(10),
             session_interval: Duration::from_millis(500),
             sessions_at_once: SESSIONS_AT_ONCE,

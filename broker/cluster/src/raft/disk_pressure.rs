@@ -1,54 +1,245 @@
-//! Handles low disk space on a Raft node.
+//! Exchanges disk reports with the peers, and handles low disk space. See ADR 20.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use broker_core::types::NodeId;
+use broker_process::sync::lock;
+use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
+use tokio::sync::Notify;
 
+use super::disk_reports::{DiskReport, VoterDisks};
+use super::encoding::{decode_form, encode_form};
 use super::proposals::InstantOf;
-use super::{RaftGroup, RaftRole};
-use crate::environment::Environment;
+use super::{GroupStatus, RaftGroup, RaftRole};
+use crate::environment::{Environment, PeerLinks};
+use crate::frame::FrameKind;
+use crate::health::Part;
+use crate::link_types::{LinkEvent, PeerHandler};
+use crate::replier::Replier;
+use crate::storage::{DiskPath, OpenMode, ballast_bytes, set_ballast};
 
-/// Interval between checks for a leadership transfer while the disk is nearly full.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum interval between checks, unless a disk's pressure changes.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Maximum interval between reports.
+const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// Delay between leadership transfer attempts.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
 
-/// Notifies the engines when the disk is nearly full, and transfers leadership so that this node
-/// does not stall the cluster.
-pub(super) async fn follow_disk<E: Environment>(meta: RaftGroup<E>) {
-    let state = meta.machine.state();
-    let (mut is_low, mut consensus) = (meta.writer.is_disk_low(), meta.raft.server_metrics());
-    let mut offered_at: Option<InstantOf<E>> = None;
-    loop {
-        let low = *is_low.borrow_and_update();
-        state.set_disk_low(low);
-        if low && offered_at.is_none_or(|at| at.elapsed() >= HAND_OVER_PAUSE) {
-            offered_at = Some(InstantOf::<E>::now());
-            hand_over(&meta).await;
+/// How long a follower under disk pressure may make no progress before it replaces its replica.
+const STUCK_MAX: Duration = Duration::from_secs(5);
+
+/// An engine's uncommitted payloads may take this fraction of the headroom and one log segment.
+const BURST_SHARE: u64 = 8;
+
+/// Durable sessions that can still be created under disk pressure, so that consumers can connect.
+const NEW_SESSIONS_MAX: u64 = 4_096;
+
+/// The latest report of each connected peer.
+#[derive(Default)]
+pub(super) struct PeerDisks {
+    reports: Mutex<BTreeMap<NodeId, DiskReport>>,
+    pressure_changed: Notify,
+}
+
+impl PeerDisks {
+    /// Whether any peer is under disk pressure.
+    pub(super) fn is_any_low(&self) -> bool {
+        lock(&self.reports).values().any(|report| report.headroom.is_none())
+    }
+
+    fn of(&self, node: NodeId) -> DiskReport {
+        lock(&self.reports).get(&node).copied().unwrap_or(DiskReport::UNKNOWN)
+    }
+}
+
+impl PeerHandler for PeerDisks {
+    fn peer_frame(&self, from: NodeId, _: u8, body: Bytes, _: Replier) {
+        let report: DiskReport = decode_form("disk report", &body).unwrap_or(DiskReport::UNKNOWN);
+        let before = lock(&self.reports).insert(from, report).unwrap_or(DiskReport::UNKNOWN);
+        if before.headroom.is_some() != report.headroom.is_some() {
+            self.pressure_changed.notify_one();
         }
-        let has_ended = tokio::select! {
-            // The log is closed.
-            changed = is_low.changed() => changed.is_err(),
-            changed = consensus.changed() => changed.is_err(),
-            () = E::Runtime::sleep(LOOK_INTERVAL), if low => false,
-        };
-        if has_ended {
-            return;
+    }
+
+    fn link_event(&self, event: &LinkEvent) {
+        if let LinkEvent::AcceptedClosed { node, .. } = event {
+            lock(&self.reports).remove(node);
         }
     }
 }
 
-async fn hand_over<E: Environment>(meta: &RaftGroup<E>) {
-    let status = meta.status();
-    if status.role != RaftRole::Leader || meta.best_successor(&status).is_none() {
-        return;
+/// The task that acts on this node's and its peers' disk space.
+pub(super) struct DiskMonitor<E: Environment> {
+    meta: RaftGroup<E>,
+    root: DiskPath,
+    peers: Arc<PeerDisks>,
+    is_rejecting: bool,
+    has_ballast: Option<bool>,
+    sent: Option<(DiskReport, InstantOf<E>)>,
+    offered_at: Option<InstantOf<E>>,
+    /// The applied index and the size of the segments, and since when this node is stuck there.
+    stuck: Option<([u64; 2], InstantOf<E>)>,
+}
+
+impl<E: Environment> DiskMonitor<E> {
+    pub(super) fn new(meta: RaftGroup<E>, root: DiskPath, peers: Arc<PeerDisks>) -> Self {
+        meta.links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
+        let (is_rejecting, has_ballast, sent, offered_at, stuck) = Default::default();
+        Self { meta, root, peers, is_rejecting, has_ballast, sent, offered_at, stuck }
     }
-    match meta.transfer_leader(None).await {
-        Ok(to) => tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership"),
-        Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
+
+    pub(super) async fn run(mut self) {
+        let (mut pressure, mut metrics) = (self.meta.is_disk_low(), self.meta.raft.metrics());
+        loop {
+            let (is_low, status) = (*pressure.borrow_and_update(), self.meta.status());
+            let own = self.report(is_low, &status);
+            let disks = self.voter_disks(own, &status);
+            self.admit(own.headroom.min(disks.quorum_headroom()));
+            if is_low {
+                self.relieve(&status, &disks).await;
+            } else if status.last_applied_index.is_some() {
+                self.stuck = None;
+                self.hold_ballast(true).await;
+            }
+            let activity = async {
+                E::Runtime::sleep(BUSY_PAUSE).await;
+                let _ = metrics.changed().await;
+            };
+            tokio::select! {
+                biased;
+                _ = pressure.changed() => {}
+                () = self.peers.pressure_changed.notified() => {}
+                () = activity => {}
+                () = E::Runtime::sleep(REPORT_PAUSE), if is_low || status.members.len() > 1 => {}
+            }
+        }
     }
+
+    fn log_segment_bytes(&self) -> u64 {
+        self.root.file_system().sizes().log_segment_bytes
+    }
+
+    /// Builds this node's report, and sends it to the peers if it has changed or is due.
+    fn report(&mut self, is_low: bool, status: &GroupStatus) -> DiskReport {
+        let RaftGroup { writer, machine, log, links, .. } = &self.meta;
+        let reserve = writer.reserved_bytes() + 2 * self.log_segment_bytes();
+        let free = writer.free_bytes().unwrap_or(u64::MAX);
+        let stored =
+            machine.growth().snapshot_bytes + machine.segments.stats().disk_bytes.load(Relaxed);
+        let report = DiskReport {
+            headroom: (!is_low).then_some(free.saturating_sub(reserve)),
+            applied: status.last_applied_index.unwrap_or(0),
+            replica_bytes: stored + log.bytes() + self.log_segment_bytes() + reserve,
+        };
+        if self.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
+            && let Ok(body) = encode_form(&report)
+        {
+            self.sent = Some((report, InstantOf::<E>::now()));
+            for peer in links.live() {
+                let _ = links.send(peer, FrameKind::DISK, &body);
+            }
+        }
+        report
+    }
+
+    fn voter_disks(&self, own: DiskReport, status: &GroupStatus) -> VoterDisks {
+        let voters = status.members.iter().filter(|member| member.is_voter);
+        let reports = voters.clone().filter_map(|voter| match voter.node == self.meta.node_id() {
+            true => Some(own),
+            false => self.meta.links.is_live(voter.node).then(|| self.peers.of(voter.node)),
+        });
+        VoterDisks { voters: voters.count(), reports: reports.collect() }
+    }
+
+    /// Limits the new data that this node proposes.
+    fn admit(&mut self, headroom: Option<u64>) {
+        let (state, is_rejecting) = (self.meta.state(), headroom.is_none());
+        let burst = headroom.unwrap_or(0).saturating_add(self.log_segment_bytes());
+        state.set_burst_bytes_max(burst / BURST_SHARE);
+        if std::mem::replace(&mut self.is_rejecting, is_rejecting) != is_rejecting {
+            state.set_disk_low(is_rejecting);
+            let sessions_max = is_rejecting.then(|| state.totals().sessions + NEW_SESSIONS_MAX);
+            self.meta.session_proposer.cap_sessions(sessions_max);
+        }
+    }
+
+    async fn hold_ballast(&mut self, is_held: bool) {
+        if self.has_ballast.replace(is_held) != Some(is_held) {
+            let root = self.root.clone();
+            let set = move || {
+                set_ballast(&root, is_held);
+                Ok(())
+            };
+            let _ = E::blocking(set).await;
+        }
+    }
+
+    /// Acts on this node's own disk pressure.
+    async fn relieve(&mut self, status: &GroupStatus, disks: &VoterDisks) {
+        let stats = Arc::clone(self.meta.messages().stats());
+        // A snapshot first writes the cached messages, which must not use up the ballast in vain.
+        if self.meta.machine.growth().is_snapshot_being_made
+            && self.meta.writer.free_bytes().is_some_and(|free| free < self.log_segment_bytes())
+            && stats.cached_bytes.load(Relaxed) < ballast_bytes(&self.root)
+        {
+            self.hold_ballast(false).await;
+        }
+        if status.role == RaftRole::Leader {
+            return self.hand_over(status).await;
+        }
+        // The entries that free space may lie beyond more data than this disk can hold.
+        let applied = status.last_applied_index.unwrap_or(0);
+        let needed = disks.replacement_bytes(applied, status.last_log_index.unwrap_or(0));
+        let position = [applied, stats.disk_bytes.load(Relaxed)];
+        self.stuck.take_if(|(at, _)| *at != position || needed.is_none());
+        let (_, since) = *self.stuck.get_or_insert((position, InstantOf::<E>::now()));
+        let root = self.root.clone();
+        if let Some(needed) = needed.filter(|_| since.elapsed() >= STUCK_MAX)
+            && E::blocking(move || capacity(&root)).await.is_ok_and(|bytes| bytes >= needed)
+        {
+            self.hold_ballast(false).await;
+            self.meta.rebuild(Part::Log, "the disk was too full to catch up with the leader");
+        }
+    }
+
+    /// Transfers leadership to a voter with free space, so that this node cannot stall the cluster.
+    async fn hand_over(&mut self, status: &GroupStatus) {
+        let has_space =
+            |node| self.meta.links.is_live(node) && self.peers.of(node).headroom.is_some();
+        let others =
+            status.members.iter().filter(|it| it.is_voter && it.node != self.meta.node_id());
+        let best = others.filter(|it| has_space(it.node)).max_by_key(|it| it.matched_index);
+        let to = best.map(|member| member.node);
+        if to.is_none() || self.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
+            return;
+        }
+        self.offered_at = Some(InstantOf::<E>::now());
+        match self.meta.transfer_leader(to).await {
+            Ok(to) => {
+                tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")
+            }
+            Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
+        }
+    }
+}
+
+/// The free space that the disk would have without the replica.
+fn capacity(root: &DiskPath) -> io::Result<u64> {
+    let mut bytes = root.free_bytes()?;
+    for directory in ["log", "snapshots", "segments"] {
+        for file in root.join(directory).list()? {
+            bytes += file.open(OpenMode::Read)?.size()?;
+        }
+    }
+    Ok(bytes)
 }
 
 impl<E: Environment> RaftGroup<E> {

@@ -5,6 +5,7 @@
 
 mod config;
 mod disk_pressure;
+mod disk_reports;
 mod encoding;
 mod feature_level;
 mod file_upkeep;
@@ -23,6 +24,7 @@ mod proposal_stats;
 mod proposals;
 mod proposer;
 mod read_lease;
+mod reclaim;
 mod record_edits;
 mod rejoin;
 mod restore;

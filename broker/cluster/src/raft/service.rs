@@ -85,6 +85,10 @@ impl<E: Environment> PeerHandler for RaftService<E> {
         if kind == kind::APPLIED_BY {
             return self.views.answer_applied_by(&body, replier);
         }
+        // The leader's retries would otherwise pile up in memory.
+        if kind == kind::APPEND && self.meta.writer.is_stalled() {
+            return replier.fail("the follower's disk is full");
+        }
         if kind == kind::APPEND || kind == kind::SNAPSHOT {
             self.heard.note(from);
         }

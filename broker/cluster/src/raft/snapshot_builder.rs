@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::cluster_state::StateSnapshot;
+use openraft::storage::RaftStateMachine;
 use openraft::{AsyncRuntime, RaftSnapshotBuilder};
 
 use super::encoding::encode;
@@ -63,18 +64,19 @@ impl<E: Environment> SnapshotBuilder<E> {
             let written = E::blocking(move || {
                 let file = machine.store.begin(machine.group, &meta).map_err(into_io);
                 match file.and_then(|file| machine.segments.write_snapshot(&state, moment, file)) {
-                    Err(error) if is_full(&error) => Ok(Err(state)),
-                    written => written.map(Ok),
+                    Err(error) if is_full(&error) => Ok(None),
+                    written => written.map(Some),
                 }
             });
-            match written.await? {
-                Ok(content) => return Ok(content),
-                Err(state) => self.state = Some(state),
+            if let Some(content) = written.await? {
+                return Ok(content);
             }
             if !std::mem::replace(&mut has_told, true) {
                 tracing::warn!("not enough disk space for a snapshot: waiting");
             }
             E::Runtime::sleep(FULL_PAUSE).await;
+            // Data may have been deleted meanwhile, so that a newer state fits.
+            *self = self.machine.get_snapshot_builder().await;
         }
         Err(io::Error::other("the snapshot is already written"))
     }

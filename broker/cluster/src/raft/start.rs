@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
-use super::disk_pressure::follow_disk;
+use super::disk_pressure::{DiskMonitor, PeerDisks};
 use super::feature_level::{FeatureLevel, announce};
 use super::joint_consensus::finish_joint;
 use super::log_store::LogStore;
@@ -112,6 +112,7 @@ impl<E: Environment> RaftGroup<E> {
         meta.spawn_upkeep(&config.timing);
         spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
         spawn::<E>(level.raise());
+        meta.manage_disk(directory, &config.timing);
         meta.serve();
         Ok(meta)
     }
@@ -143,13 +144,20 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
+    fn manage_disk(&self, directory: &DataDirectory, timing: &RaftTiming) {
+        let (root, peers) = (directory.root().clone(), Arc::<PeerDisks>::default());
+        let (sizes, delay) = (root.file_system().sizes(), timing.reclaim_delay);
+        self.spawn_while_running(self.clone().reclaim(Arc::clone(&peers), sizes, delay));
+        self.spawn_while_running(self.clone().expire_queued(delay));
+        self.spawn_while_running(DiskMonitor::new(self.clone(), root, peers).run());
+    }
+
     fn spawn_upkeep(&self, timing: &RaftTiming) {
         let (raft, machine) = (&self.raft, &self.machine);
         spawn::<E>(finish_joint(raft.clone()));
         spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
         let (log, writer) = (self.log.clone(), self.writer.clone());
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
-        spawn::<E>(follow_disk(self.clone()));
         self.spawn_while_running(self.clone().resolve_doubts(*timing));
         self.spawn_while_running(self.clone().check_start_counter());
         self.spawn_while_running(self.clone().expire_quarantine());

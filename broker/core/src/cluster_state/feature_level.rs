@@ -76,6 +76,8 @@ pub enum Feature {
     LoginAcls,
     /// The state records cluster time and its offset from the date.
     ClusterTime,
+    /// Expired messages are removed from offline sessions' queues.
+    QueueExpiry,
     /// A stream, consumer group or feed outlives its definition for a limited time.
     Orphans,
     /// Brokers compare checksums of their state at a log entry.
@@ -100,7 +102,7 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
-            Self::LoginAcls | Self::Orphans | Self::StateChecksums | Self::ClusterTime => 9,
+            Self::LoginAcls | Self::Orphans | Self::StateChecksums | Self::ClusterTime | Self::QueueExpiry => 9,
         }
     }
 

@@ -31,7 +31,7 @@ pub(crate) struct PendingAcks {
     queue: VecDeque<PendingAck>,
     /// How many of them are PUBACKs: QoS 1 messages that count against the Receive Maximum.
     pubacks: usize,
-    /// The Reason Strings of messages rejected by validation, in order.
+    /// The Reason Strings of rejected messages.
     reasons: VecDeque<(PacketId, String)>,
 }
 
@@ -47,9 +47,16 @@ impl PendingAcks {
         self.reasons.push_back((ack.packet_id, reason));
     }
 
+    /// Sets the Reason String of the acknowledgement that awaits `proposal`, before it is rejected.
+    pub(crate) fn explain(&mut self, proposal: ProposalId, reason: &str) {
+        let ack = self.queue.iter().find(|ack| ack.proposal == Some(proposal));
+        self.reasons.extend(ack.map(|ack| (ack.packet_id, reason.to_owned())));
+    }
+
     /// The custom Reason String of the rejection just dequeued, if any.
     pub(crate) fn pop_reason(&mut self, packet_id: PacketId) -> Option<String> {
-        self.reasons.pop_front_if(|(id, _)| *id == packet_id).map(|(_, reason)| reason)
+        let at = self.reasons.iter().position(|(id, _)| *id == packet_id)?;
+        self.reasons.remove(at).map(|(_, reason)| reason)
     }
 
     /// Whether nothing is left to send.

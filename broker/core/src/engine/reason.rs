@@ -193,7 +193,7 @@ fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'sta
     Some(match reason_code {
         ReasonCode::NotAuthorized => "not allowed to publish to this topic".into(),
         ReasonCode::ImplementationSpecificError => {
-            "the retained message could not be stored: publish it again".into()
+            "the message could not be stored: publish it again".into()
         }
         ReasonCode::TopicNameInvalid => format!(
             "use $delayed/<seconds>/<topic>, with at most {} seconds",
@@ -201,8 +201,8 @@ fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'sta
         )
         .into(),
         ReasonCode::QuotaExceeded => {
-            "a limit is reached: the payload is too large for this listener, or the retained or \
-             delayed message store is full"
+            "a limit is reached: the payload is too large for this listener, or the queued, \
+             retained or delayed messages are at their limit"
                 .into()
         }
         _ => return None,

@@ -193,6 +193,7 @@ impl<'a> Applier<'a> {
             Operation::Will(operation) => self.change_wills(operation),
             Operation::Reading(operation) => self.change_reading(operation),
             Operation::Orphan(operation) => self.change_orphans(operation),
+            Operation::DropExpired { client_id } => self.drop_expired(client_id),
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),

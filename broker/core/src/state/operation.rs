@@ -334,6 +334,11 @@ pub enum Operation<'a> {
     Reading(#[serde(borrow)] super::ConsumerOperation<'a>),
     /// An operation on orphans. Requires [`Feature::Orphans`].
     Orphan(#[serde(borrow)] super::OrphanOperation<'a>),
+    /// Removes an offline session's expired messages. Requires [`Feature::QueueExpiry`].
+    DropExpired {
+        /// The session's client ID.
+        client_id: &'a str,
+    },
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

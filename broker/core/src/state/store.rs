@@ -40,6 +40,7 @@ pub struct ReplicatedState {
     streams: StreamStore,
     messages: Arc<dyn MessageStore>,
     is_disk_low: AtomicBool,
+    burst_bytes_max: AtomicU64,
     is_traced: AtomicBool,
     feature_level: AtomicU16,
     started_at: AtomicU32,
@@ -73,6 +74,7 @@ impl ReplicatedState {
             streams: StreamStore::default(),
             messages,
             is_disk_low: AtomicBool::default(),
+            burst_bytes_max: u64::MAX.into(),
             is_traced: AtomicBool::default(),
             feature_level: AtomicU16::default(),
             started_at: AtomicU32::default(),
@@ -121,7 +123,7 @@ impl ReplicatedState {
         &self.messages
     }
 
-    /// Whether this node's disk is so full that only essential operations should be proposed.
+    /// Whether this node or the quorum is so short of disk space that new data must be rejected.
     #[must_use]
     pub fn is_disk_low(&self) -> bool {
         self.is_disk_low.load(Ordering::Relaxed)
@@ -130,6 +132,16 @@ impl ReplicatedState {
     /// Sets [`Self::is_disk_low`]. Does not affect replicated state.
     pub fn set_disk_low(&self, is_low: bool) {
         self.is_disk_low.store(is_low, Ordering::Relaxed);
+    }
+
+    /// The uncommitted payload bytes per engine that the disks can absorb.
+    pub(crate) fn burst_bytes_max(&self) -> u64 {
+        self.burst_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Limits each engine's uncommitted payload bytes. Does not affect replicated state.
+    pub fn set_burst_bytes_max(&self, bytes: u64) {
+        self.burst_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Records the process start time, used as the enqueue time of messages from a snapshot.

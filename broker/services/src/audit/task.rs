@@ -108,7 +108,7 @@ async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
         if notes.is_empty() {
             continue;
         }
-        if only_logs || *meta.is_disk_low().borrow() {
+        if only_logs || meta.state().is_disk_low() {
             log_unnumbered(notes);
         } else {
             // On failure, the entries are written to the broker's log output.

@@ -1,6 +1,8 @@
 //! Publishes with an idempotency key, which are deduplicated through Raft before delivery.
 
+use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
+use super::outcomes::REFUSED;
 use super::{CommitLevel, Completion, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -61,8 +63,9 @@ impl Engine {
                 self.durable.push_operation(&operation, wait, CommitLevel::AppliedHere);
             }
             Err(reason) => {
+                let text = matches!(reason, DropReason::DiskFull).then_some(DISK_FULL);
                 self.counters.dropped.count(reason);
-                self.answer_keyed(connection, packet_id, ReasonCode::QuotaExceeded, None);
+                self.answer_keyed(connection, packet_id, ReasonCode::QuotaExceeded, text);
             }
         }
         self.router.put_route(route);
@@ -76,7 +79,7 @@ impl Engine {
         publish: &Publish<'_>,
         is_queued: bool,
     ) -> Result<Message, DropReason> {
-        if self.durable.proposer().is_some_and(|durable| durable.store.is_disk_low()) {
+        if self.lacks_disk_space(now, publish) {
             return Err(DropReason::DiskFull);
         }
         let mut proposals = self.proposals();
@@ -116,7 +119,8 @@ impl Engine {
             ProposalResult::Key(KeyOutcome::TooMany) => {
                 (ReasonCode::QuotaExceeded, Some(of_caller::TOO_MANY_KEYS))
             }
-            ProposalResult::Full | ProposalResult::Refused => (ReasonCode::QuotaExceeded, None),
+            ProposalResult::Full => (ReasonCode::QuotaExceeded, None),
+            ProposalResult::Refused => (ReasonCode::QuotaExceeded, Some(REFUSED)),
             _ => (ReasonCode::ImplementationSpecificError, None),
         };
         self.answer_keyed(id, packet_id, code, text);

@@ -5,6 +5,7 @@
 //! for the outcome. Feeds and the wills of in-memory sessions use the same batches.
 
 mod attach;
+mod disk_pressure;
 mod feeds;
 mod idempotency;
 mod inbound;
@@ -26,7 +27,7 @@ pub(super) use recipients::DurableRecipients;
 pub(super) use retry::is_lost;
 pub(super) use wills::WillEnd;
 
-use super::{DropReason, Effect, Engine, ProposalId};
+use super::{Effect, Engine, ProposalId};
 use crate::engine::events::Events;
 use crate::engine::views::Proposals;
 use crate::router::Route;
@@ -85,6 +86,7 @@ pub(super) struct Durable {
     buffer: Vec<Outbound>,
     /// Messages rejected in this iteration because the disk is nearly full.
     turned_down: Vec<(Millis, ProposalId)>,
+    disk: disk_pressure::DiskAdmission,
     events: Events,
 }
 
@@ -163,6 +165,7 @@ impl Engine {
             marked: Vec::new(),
             buffer: Vec::new(),
             turned_down: Vec::new(),
+            disk: Default::default(),
             events: Events::default(),
         })));
         self
@@ -198,16 +201,6 @@ impl Proposals<'_> {
             let Batch { operations, reach, .. } = batch;
             self.effects.push(Effect::ProposeSessions { proposal, operations, reach });
         }
-    }
-
-    /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
-    pub(super) fn turn_down(&mut self, now: Millis) -> Option<ProposalId> {
-        let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
-        let durable = self.durable.get_mut().filter(|d| is_in_use && d.store.is_disk_low())?;
-        let proposal = self.proposal_ids.next();
-        durable.turned_down.push((now, proposal));
-        self.counters.dropped.count(DropReason::DiskFull);
-        Some(proposal)
     }
 }
 

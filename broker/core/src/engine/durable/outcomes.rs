@@ -4,6 +4,7 @@ use super::super::close::WillAction;
 use super::super::output::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
 use super::attach::PendingAttach;
+use super::disk_pressure::DISK_FULL;
 use super::retry::PendingDetach;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
@@ -55,6 +56,9 @@ pub(in crate::engine) enum Completion {
     /// Complete a retained delivery. The cursor allows a retry.
     Deliver(SessionSlot, u32, Box<RetainedCursor>),
 }
+
+/// The Reason String for [`ProposalResult::Refused`].
+pub(super) const REFUSED: &str = "a stream is full, or the broker is overloaded: try again later";
 
 /// The outcome of one operation, or of a whole batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,7 +134,7 @@ impl Engine {
             Completion::Look(client_id, claim) => {
                 self.proposals().looked(now, client_id, claim, verdict)
             }
-            Completion::Ack(proposal) => self.settle_publish(now, proposal, verdict),
+            Completion::Ack(proposal) => self.settle_publish(now, proposal, verdict, REFUSED),
             Completion::Keyed(id, packet, is_wanted) => {
                 self.settle_keyed(id, packet, is_wanted, verdict)
             }
@@ -181,7 +185,7 @@ impl Engine {
                 ) {
                     self.counters.dropped.count(DropReason::DelayedRefused);
                 }
-                self.settle_publish(now, proposal, verdict);
+                self.settle_publish(now, proposal, verdict, REFUSED);
             }
         }
     }
@@ -210,13 +214,19 @@ impl Engine {
     pub(super) fn settle_turned_down(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
         for (now, proposal) in std::mem::take(&mut durable.turned_down) {
-            self.settle_publish(now, proposal, ProposalResult::Refused);
+            self.settle_publish(now, proposal, ProposalResult::Refused, DISK_FULL);
         }
     }
 
     /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown
     /// outcome, closes the connection so that the client resends.
-    fn settle_publish(&mut self, now: Millis, proposal: ProposalId, verdict: ProposalResult) {
+    fn settle_publish(
+        &mut self,
+        now: Millis,
+        proposal: ProposalId,
+        verdict: ProposalResult,
+        why_refused: &str,
+    ) {
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
@@ -257,6 +267,9 @@ impl Engine {
             }
         };
         if let Some(acks) = &mut connection.pending_acks {
+            if verdict == ProposalResult::Refused {
+                acks.explain(proposal, why_refused);
+            }
             acks.settle(proposal, refusal);
         }
         self.deliveries().send_due_acks(id);

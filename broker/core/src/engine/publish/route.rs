@@ -113,6 +113,7 @@ impl Engine {
         let is_retained = publish.retain;
         let published =
             Published { publisher, packet_id, is_retained, is_own_topic, is_awaited, is_fed };
+        let is_disk_checked = self.begin_disk_check(now, publish);
         let Proposed { mut proposal, is_full } =
             self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
         let reason_code = match is_wanted || !is_known {
@@ -126,6 +127,9 @@ impl Engine {
             let author = proposals.sessions.author(session).filter(|_| is_own_topic);
             let message = proposals.to_retain(publish, author);
             proposal = proposals.propose_retained(now, publish, message);
+        }
+        if is_disk_checked {
+            self.end_disk_check(proposal, publish.payload.len());
         }
         Outcome { reason_code, proposal, is_awaited }
     }

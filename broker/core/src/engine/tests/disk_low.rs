@@ -69,3 +69,30 @@ fn what_need_not_be_kept_goes_on_and_messages_are_fetched_from_a_full_disk() {
     rig.send(durable, &Packet::PubAck(ack(1)));
     assert_eq!(rig.store().totals().messages, 0);
 }
+
+#[test]
+fn the_reason_string_names_the_disk() {
+    let (mut rig, _, publisher) = rig();
+    rig.store().set_disk_low(true);
+    for (topic, retain) in [("kept/t", false), ("other", true), ("$delayed/5/t", false)] {
+        rig.send(
+            publisher,
+            &Packet::Publish(Publish { retain, ..publish(topic, ExactlyOnce, 1, "x") }),
+        );
+        let refusals = super::reason::refusals(&mut rig, publisher);
+        assert!(refusals[0].2.as_ref().unwrap().contains("disk is nearly full"), "{refusals:?}");
+    }
+}
+
+#[test]
+fn a_retained_message_with_a_durable_subscriber_can_be_deleted_once() {
+    let (mut rig, _, publisher) = rig();
+    send(&mut rig, publisher, "kept/t", AtLeastOnce, true);
+    rig.store().set_disk_low(true);
+    for expected in ["PUBACK #1", "PUBACK #1 0x97"] {
+        let empty = Publish { retain: true, ..publish("kept/t", AtLeastOnce, 1, "") };
+        rig.send(publisher, &Packet::Publish(empty));
+        assert_eq!(rig.received(publisher), [expected]);
+    }
+    assert_eq!(rig.store().totals().messages, 2);
+}

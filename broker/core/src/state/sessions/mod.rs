@@ -15,6 +15,7 @@ mod bulk_cleanup_test;
 mod claims_test;
 pub(super) mod detach;
 pub(super) mod entry;
+mod expired;
 pub(super) mod group;
 #[cfg(test)]
 mod groups_test;

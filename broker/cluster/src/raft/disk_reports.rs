@@ -1,0 +1,87 @@
+//! Decisions based on the voters' disk space. Pure.
+
+use serde::{Deserialize, Serialize};
+
+/// What a broker tells its peers about its disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DiskReport {
+    /// Free bytes beyond the reserve; `None` under disk pressure.
+    pub(super) headroom: Option<u64>,
+    /// The index of its last applied entry.
+    pub(super) applied: u64,
+    /// The space that a follower needs to catch up from this broker.
+    pub(super) replica_bytes: u64,
+}
+
+impl DiskReport {
+    /// A broker that sends no reports is assumed to have space.
+    pub(super) const UNKNOWN: Self =
+        Self { headroom: Some(u64::MAX), applied: 0, replica_bytes: 0 };
+}
+
+/// The voters' disks.
+pub(super) struct VoterDisks {
+    /// The number of voters.
+    pub(super) voters: usize,
+    /// The reports of those that are reachable.
+    pub(super) reports: Vec<DiskReport>,
+}
+
+impl VoterDisks {
+    /// The headroom that a majority has; `None` if every quorum includes a disk under pressure.
+    pub(super) fn quorum_headroom(&self) -> Option<u64> {
+        let mut all: Vec<_> = self.reports.iter().map(|report| report.headroom).collect();
+        all.sort_unstable();
+        let smallest = all.len().saturating_sub(self.voters / 2 + 1);
+        all.get(smallest).copied().unwrap_or(Some(u64::MAX))
+    }
+
+    /// The space that a full follower needs to replace its replica. `None` unless a majority with
+    /// free space is ahead of it, and has every committed entry in its log.
+    pub(super) fn replacement_bytes(&self, applied: u64, last_log_index: u64) -> Option<u64> {
+        let committed = self.reports.iter().map(|report| report.applied).max()?;
+        let needed = committed.min(last_log_index).max(applied + 1);
+        let ahead = self.reports.iter().filter(|it| it.headroom.is_some() && it.applied >= needed);
+        let is_majority = ahead.clone().count() > self.voters / 2;
+        ahead.map(|report| report.replica_bytes).max().filter(|_| is_majority)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reports from their headroom, 0 for pressure, and their applied index.
+    fn disks(voters: usize, reports: &[(u64, u64)]) -> VoterDisks {
+        let report = |&(free, applied): &(u64, u64)| DiskReport {
+            headroom: (free > 0).then_some(free),
+            applied,
+            replica_bytes: 7,
+        };
+        VoterDisks { voters, reports: reports.iter().map(report).collect() }
+    }
+
+    #[test]
+    fn data_is_accepted_only_while_a_reachable_majority_has_its_reserve() {
+        for (voters, free, expected) in [
+            (3, &[9, 0, 5][..], Some(5)),
+            (3, &[9, 0, 0], None),
+            (3, &[9, 0], None),
+            (3, &[9], Some(9)),
+            (2, &[9, 0], None),
+            (5, &[9, 0, 5, 0, 3], Some(3)),
+            (5, &[9, 0, 5, 0], None),
+        ] {
+            let reports = Vec::from_iter(free.iter().map(|free| (*free, 0)));
+            assert_eq!(disks(voters, &reports).quorum_headroom(), expected, "{free:?}");
+        }
+    }
+
+    #[test]
+    fn a_replica_is_replaced_only_if_a_healthy_majority_has_its_entries() {
+        let bytes = |third| disks(3, &[(0, 10), (9, 30), third]).replacement_bytes(10, 20);
+        assert_eq!([(9, 20), (9, 19), (0, 30)].map(bytes), [Some(7), None, None]);
+        assert_eq!(disks(3, &[(0, 10), (9, 30)]).replacement_bytes(10, 20), None);
+        assert_eq!(disks(3, &[(0, 10), (9, 10), (9, 10)]).replacement_bytes(10, 10), None);
+    }
+}

@@ -1,0 +1,106 @@
+//! A stream that outgrows some or all disks.
+
+use broker_integration_spec::StreamRecord;
+use broker_policy::{Policy, Record};
+use mqtt_client::ProtocolVersion::V5;
+use mqtt_client::{InFlightMessages, Message, Options, Outcome, QoS, request};
+
+use super::rig::{Listening, Reader, add_streams, connect, single, table};
+use crate::support::broker::Broker;
+use crate::support::disk::SmallDisk;
+use crate::support::eventually;
+use crate::support::metrics::number;
+
+const LARGE: &str = "retention.bytes = 1073741824";
+const SMALL: &str = "retention.bytes = 1048576";
+
+/// Publishes 500 kB messages without waiting in between. Returns how many were accepted.
+fn burst(broker: &impl Listening, count: usize) -> usize {
+    let (mut link, qos) = (connect(broker, Options::new("pump")), QoS::AtLeastOnce);
+    let (mut in_flight, payload) = (InFlightMessages::default(), vec![b'0'; 500_000]);
+    for _ in 0..count {
+        let message = Message::new("plant/a", &payload, qos);
+        request::publish(V5, in_flight.push(qos, ()).unwrap(), message, link.output()).unwrap();
+    }
+    let acks = (0..count).map_while(|_| link.receive().ok()?.ack().ok());
+    acks.map(|ack| usize::from(matches!(in_flight.acknowledge(ack), Outcome::Accepted(_)))).sum()
+}
+
+fn lower_retention(broker: &Broker, before: &Policy) {
+    let tables: toml::Table = table("plant", SMALL).parse().unwrap();
+    let record = Record::of(&StreamRecord(tables["stream"][0].clone().try_into().unwrap()));
+    let change = before.change(vec![record.unwrap()], Vec::new()).unwrap();
+    broker.change_policy(before, &before.apply(&change).unwrap());
+}
+
+fn until_accepting(broker: &Broker) {
+    eventually("the broker accepts messages again", || {
+        let status = broker.status();
+        status.ready && !status.health.rejects_data && burst(broker, 1) == 1
+    });
+}
+
+#[test]
+fn a_broker_with_a_large_disk_leaves_the_reserve_of_two_small_disks_alone() {
+    let (data, mut brokers) = (tempfile::tempdir().unwrap(), Broker::cluster(3));
+    let policy = add_streams(&brokers, &table("plant", LARGE));
+    let mount = |at: usize| SmallDisk::under(&mut brokers[at], &data.path().join(at.to_string()));
+    let [Some(_first), Some(_second)] = [1, 2].map(mount) else { return };
+    brokers.iter().for_each(until_accepting);
+    // The first burst alone exceeds the small disks.
+    let mut accepted = 3 + burst(&brokers[0], 140);
+    eventually("the large disk's broker rejects messages", || {
+        accepted += burst(&brokers[0], 4);
+        brokers[0].status().health.rejects_data
+    });
+    assert!(!brokers[0].status().health.disk_pressure);
+    Reader::of(&brokers[1], "reader", "$stream/plant/@first/#").numbers(accepted);
+    lower_retention(&brokers[0], &policy);
+    for broker in &brokers {
+        until_accepting(broker);
+        assert_eq!(broker.status().health.repairs, []);
+    }
+}
+
+#[test]
+fn a_completely_full_follower_recovers_once_the_data_fits_again() {
+    let (data, mut brokers) = (tempfile::tempdir().unwrap(), Broker::cluster(3));
+    let policy = add_streams(&brokers, &table("plant", LARGE));
+    let Some(disk) = SmallDisk::under(&mut brokers[2], data.path()) else { return };
+    let mut accepted = 0;
+    eventually("the stream exceeds the small disk", || {
+        accepted += burst(&brokers[0], 10);
+        accepted > 150 && !brokers[2].status().ready
+    });
+    disk.fill();
+    assert!(brokers[2].status().health.disk_pressure);
+    lower_retention(&brokers[0], &policy);
+    // The broker restarts itself, so its admin API is briefly unavailable.
+    eventually("the follower serves", || brokers[2].try_log_in("probe", "pump"));
+    until_accepting(&brokers[2]);
+}
+
+#[test]
+fn a_lower_retention_frees_a_disk_that_another_process_has_filled() {
+    let tables = |keys| format!("[sessions]\ndurable_cache_bytes = 1\n{}", table("plant", keys));
+    for restarts in [false, true] {
+        let mut broker = single(&tables(LARGE));
+        broker.alone.kill();
+        let Some(disk) = SmallDisk::mount(&broker.path("data")) else { return };
+        broker.start();
+        let mut accepted = 0;
+        eventually("the stream fills much of the disk", || {
+            accepted += burst(&broker, 4);
+            accepted >= 36
+        });
+        disk.fill();
+        eventually("messages are rejected", || burst(&broker, 1) == 0);
+        if restarts {
+            broker.alone.kill();
+            broker.start();
+        }
+        broker.edit(&tables(SMALL));
+        eventually("space is freed", || number(broker.alone.metrics, "disk_free_bytes") > 12 << 20);
+        broker.alone.kill();
+    }
+}
