@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use super::api_error::ApiError;
 use super::route::{Answer, Route, get, post};
 use super::{AdminContext, backup_packs, status};
-use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase};
+use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase, StateCopy};
 
 /// Maximum number of backup chunks buffered for sending.
 const PIECES_MAX: usize = 4;
@@ -47,12 +47,23 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
+/// Query parameters of a backup.
+#[derive(Debug, Default, Deserialize, schemars::JsonSchema)]
+#[serde(default)]
+struct BackupOptions {
+    /// Saves this broker's whole Raft log, even without a quorum. Recent changes may be missing.
+    allow_stale: bool,
+}
+
 /// Streams the replicated state as of this broker's last applied entry.
 async fn backup(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
+    options: Result<Query<BackupOptions>, axum::extract::rejection::QueryRejection>,
 ) -> Result<Response, ApiError> {
-    send(context, actor, None).await
+    let Query(options) =
+        options.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
+    send(context, actor, None, options.allow_stale).await
 }
 
 /// Like [`backup`], but omits the packs that the request lists as stored.
@@ -65,24 +76,17 @@ async fn incremental(
     let known = spawn_blocking(move || KnownPacks::decode(&body.ok()?)).await.ok().flatten();
     let message = "the body is not a list of packs: use GET for a full backup";
     let known = known.ok_or_else(|| ApiError::new(Reason::BadRequest, message))?;
-    send(context, actor, Some(known)).await
+    send(context, actor, Some(known), false).await
 }
 
 async fn send(
     context: AdminContext,
     actor: Actor,
     known: Option<KnownPacks>,
+    allow_stale: bool,
 ) -> Result<Response, ApiError> {
     let turn = take_turn(&context)?;
-    let is_current = |status: &GroupStatus| status.phase == RaftPhase::Serving;
-    let is_current = context.meta.wait_for(CAUGHT_UP_WITHIN, is_current).await;
-    let copy = match context.meta.copy_state() {
-        Some(copy) if is_current => copy,
-        _ => {
-            let message = "this broker has not caught up with the cluster: try another broker";
-            return Err(ApiError::new(Reason::Unavailable, message));
-        }
-    };
+    let copy = copy_state(&context, allow_stale).await?;
     let header = BackupHeader {
         cluster_id: context.identity.cluster_id.clone(),
         written_by: context.links.name().to_owned(),
@@ -112,6 +116,25 @@ async fn send(
     let headers =
         [(header::CONTENT_TYPE, "application/octet-stream"), (header::CONTENT_DISPOSITION, &*name)];
     Ok((headers, Body::from_stream(stream)).into_response())
+}
+
+async fn copy_state(context: &AdminContext, allow_stale: bool) -> Result<StateCopy, ApiError> {
+    let unavailable = |message: &str| ApiError::new(Reason::Unavailable, message);
+    let is_current = |status: &GroupStatus| status.phase == RaftPhase::Serving;
+    let copy = if allow_stale {
+        tracing::warn!("a backup without a quorum may lack acknowledged messages");
+        let copy = context.meta.copy_state_with_log().await;
+        copy.map_err(|error| unavailable(&format!("cannot read the Raft log: {error}")))?
+    } else if context.meta.wait_for(CAUGHT_UP_WITHIN, is_current).await {
+        context.meta.copy_state()
+    } else {
+        return Err(unavailable(
+            "this broker has not caught up with the cluster: try another broker. If the quorum is \
+             lost, `kubectl mqtt backup -f FILE` or GET /v1/backup?allow_stale=true saves its \
+             data, which may lack acknowledged messages",
+        ));
+    };
+    copy.ok_or_else(|| unavailable("this broker has no data: try another broker"))
 }
 
 /// One backup or restore at a time.

@@ -36,6 +36,7 @@ mod peer_query;
 mod personal_data;
 mod policy;
 mod record_edits;
+mod recovery;
 mod revocation;
 mod role_binding;
 mod route;

@@ -10,6 +10,7 @@ use broker_core::types::NodeId as CoreNodeId;
 use broker_records::audit::AuditNote;
 
 use super::api_error::ApiError;
+use super::recovery::recover;
 use super::route::{Answer, Call, Route, post};
 use super::status;
 use broker_cluster::raft::GroupStatus;
@@ -34,6 +35,7 @@ pub(super) fn routes() -> Vec<Route> {
         post(Administrator, path::VOTERS, promote, "Promotes a learner to voter."),
         post(Administrator, path::DEMOTE, demote, "Demotes a voter to learner."),
         post(Administrator, path::REMOVE, remove, "Removes a member."),
+        post(Administrator, path::RECOVER, recover, "Plans or forces recovery from a lost quorum."),
     ]
 }
 

@@ -24,12 +24,13 @@ use super::{AdminContext, extensions, integrations, schemas, status, streams};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Routes that a stand-alone broker rejects: its policy comes from files, and it has no peers.
-const OF_CLUSTERS: [&str; 9] = [
+const OF_CLUSTERS: [&str; 10] = [
     path::BOOTSTRAP,
     path::CLIENTS_MOVE,
     path::DEMOTE,
     path::LEARNERS,
     path::POLICY_CHANGES,
+    path::RECOVER,
     path::REMOVE,
     path::RESTORE,
     path::TRANSFER,
@@ -85,6 +86,7 @@ pub(super) fn questions() -> Vec<QueryHandler> {
         super::history::questions(),
         super::overview::questions(),
         super::timeline::questions(),
+        vec![QueryHandler::of::<super::recovery::ReplicaQuery>()],
     ];
     areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).1)).flatten().collect()
 }

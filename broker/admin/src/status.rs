@@ -65,6 +65,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     });
     status.orphans = super::orphans::recent(context);
     status.health = context.meta.health_report();
+    status.health.abstains = context.meta.is_abstaining();
     status
 }
 

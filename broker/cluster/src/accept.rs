@@ -78,10 +78,9 @@ async fn greet(
 
 async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) {
     let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
-    if *shared.stop.borrow() {
+    if *shared.stop.borrow() || !shared.add_accepted(&connection) {
         return;
     }
-    shared.add_accepted(&connection);
     let _registered =
         Registered { shared, connection: &connection, remove: Shared::remove_accepted };
     let timing = &shared.config.timing;

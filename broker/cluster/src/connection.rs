@@ -47,6 +47,8 @@ pub(super) struct Peer {
     pub(super) address: SocketAddr,
     /// Version of the link's frames.
     pub(super) version: u16,
+    /// The number of the recovery epoch in which the peer was accepted.
+    pub(super) epoch: u64,
     /// Highest feature level that the peer supports.
     pub(super) feature_level_max: u16,
 }

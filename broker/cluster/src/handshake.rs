@@ -16,7 +16,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use super::connection::Peer;
 use super::frame::{Frame, FrameKind, append_frame, split_frame};
 use super::hello::{Hello, HelloError, refusal};
-use super::link_types::{LinksConfig, Refusal, RefusalKind};
+use super::link_types::{Refusal, RefusalKind};
 use super::links::Shared;
 use super::version;
 use broker_tls::{
@@ -73,7 +73,7 @@ pub(super) async fn dial(
         let mut stream = TlsStream::from(stream);
         let mut received = BytesMut::new();
 
-        send_hello(config, &mut stream).await?;
+        send_hello(shared, &mut stream).await?;
         let frame = read_frame(&mut stream, &mut received, address, &names).await?;
         if frame.kind == FrameKind::REFUSED {
             let reason = format!("rejected by peer: {}", String::from_utf8_lossy(&frame.body));
@@ -109,13 +109,18 @@ pub(super) async fn accept(
             .and_then(|hello| evaluate(shared, address, &names, hello));
         match evaluated {
             Ok(peer) => {
-                send_hello(config, &mut stream).await?;
+                send_hello(shared, &mut stream).await?;
                 Ok(Established { peer, stream, received })
             }
             Err(HandshakeError::IsThisNode) => {
                 // This process dialled itself. The HELLO lets the dialler detect that.
-                send_hello(config, &mut stream).await?;
+                send_hello(shared, &mut stream).await?;
                 Err(HandshakeError::IsThisNode)
+            }
+            Err(HandshakeError::Refused(refusal)) if refusal.kind == RefusalKind::Epoch => {
+                // A former member must learn of the recovery before it holds an election.
+                let _ = send_hello(shared, &mut stream).await;
+                Err(HandshakeError::Refused(refusal))
             }
             Err(HandshakeError::Refused(refusal)) => {
                 let mut bytes = Vec::new();
@@ -196,26 +201,33 @@ fn evaluate(
     names: &CertificateNames,
     hello: Hello,
 ) -> Result<Peer, HandshakeError> {
-    match shared.expected(hello.node_id).check(names, &hello) {
+    let expected = shared.expected(hello.node_id);
+    match expected.check(names, &hello) {
         Ok(version) => Ok(Peer {
             node: hello.node_id,
             name: hello.name,
             address,
             version,
+            epoch: expected.epoch.number,
             feature_level_max: hello.speaks.feature_level_max,
         }),
         Err(HelloError::IsThisNode) => Err(HandshakeError::IsThisNode),
         Err(HelloError::Refused(kind, reason)) => {
+            if kind == RefusalKind::Epoch
+                && let Some(theirs) = hello.epoch.filter(|theirs| *theirs > expected.epoch)
+            {
+                shared.newer_epoch.send_modify(|seen| *seen = theirs.max(*seen));
+            }
             Err(refused(address, names, Some(&hello), kind, reason))
         }
     }
 }
 
 async fn send_hello(
-    config: &LinksConfig,
+    shared: &Shared,
     stream: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), HandshakeError> {
-    let body = Hello::of(config)
+    let body = Hello::of(&shared.config, shared.epoch())
         .encode()
         .map_err(|e| HandshakeError::Broken(format!("cannot encode HELLO: {e}")))?;
     let mut bytes = Vec::new();

@@ -9,6 +9,7 @@ use broker_core::cluster_state::FEATURE_LEVEL_FIRST;
 use broker_core::types::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::epoch::Epoch;
 use super::frame::{Frame, FrameKind};
 use super::link_types::{LinksConfig, Refusal, RefusalKind};
 use super::version::SupportedVersions;
@@ -40,16 +41,19 @@ pub(super) struct Hello {
     pub(super) node_id: NodeId,
     pub(super) name: String,
     pub(super) speaks: SupportedVersions,
+    /// `None` from brokers before 0.3.0.
+    pub(super) epoch: Option<Epoch>,
 }
 
 impl Hello {
     /// This broker's HELLO.
-    pub(super) fn of(config: &LinksConfig) -> Self {
+    pub(super) fn of(config: &LinksConfig, epoch: Epoch) -> Self {
         Self {
             cluster_id: config.cluster_id.clone(),
             node_id: config.node_id,
             name: config.name.clone(),
             speaks: config.speaks.clone(),
+            epoch: Some(epoch),
         }
     }
 
@@ -66,7 +70,7 @@ impl Hello {
             program: self.speaks.program.clone(),
         };
         let body = postcard::to_extend(&first, vec![FORMAT])?;
-        postcard::to_extend(&second, body)
+        postcard::to_extend(&(second, self.epoch), body)
     }
 
     /// Decodes a frame; `None` unless it is a HELLO that this version can read.
@@ -76,12 +80,15 @@ impl Hello {
             return None;
         };
         let (first, rest) = postcard::take_from_bytes::<FirstPart>(encoded).ok()?;
-        let second = match rest {
-            [] => SecondPart {
-                feature_level_max: FEATURE_LEVEL_FIRST,
-                program: "0.1.0 or older".to_owned(),
-            },
-            rest => postcard::take_from_bytes(rest).ok()?.0,
+        let (second, rest) = match rest {
+            [] => (
+                SecondPart {
+                    feature_level_max: FEATURE_LEVEL_FIRST,
+                    program: "0.1.0 or older".to_owned(),
+                },
+                rest,
+            ),
+            rest => postcard::take_from_bytes(rest).ok()?,
         };
         Some(Self {
             cluster_id: first.cluster_id,
@@ -92,6 +99,7 @@ impl Hello {
                 feature_level_max: second.feature_level_max,
                 program: second.program,
             },
+            epoch: if rest.is_empty() { None } else { postcard::from_bytes(rest).ok()? },
         })
     }
 }
@@ -103,6 +111,8 @@ pub(super) struct Expected<'a> {
     pub(super) feature_level: u16,
     /// The member that owns the node ID presented by the peer.
     pub(super) owner: Option<String>,
+    /// This broker's recovery epoch.
+    pub(super) epoch: Epoch,
 }
 
 /// Why a HELLO is not accepted.
@@ -118,6 +128,7 @@ impl Expected<'_> {
     /// Checks the peer's cluster, identity and versions. Returns the negotiated link version.
     pub(super) fn check(&self, names: &CertificateNames, hello: &Hello) -> Result<u16, HelloError> {
         self.check_identity(names, hello)?;
+        self.check_epoch(hello)?;
         let (ours, theirs) = (&self.config.speaks, &hello.speaks);
         let Some(version) = ours.agree(theirs) else {
             let text = format!(
@@ -141,6 +152,23 @@ impl Expected<'_> {
             return Err(HelloError::Refused(RefusalKind::FeatureLevel, text));
         }
         Ok(version)
+    }
+
+    fn check_epoch(&self, hello: &Hello) -> Result<(), HelloError> {
+        let ours = self.epoch;
+        let (kind, text) = match hello.epoch {
+            Some(theirs) if theirs.number == ours.number => return Ok(()),
+            Some(theirs) if theirs < ours => {
+                (RefusalKind::Epoch, "peer has not joined the recovered cluster yet")
+            }
+            Some(_) => (RefusalKind::Epoch, "the cluster was recovered without this broker"),
+            // A member of the recovered cluster may have been rolled back.
+            None if ours.number == 0 || ours.has_data && self.owner.is_some() => return Ok(()),
+            None => {
+                (RefusalKind::Version, "peer is too old to join a recovered cluster: upgrade it")
+            }
+        };
+        Err(HelloError::Refused(kind, text.to_owned()))
     }
 
     fn check_identity(&self, names: &CertificateNames, hello: &Hello) -> Result<(), HelloError> {
@@ -233,6 +261,7 @@ mod tests {
             node_id: NodeId(7),
             name: "b".to_owned(),
             speaks: SupportedVersions::default(),
+            epoch: Some(Epoch::default()),
         }
     }
 
@@ -247,6 +276,8 @@ mod tests {
         // Format, versions 1 to 2, cluster, node id, name.
         let first = [1, 1, 2, 3, b'0', b'1', b'K', 7, 1, b'b'];
         assert_eq!(body[..first.len()], first);
+        let without_epoch = Hello::decode(&frame(&body[..body.len() - 3]));
+        assert_eq!(without_epoch, Some(Hello { epoch: None, ..hello() }));
         let older = Hello::decode(&frame(&first)).unwrap();
         assert_eq!(older.speaks.feature_level_max, FEATURE_LEVEL_FIRST);
         assert_eq!((older.node_id, older.name.as_str()), (NodeId(7), "b"));

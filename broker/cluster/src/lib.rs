@@ -8,6 +8,7 @@ mod connection;
 mod dial;
 mod discovery;
 mod environment;
+mod epoch;
 pub mod feeds;
 mod frame;
 mod handshake;

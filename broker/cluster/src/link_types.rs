@@ -178,11 +178,13 @@ pub enum RefusalKind {
     Frame,
     /// The peer rejected this broker.
     TurnedAway,
+    /// Only one side has taken part in a forced recovery.
+    Epoch,
 }
 
 impl RefusalKind {
     /// All variants.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Certificate,
         Self::Hello,
         Self::Cluster,
@@ -192,6 +194,7 @@ impl RefusalKind {
         Self::FeatureLevel,
         Self::Frame,
         Self::TurnedAway,
+        Self::Epoch,
     ];
 
     /// The metric's label.
@@ -207,6 +210,7 @@ impl RefusalKind {
             Self::FeatureLevel => "feature_level",
             Self::Frame => "frame",
             Self::TurnedAway => "turned_away",
+            Self::Epoch => "epoch",
         }
     }
 }

@@ -18,6 +18,7 @@ use tokio::sync::{Notify, watch};
 
 use super::connection::{Connection, Handlers, LinkEnd, Peer};
 use super::discovery::Discovery;
+use super::epoch::Epoch;
 use super::hello::Expected;
 use super::link_flapping::FlapDetector;
 use super::link_types::{
@@ -51,6 +52,8 @@ pub(super) struct Shared {
     pub(super) discovery_problems: AtomicU64,
     pub(super) stop: watch::Sender<bool>,
     pub(super) handlers: Handlers,
+    /// The highest recovery epoch of a rejected peer, since this node last changed its own.
+    pub(super) newer_epoch: watch::Sender<Epoch>,
     registry: Mutex<Registry>,
     refusals: Mutex<Refusals>,
     /// The cluster's feature level, as far as this node knows.
@@ -64,6 +67,7 @@ struct Registry {
     dialled: BTreeMap<NodeId, Arc<Connection>>,
     accepted: BTreeMap<NodeId, Vec<Arc<Connection>>>,
     closings: FlapDetector,
+    epoch: Epoch,
 }
 
 /// All peer links of this node. Cheap to clone; dropping it stops nothing, [`Links::stop`] does.
@@ -96,6 +100,7 @@ impl Links {
             discovery_problems: AtomicU64::new(0),
             stop: watch::Sender::new(false),
             handlers: Handlers::default(),
+            newer_epoch: watch::Sender::default(),
             registry: Mutex::default(),
             refusals: Mutex::default(),
             feature_level: AtomicU16::new(FEATURE_LEVEL_FIRST),
@@ -208,6 +213,27 @@ impl Links {
         }
     }
 
+    /// Sets this node's recovery epoch. Peers of other epochs are disconnected and refused.
+    pub(crate) fn set_epoch(&self, epoch: Epoch) {
+        self.shared.newer_epoch.send_replace(Epoch::default());
+        let mut registry = lock(&self.shared.registry);
+        registry.epoch = epoch;
+        for connection in registry.dialled.values().chain(registry.accepted.values().flatten()) {
+            if connection.peer().epoch != epoch.number {
+                connection.close();
+            }
+        }
+    }
+
+    pub(crate) fn epoch(&self) -> Epoch {
+        self.shared.epoch()
+    }
+
+    /// Watches the highest recovery epoch of a rejected peer.
+    pub(crate) fn newer_epoch(&self) -> watch::Receiver<Epoch> {
+        self.shared.newer_epoch.subscribe()
+    }
+
     /// Sets the member names. A peer that uses another member's node ID is refused.
     pub fn set_members(&self, members: BTreeMap<NodeId, String>) {
         *lock(&self.shared.members) = members;
@@ -268,6 +294,10 @@ impl Drop for Registered<'_> {
 }
 
 impl Shared {
+    pub(super) fn epoch(&self) -> Epoch {
+        lock(&self.registry).epoch
+    }
+
     /// The requirements for a peer that identifies itself as `node`.
     pub(super) fn expected(&self, node: NodeId) -> Expected<'_> {
         let member = lock(&self.members).get(&node).cloned();
@@ -280,6 +310,7 @@ impl Shared {
             config: &self.config,
             feature_level: self.feature_level.load(Ordering::Relaxed),
             owner: member.or_else(linked),
+            epoch: self.epoch(),
         }
     }
 
@@ -320,12 +351,12 @@ impl Shared {
         }
     }
 
-    /// Registers an outbound connection; false if the node already has a live one.
+    /// Registers an outbound connection; false if the node has a live one or the epoch has changed.
     pub(super) fn add_dialled(&self, connection: &Arc<Connection>) -> bool {
         let peer = connection.peer();
         {
             let mut registry = lock(&self.registry);
-            if registry.dialled.contains_key(&peer.node) {
+            if registry.dialled.contains_key(&peer.node) || peer.epoch != registry.epoch.number {
                 return false;
             }
             registry.dialled.insert(peer.node, Arc::clone(connection));
@@ -352,11 +383,14 @@ impl Shared {
     }
 
     /// Registers an inbound connection. A peer uses its newest, so the oldest is closed at the
-    /// limit.
-    pub(super) fn add_accepted(&self, connection: &Arc<Connection>) {
+    /// limit. False if the epoch has changed since the handshake.
+    pub(super) fn add_accepted(&self, connection: &Arc<Connection>) -> bool {
         let peer = connection.peer();
         {
             let mut registry = lock(&self.registry);
+            if peer.epoch != registry.epoch.number {
+                return false;
+            }
             let connections = registry.accepted.entry(peer.node).or_default();
             connections.push(Arc::clone(connection));
             if connections.len() > ACCEPTED_PER_NODE_MAX {
@@ -364,6 +398,7 @@ impl Shared {
             }
         }
         self.tell(&LinkEvent::Accepted { node: peer.node, name: peer.name.clone() });
+        true
     }
 
     /// Unregisters an inbound connection.

@@ -179,6 +179,7 @@ async fn open(
     let meta =
         meta.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
     meta.provide_date();
+    meta.fence_former_members().await;
     let totals = Totals::new(Arc::clone(&hub.workers), &links);
     let hub = Hub::start(HubParts {
         has_cluster: config.cluster.is_some(),

@@ -33,7 +33,7 @@ fn refused(broker: &Broker, path: &str, backup: &[u8]) -> ErrorBody {
     body
 }
 
-fn restored(broker: &Broker, path: &str, backup: &[u8]) -> Restored {
+pub(super) fn restored(broker: &Broker, path: &str, backup: &[u8]) -> Restored {
     let (code, answer) = broker.call_bytes("POST", path, backup);
     assert_eq!(code, 200, "{}", String::from_utf8_lossy(&answer));
     serde_json::from_slice(&answer).unwrap()
@@ -44,7 +44,7 @@ fn durable(broker: &Broker) -> (Client, bool) {
     enter(broker, "away")
 }
 
-fn enter(broker: &Broker, client_id: &str) -> (Client, bool) {
+pub(super) fn enter(broker: &Broker, client_id: &str) -> (Client, bool) {
     let mut client = Client::plain(broker.process.listener("plain"));
     client.send(&connect(client_id, Some("pump"), b"secret", false));
     let connack = client.expect(CONNACK).body;

@@ -7,5 +7,6 @@ mod full_disk;
 mod identity;
 mod kill;
 mod queues_on_disk;
+mod recovery;
 mod released;
 mod torn_log;

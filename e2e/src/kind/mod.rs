@@ -17,6 +17,7 @@ mod install;
 mod monitoring;
 mod plugin;
 mod policy;
+mod recovery;
 mod removal;
 mod roles;
 mod rollout_timeline;
@@ -135,6 +136,7 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";
         r.scenario(name, minutes(20), cert_manager::issues_everything(version)).await;
     }
+    r.scenario("recovery from a lost quorum", minutes(8), recovery::from_one_volume(version)).await;
     r.scenario("backup and restore drill", minutes(8), backup::drill(version)).await;
 }
 

@@ -27,6 +27,9 @@ type Outcome = Result<Response<Bytes>, AdminError>;
 #[derive(Debug)]
 pub struct HttpsAdmin {
     pub(super) client: HttpClient,
+    /// Whether a backup may come from a broker without a quorum. Never set for an MqttBackup, whose
+    /// retention could then delete a better archive.
+    pub(crate) allows_stale_backup: bool,
 }
 
 impl HttpsAdmin {
@@ -39,7 +42,10 @@ impl HttpsAdmin {
     /// A client whose connections `dial` opens.
     #[must_use]
     pub fn with_dial(identity: AdminIdentity, dial: Arc<dyn Dial>) -> Self {
-        Self { client: HttpClient::new(Some(identity.config()), dial, CONNECT_TIMEOUT) }
+        Self {
+            client: HttpClient::new(Some(identity.config()), dial, CONNECT_TIMEOUT),
+            allows_stale_backup: false,
+        }
     }
 
     /// Sends a `GET` to one of the [`path`]s.

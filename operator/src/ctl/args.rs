@@ -126,6 +126,8 @@ pub(super) enum Command {
     Backup(BackupArgs),
     /// Restore a backup file into a new cluster (spec.foundedFrom: Backup).
     Restore(RestoreArgs),
+    /// Continue from the best surviving broker after the quorum is lost. This may lose data.
+    Recover(super::recover::RecoverArgs),
     /// Write an archive for a bug report, without secrets.
     Report(ReportArgs),
     /// Print the logs of all brokers, merged by time.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use indicatif::HumanBytes;
 use kube::ResourceExt as _;
 use operator_core::cluster::names::ClusterNames;
@@ -16,6 +16,7 @@ use super::platform::Platform;
 use super::session::Session;
 use crate::backup::keys::{EncryptionKeys, PrivateKeys};
 use crate::backup::manual::{self, NewFile};
+use crate::broker_admin::BrokerEndpoint;
 
 fn platform(session: &Session) -> Result<manual::Platform> {
     match &session.platform {
@@ -46,19 +47,32 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Comma
         None => ("backup", "It contains keys and passwords: keep it safe"),
     };
     let cluster = session.cluster(args.name.as_deref()).await?;
-    let brokers = Brokers::of(session, &cluster).await?;
-    let able = brokers.current().await?.into_iter().find(|(_, raft)| leads(raft) || raft.caught_up);
-    let (broker, _) = able.with_context(|| {
-        let (command, name) = (session.command(), cluster.name_any());
-        format!("a backup needs a quorum, but no reachable broker has one: see `{command} status {name}`")
-    })?;
+    let mut brokers = Brokers::of(session, &cluster).await?;
+    let (broker, warning) = source(&brokers).await?;
+    brokers.admin.allows_stale_backup = warning.is_some();
+    warning.iter().for_each(|warning| session.progress.note(warning));
     let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), ending));
     let progress = counting(session, format!("saving from {}", broker.name));
     let new = NewFile { path: &file, seal: seal.as_ref() };
-    let archive = manual::save(&platform, &cluster, &brokers.admin, broker, new, progress).await?;
+    let archive = manual::save(&platform, &cluster, &brokers.admin, &broker, new, progress).await?;
     let (file, size) = (file.display().to_string(), HumanBytes(archive.bytes));
     let line = format!("wrote and checked {file} ({size}). {advice}");
-    Ok(CommandOutput::done(&line, json!({"file": file, "archive": archive})))
+    Ok(CommandOutput::done(&line, json!({"file": file, "archive": archive, "warning": warning})))
+}
+
+/// The broker to back up, with a warning if it has no quorum.
+async fn source(brokers: &Brokers) -> Result<(BrokerEndpoint, Option<String>)> {
+    let current = brokers.current().await.unwrap_or_default();
+    if let Some((broker, _)) = current.into_iter().find(|(_, raft)| leads(raft) || raft.caught_up) {
+        return Ok((broker.clone(), None));
+    }
+    let survivor = super::recover::best_survivor(brokers).await?;
+    let warning = format!(
+        "{} has no quorum, so this backup may lack acknowledged messages and other recent changes: \
+         keep your earlier archives",
+        survivor.name
+    );
+    Ok((survivor.clone(), Some(warning)))
 }
 
 pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<CommandOutput> {

@@ -33,6 +33,7 @@ mod platform;
 mod progress;
 mod pub_sub;
 mod rebalance;
+mod recover;
 mod revoke;
 mod roles;
 mod rule;
@@ -134,6 +135,7 @@ async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
         Command::Rebalance(args) => rebalance::rebalance(session, args).await,
         Command::Backup(args) => backup::backup(session, args).await,
         Command::Restore(args) => backup::restore(session, args).await,
+        Command::Recover(args) => recover::recover(session, args).await,
         Command::Report(args) => bug_report::report(session, args).await,
         Command::Audit(args) => audit::audit(session, args).await,
         Command::Export(args) => personal_data::export(session, args).await,

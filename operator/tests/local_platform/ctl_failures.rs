@@ -141,7 +141,38 @@ fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     env.until("no leader", || said(&env, "status -o json").contains("\"caught_up\": false"));
     assert_says(&env, "status", "it has no quorum: 1 of 3 voters are reachable");
     assert_says(&env, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
-    env.until("a refusal", || said(&env, "backup -f m").contains("a backup needs a quorum"));
+    env.until("a plan", || said(&env, "recover --dry-run").contains("log of fleet-2 ends"));
+    assert_says(&env, "backup -f m", "fleet-2 has no quorum, so this backup may lack");
+}
+
+#[test]
+fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
+    let Some(mut env) = running(3) else { return };
+    assert_says(
+        &env,
+        "publish -u pump-17 --broker fleet-2 -r fleet/pump-17/telemetry/a 1450",
+        "published",
+    );
+    assert_says(&env, "recover --yes", "has a quorum");
+    env.stop();
+    for lost in ["data/fleet-0", "data/fleet-1"] {
+        std::fs::remove_dir_all(env.state(lost)).unwrap();
+    }
+    env.up();
+    env.until("the advice", || env.condition("mqc", "fleet", "Stalled").1.contains("ctl recover"));
+    assert_says(&env, "status", "QuorumLost: 2 of 3 voters have lost data");
+    assert_says(&env, "backup -f survivor", "wrote and checked");
+    for (typed, outcome) in [("y", "not confirmed"), ("fleet", "recovered fleet from fleet-2")] {
+        std::fs::write(env.state("typed"), typed).unwrap();
+        let input = std::fs::File::open(env.state("typed")).unwrap();
+        let output = env.ctl("recover").stdin(input).output().unwrap();
+        let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+        assert!(text.contains("will be lost") && text.contains(outcome), "{text}");
+    }
+    env.is_ready_within("120s");
+    let read = "subscribe -u control-room --broker fleet-0 -C 1 --timeout 30s fleet/+/telemetry/a";
+    assert_says(&env, read, "1450");
+    assert_says(&env, "audit", "forced a recovery from fleet-2");
 }
 
 #[test]

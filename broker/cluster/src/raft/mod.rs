@@ -27,6 +27,7 @@ mod read_lease;
 mod reclaim;
 mod record_edits;
 mod rejoin;
+mod recovery;
 mod restore;
 mod scrub;
 mod service;

@@ -92,7 +92,7 @@ impl<E: Environment> RaftGroup<E> {
         self.voting.borrow().restart.is_some() || self.log.has_read_failed()
     }
 
-    fn restart(
+    pub(super) fn restart(
         &self,
         reason: &str,
         prepare: impl FnOnce(&DataDirectory) -> io::Result<()> + Send + 'static,

@@ -5,16 +5,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::{SnapshotError, StateSnapshot};
+use broker_core::cluster_state::{ClusterState, SnapshotError, StateSnapshot};
 use broker_core::message_store::{FileRange, MessageStore};
-use openraft::Membership;
+use openraft::{EntryPayload, Membership, RaftLogReader as _};
 
 use super::RaftGroup;
 use super::encoding::{Layout as _, LogIdForm, VoteForm};
 use super::membership::MembershipError;
 use super::message_repair::Repairs;
 use super::status::{GroupStatus, RaftRole};
-use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
+use super::stores::index_after;
+use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
 use crate::environment::{Environment, PeerLinks};
 use crate::storage::{NewSnapshot, Segments, into_io};
 
@@ -59,6 +60,11 @@ impl Drop for Erasures {
 }
 
 impl StateCopy {
+    fn new(last: LogId, state: StateSnapshot, erasures: Erasures) -> Self {
+        let state = state.restart_orphans().with_repairs(Arc::new(Repairs));
+        Self { log_index: last.index, log_term: last.leader_id.term, state, _erasures: erasures }
+    }
+
     /// The state.
     #[must_use]
     pub const fn state(&self) -> &StateSnapshot {
@@ -119,15 +125,34 @@ impl<E: Environment> RaftGroup<E> {
     /// The state as of the last entry that this node has applied; `None` before the first.
     #[must_use]
     pub fn copy_state(&self) -> Option<StateCopy> {
-        let _erasures = Erasures::new(self.messages());
+        let erasures = Erasures::new(self.messages());
         let (log_id, state) = self.machine.copy()?;
-        let state = state.restart_orphans().with_repairs(Arc::new(Repairs));
-        Some(StateCopy {
-            log_index: log_id.index,
-            log_term: log_id.leader_id.term,
-            state,
-            _erasures,
+        Some(StateCopy::new(log_id, state, erasures))
+    }
+
+    /// Like [`Self::copy_state`], with the rest of the log applied to the copy. Without a leader, a
+    /// node cannot know which of its last entries were committed and acknowledged.
+    ///
+    /// # Errors
+    /// The log cannot be read or applied.
+    pub async fn copy_state_with_log(&self) -> io::Result<Option<StateCopy>> {
+        let erasures = Erasures::new(self.messages());
+        let (mut last, applied) = self.machine.copy().unzip();
+        let entries = self.log.clone().try_get_log_entries(index_after(last)..).await?;
+        E::blocking(move || {
+            let mut state = ClusterState::default();
+            applied.into_iter().for_each(|applied| state.install(applied));
+            for Entry { log_id, payload } in entries {
+                if log_id.index != index_after(last.replace(log_id)) {
+                    return Err(io::Error::other("the log was purged meanwhile: try again"));
+                }
+                if let EntryPayload::Normal(batch) = payload {
+                    state.apply(log_id.index, &batch).map_err(io::Error::other)?;
+                }
+            }
+            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), erasures)))
         })
+        .await
     }
 
     /// Creates a temporary file for an incoming backup, removed after its last reader. Blocks.
@@ -169,7 +194,13 @@ impl<E: Environment> RaftGroup<E> {
         let snapshot = snapshot.map_err(|error| stopped(error.to_string()))?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(|error| stopped(error.to_string()))?;
-        self.raft.trigger().elect(false).await.map_err(|error| stopped(error.to_string()))?;
+        self.lead_after(log_index).await
+    }
+
+    /// Elects this node, the only voter, and waits until it has applied an entry after `log_index`.
+    pub(super) async fn lead_after(&self, log_index: u64) -> Result<GroupStatus, MembershipError> {
+        let elected = self.raft.trigger().elect(false).await;
+        elected.map_err(|error| MembershipError::Stopped { reason: error.to_string() })?;
         let leads = |status: &GroupStatus| {
             status.role == RaftRole::Leader && status.last_applied_index > Some(log_index)
         };

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct BrokerHealth {
     /// Repairs in progress, and the repairs and losses of the last 24 hours, oldest first.
     pub repairs: Vec<Repair>,
+    /// Whether this broker does not vote because disk damage may have removed Raft log entries.
+    pub abstains: bool,
     /// Whether this broker's disk has less free space than its reserve.
     pub disk_pressure: bool,
     /// Whether this broker rejects new data because of its own or other brokers' disk pressure.

@@ -38,6 +38,7 @@ mod payload;
 mod personal_data;
 mod policy;
 mod rebalance;
+mod recovery;
 mod revocation_checks;
 mod roles;
 mod rule_dry_run;
@@ -119,6 +120,7 @@ pub use personal_data::{
 };
 pub use policy::PolicyChangeApplied;
 pub use rebalance::{MoveRequest, MoveStatus};
+pub use recovery::{RecoverRequest, Recovery, Replica};
 pub use revocation_checks::RevocationCheck;
 pub use roles::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,

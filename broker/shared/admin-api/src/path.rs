@@ -46,6 +46,8 @@ pub const BACKUP: &str = "/v1/backup";
 /// `POST` a backup: [`crate::Restored`]. On an empty broker, which bootstraps the cluster from it.
 /// `?allow_foreign=true` permits a backup of another cluster.
 pub const RESTORE: &str = "/v1/cluster/restore";
+/// `POST` [`crate::RecoverRequest`]: [`crate::Recovery`]. On a broker without a quorum.
+pub const RECOVER: &str = "/v1/cluster/recover";
 /// `POST` [`crate::AccessRequest`]: [`crate::AccessDecision`]. On any broker.
 pub const POLICY_EXPLAIN: &str = "/v1/policy/explain";
 /// `POST` [`crate::ClientQuery`]: [`crate::ClientList`]. Each broker lists its own clients.

@@ -1,6 +1,7 @@
 //! Derives cluster problems from broker statuses, for the console and the kubectl plugin. Pure.
 
 mod host;
+mod recovery;
 mod resources;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,8 @@ use broker_admin_api::{
 
 use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
 pub use host::{HostFault, HostReport};
+
+pub use recovery::plan_recovery;
 
 /// The maximum number of problems reported at once.
 const PROBLEMS_MAX: usize = 100;
@@ -173,7 +176,10 @@ impl HealthInputs<'_> {
              leader, durable sessions, retained messages and the access policy cannot change."
         );
         let next_step = match present < needed {
-            true => "Restart the missing brokers, or repair the network between them.",
+            true => {
+                "Restart the missing brokers, or repair the network between them. If their data is \
+                 lost, run `kubectl mqtt recover` (without an operator: POST /v1/cluster/recover)."
+            }
             false => "Wait a few seconds for the election. Then read the brokers' logs.",
         };
         let texts = ["The cluster has no quorum", &detail, next_step];

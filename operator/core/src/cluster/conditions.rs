@@ -9,13 +9,16 @@ use super::failure_status::certificates_invalid;
 use super::host_conditions::{self, DISK_SPACE_AVAILABLE};
 use super::status::{SOURCES_ANSWER, StatusInput, short_revision};
 use crate::condition::{ConditionStatus, Finding};
-use crate::membership::{Step, majority};
+use crate::membership::{RECOVERY_ADVICE, RefuseReason, Step, majority, newest_member};
 use crate::rollout::{NextStep, Observed};
 
 /// Condition reason: a broker last seen serving is unreachable.
 pub(super) const BROKER_SILENT: &str = "BrokerSilent";
 /// `Ready` reason: the platform reports why a broker cannot start.
 pub(crate) const BROKER_CANNOT_START: &str = "BrokerCannotStart";
+
+/// A broker that has started more recently may still be waiting for its peers to start.
+const PEERS_START_SECONDS: u64 = 30;
 
 fn serves(answer: &BrokerStatus) -> bool {
     answer.state == BrokerState::Serving && answer.ready
@@ -120,9 +123,10 @@ impl<'a> ConditionBuilder<'a> {
         if let Some(cause) = self.cannot_start() {
             return cause;
         }
-        // Full disks come first, because they can cause the other failures.
+        // Full disks and a lost quorum come first, because they cause the other failures.
+        let lost = others.iter().find(|finding| finding.reason == "QuorumLost");
         let mut failing =
-            disks.into_iter().chain(others).filter(|finding| finding.verdict != true.into());
+            disks.into_iter().chain(lost).chain(others).filter(|finding| finding.verdict != true.into());
         // An unreachable broker is reported as not serving, unless it is being removed.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
             return because(failing);
@@ -185,10 +189,14 @@ impl<'a> ConditionBuilder<'a> {
     }
 
     fn quorum_healthy(&self) -> Finding {
-        let Some(leader) = self.leader else {
-            return Finding::new("QuorumHealthy", false, "NoLeader", "there is no Raft leader");
-        };
-        let voters: Vec<_> = leader.raft.members.iter().filter(|member| member.voter).collect();
+        if let Step::Refuse { reason: RefuseReason::QuorumLost, message } = self.input.membership {
+            return Finding::new("QuorumHealthy", false, "QuorumLost", message.clone());
+        }
+        let no_leader = Finding::new("QuorumHealthy", false, "NoLeader", "there is no Raft leader");
+        let member = newest_member(self.answers());
+        let member = member.filter(|it| it.uptime_seconds >= PEERS_START_SECONDS);
+        let Some(member) = self.leader.or(member) else { return no_leader };
+        let voters: Vec<_> = member.raft.members.iter().filter(|member| member.voter).collect();
         let missing: Vec<&str> = voters
             .iter()
             .filter(|voter| !self.answers().any(|answer| answer.node_id == voter.node_id))
@@ -196,9 +204,11 @@ impl<'a> ConditionBuilder<'a> {
             .collect();
         let alive = voters.len() - missing.len();
         if alive < majority(voters.len()) {
-            let message = format!("{alive} of {} voters are reachable", voters.len());
+            let message =
+                format!("{alive} of {} voters are reachable; {RECOVERY_ADVICE}", voters.len());
             return Finding::new("QuorumHealthy", false, "QuorumLost", message);
         }
+        let Some(leader) = self.leader else { return no_leader };
         if missing.is_empty() {
             let message =
                 format!("{} is the leader, all {alive} voters are reachable", leader.name);

@@ -12,7 +12,7 @@ use super::revocation_checks;
 use super::validate::{Platform, ValidatedCluster};
 use crate::capacity::{fullness, queues_fit};
 use crate::condition::set_conditions;
-use crate::membership::Step;
+use crate::membership::{RefuseReason, Step};
 use crate::rollout::{NextStep, Observed, RolloutTarget};
 
 /// The condition that reports failing identity providers.
@@ -136,6 +136,9 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     }
     set_conditions(&mut status.conditions, &found.findings(), generation, input.now);
     set_conditions(&mut status.conditions, queues_fit(cluster).as_slice(), generation, input.now);
+    if matches!(input.membership, Step::Refuse { reason: RefuseReason::QuorumLost, .. }) {
+        crate::condition::stall(&mut status.conditions);
+    }
     status
 }
 

@@ -214,6 +214,10 @@ fn ready_names_what_is_missing() {
     let mut lost = unreachable;
     lost.brokers[2].status = Err("connection refused".into());
     assert_eq!(lost.ready_reason(), "QuorumLost");
+    let survivor = lost.brokers[1].status.as_mut().unwrap();
+    survivor.raft.role = broker_admin_api::Role::Follower;
+    (survivor.ready, survivor.uptime_seconds) = (false, 60);
+    assert!(condition(&lost.status(), "Ready").message.contains("kubectl mqtt recover"));
 
     let mut joining = well();
     joining.membership = Step::Wait {

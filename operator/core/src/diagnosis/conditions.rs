@@ -41,7 +41,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
             Area::Quorum,
             &object,
             message,
-            "bring the other brokers back",
+            &format!("bring the other brokers back, or else run `{} recover`", evidence.command),
         ));
     }
     let unready = ready.filter(|ready| ready.status != "True");
@@ -103,7 +103,8 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
     Some(match (&*condition.type_, &*condition.status, &*condition.reason) {
         ("CertificatesValid", "False", _) => (Area::Certificate, true),
         // These two repeat `QuorumHealthy` and `Available`.
-        ("MembersAligned", _, "NoLeader") | ("PolicyInSync", _, "NoBrokerServes") => return None,
+        ("MembersAligned", _, "NoLeader" | "QuorumLost")
+        | ("PolicyInSync", _, "NoBrokerServes") => return None,
         ("MembersAligned", "False", "ClusterIDMismatch") => (Area::Volume, true),
         ("MembersAligned", "False", _) => (Area::Membership, true),
         ("QuorumHealthy", "False", _) | (_, _, "MajorityAnswers") => (Area::Quorum, true),

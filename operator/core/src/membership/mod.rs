@@ -17,8 +17,8 @@ mod scale;
 mod step;
 mod voters;
 
-pub(crate) use planner::majority;
 pub use planner::next_step;
+pub(crate) use planner::{RECOVERY_ADVICE, majority, newest_member};
 pub use scale::brokers_now;
 pub use step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 pub use voters::VOTER_AWAY_MAX;

@@ -6,6 +6,10 @@ use broker_admin_api::{BrokerState, Member, Role};
 use super::step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 use super::voters::LeaderView;
 
+/// The remedy for a lost quorum while a broker still has data.
+pub(crate) const RECOVERY_ADVICE: &str = "if the missing data cannot be brought back, continue from \
+    a surviving broker with `kubectl mqtt recover` (local mode: `mqtt-operator ctl recover`)";
+
 /// The next step towards the desired members and voter count.
 ///
 /// Pass a fresh status for every current or desired broker. Execute the step, record a bootstrap
@@ -20,9 +24,10 @@ pub fn next_step(desired: &Desired, observed: &[ObservedBroker]) -> Step {
     match (desired.is_bootstrapped, has_members) {
         (false, false) => view.found(),
         (false, true) => Step::RecordFounded,
-        (true, _) => match view.leader() {
-            Some(leader) => LeaderView::new(view, leader).next_step(),
-            None => view.without_leader(),
+        (true, _) => match (view.lost_quorum(), view.leader()) {
+            (Some(refusal), _) => refusal,
+            (None, Some(leader)) => LeaderView::new(view, leader).next_step(),
+            (None, None) => view.without_leader(),
         },
     }
 }
@@ -92,24 +97,38 @@ impl<'a> View<'a> {
             .max_by_key(|status| status.raft.term)
     }
 
-    /// Waits for an election, unless too many voters have lost their disks.
+    /// Refuses if too many voters have lost their data. A survivor may still report that it leads.
+    fn lost_quorum(&self) -> Option<Step> {
+        let members = &newest_member(self.statuses())?.raft.members;
+        // A leader can still repair damaged voters, but they cannot elect one.
+        let is_lost = |voter: &&Member| {
+            let abstains = self.status(&voter.name).is_some_and(|status| status.health.abstains);
+            self.has_lost_disk(voter) || abstains && self.leader().is_none()
+        };
+        let voters = || members.iter().filter(|member| member.voter);
+        let (lost, all) = (voters().filter(is_lost).count(), voters().count());
+        (all - lost < majority(all)).then(|| {
+            quorum_lost(format!("{lost} of {all} voters have lost data; {RECOVERY_ADVICE}"))
+        })
+    }
+
+    /// Waits for an election, unless all brokers have lost their data.
     fn without_leader(&self) -> Step {
-        let newest = self
-            .statuses()
-            .filter(|status| !status.raft.members.is_empty())
-            .max_by_key(|status| (status.raft.term, status.raft.membership_log_index));
-        let Some(newest) = newest else {
-            let is_empty = |name: &String| self.status(name).is_some_and(is_empty);
+        let Some(newest) = newest_member(self.statuses()) else {
+            let is_empty = |name: &String| {
+                self.status(name).is_some_and(|status| is_empty(status) || status.health.abstains)
+            };
             if self.desired.brokers.iter().all(is_empty) {
-                return quorum_lost("no broker holds the cluster's data any more");
+                return quorum_lost(
+                    "no broker holds the cluster's data any more; give the brokers their volumes \
+                     back, or delete the MqttCluster and all its volumes and restore a backup into \
+                     a new one"
+                        .to_owned(),
+                );
             }
             return wait(WaitReason::NoLeader, "no broker with Raft state is reachable".to_owned());
         };
         let voters: Vec<&Member> = newest.raft.members.iter().filter(|m| m.voter).collect();
-        let lost = voters.iter().filter(|voter| self.has_lost_disk(voter)).count();
-        if voters.len() - lost < majority(voters.len()) {
-            return quorum_lost(&format!("{lost} of {} voters have lost their data", voters.len()));
-        }
         let alive = voters.iter().filter(|voter| self.is_alive(voter)).count();
         wait(
             WaitReason::NoLeader,
@@ -135,11 +154,15 @@ pub(super) fn wait(reason: WaitReason, message: String) -> Step {
     Step::Wait { reason, message }
 }
 
-fn quorum_lost(what: &str) -> Step {
-    let message = format!(
-        "{what}; give the brokers their volumes back, or delete the MqttCluster and all its volumes \
-         and restore a backup into a new one"
-    );
+/// The broker with the most recent view of the membership.
+pub(crate) fn newest_member<'a>(
+    statuses: impl Iterator<Item = &'a BrokerStatus>,
+) -> Option<&'a BrokerStatus> {
+    let members = statuses.filter(|status| !status.raft.members.is_empty());
+    members.max_by_key(|status| (status.raft.term, status.raft.membership_log_index))
+}
+
+fn quorum_lost(message: String) -> Step {
     Step::Refuse { reason: RefuseReason::QuorumLost, message }
 }
 

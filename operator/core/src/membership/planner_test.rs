@@ -138,6 +138,34 @@ fn a_lost_disk_leaves_under_its_old_identity_and_joins_under_a_new_one() {
 }
 
 #[test]
+fn a_survivor_that_still_leads_does_not_hide_a_lost_quorum() {
+    let mut cluster = SimulatedCluster::formed(3);
+    cluster.lose_disk(1);
+    cluster.lose_disk(2);
+    let mut observed = cluster.observe();
+    observed[0].status.as_mut().unwrap().raft.role = broker_admin_api::Role::Leader;
+    let refused = next_step(&desired(&cluster, true), &observed);
+    assert!(format!("{refused:?}").contains("kubectl mqtt recover"), "{refused:?}");
+}
+
+#[test]
+fn damaged_voters_cost_the_quorum_only_as_a_majority_without_a_leader() {
+    let cluster = SimulatedCluster::formed(3);
+    for (damaged, has_leader, is_lost) in [(1, false, false), (2, true, false), (2, false, true)] {
+        let mut observed = cluster.observe();
+        for (at, broker) in observed.iter_mut().rev().enumerate() {
+            let status = broker.status.as_mut().unwrap();
+            status.health.abstains = at < damaged;
+            if !has_leader {
+                status.raft.role = broker_admin_api::Role::Follower;
+            }
+        }
+        let next = next_step(&desired(&cluster, true), &observed);
+        assert_eq!(matches!(next, Step::Refuse { .. }), is_lost, "{next:?}");
+    }
+}
+
+#[test]
 fn most_disks_lost_is_refused_and_says_how_many() {
     let mut cluster = SimulatedCluster::formed(3);
     cluster.lose_disk(0);
