@@ -44,6 +44,7 @@ counters! {
     FileTruncated: "truncated files",
     FileMissing: "missing files",
     FileStale: "stale files",
+    DirectoryStale: "data directories restored from a stale copy",
     SectorUnreadable: "unreadable sectors",
     DamageDuringJoin: "leaders damaged during a join",
     StandaloneDamaged: "stand-alone brokers damaged",

@@ -249,6 +249,9 @@ fn meta_config(random: &mut Random, features: Features, directory: &DataDirector
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
         sessions_at_once: if features.small_batches { 3 } else { SESSIONS_AT_ONCE },
+        reclaim_delay: random.millis(2_000, 30_000),
+        scrub_interval: Duration::from_secs(2),
+        checksum_interval: random.millis(3_000, 20_000),
         ..RaftTiming::default()
     };
     RaftConfig {

@@ -281,21 +281,14 @@ fn after_an_erasure_the_segments_keep_only_what_waits() {
 }
 
 #[test]
-fn a_damaged_or_missing_segment_delivers_nothing_wrong_and_is_named_at_the_start() {
+fn a_damaged_or_missing_segment_delivers_nothing_wrong_and_does_not_prevent_a_start() {
     let disk = disk(1);
     let node = finished(&disk);
-    let id = disk.files(|files| {
-        let (id, file) = files.iter_mut().next_back().unwrap();
-        *file.bytes.last_mut().unwrap() ^= 1;
-        *id
-    });
-    node.segments.lost(&node.queue().unwrap_err());
+    let (path, _) = segment_files(&disk).pop_last().unwrap();
+    disk.volume().file(&path).corrupt(|bytes| *bytes.last_mut().unwrap() ^= 1);
+    node.queue().unwrap_err();
     for _ in 0..2 {
-        let refusal = Node::start(&disk).map(drop).unwrap_err().to_string();
-        assert!(
-            refusal.contains(&format!("{id:016x}.segment is missing, or damaged")),
-            "{refusal}"
-        );
-        disk.files(|files| files.retain(|other, _| ![0, id].contains(other)));
+        Node::start(&disk).unwrap().queue().unwrap_err();
+        disk.volume().lose_file(&path);
     }
 }

@@ -201,6 +201,7 @@ async fn begin(cluster: &Cluster, random: &mut Random, numbers: &Numbers) -> Opt
         return missing;
     }
     spawn(invariant::sample_states(cluster.clone()));
+    spawn(invariant::watch_time(cluster.clone()));
     let canary = Random::new(random.number(), "canary");
     spawn(invariant::probe_ready_brokers(cluster.clone(), canary, numbers.clone()));
     spawn(policy::keep_changing(cluster.clone(), Random::new(random.number(), "policy")));

@@ -58,6 +58,8 @@ pub(crate) struct Volume {
     names: Names,
     /// The names before each change since the last sync of a directory.
     journal: Vec<Names>,
+    /// Stands for the creation time of all directories.
+    restores: u64,
     /// The process that has mounted the disk last.
     process: ProcessState,
     /// The next failure, and how many changes succeed before it.
@@ -76,6 +78,7 @@ impl Disk {
             random,
             names: Names::new(),
             journal: Vec::new(),
+            restores: 0,
             process: ProcessState::default(),
             failure: None,
             capacity: LARGE_BYTES,
@@ -144,6 +147,15 @@ impl Volume {
     /// A file to damage, which is created if necessary.
     pub(crate) fn file(&mut self, path: &str) -> MutexGuard<'_, Inode> {
         lock(self.names.entry(path.to_owned()).or_default().get_or_insert_default())
+    }
+
+    /// Replaces the data directory with a copy of these files.
+    pub(crate) fn restore(&mut self, image: Image) {
+        self.names.retain(|_, file| file.is_none());
+        (self.restores, self.was_faulty) = (self.restores + 1, true);
+        for (path, content) in image {
+            self.file(&path).corrupt(|bytes| *bytes = content);
+        }
     }
 
     pub(crate) fn lose_file(&mut self, path: &str) {

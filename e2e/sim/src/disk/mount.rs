@@ -88,6 +88,10 @@ impl FileSystem for Mount {
         self.disk.volume().names.contains_key(key(path))
     }
 
+    fn created(&self, _: &Path) -> Option<u64> {
+        Some(self.disk.volume().restores)
+    }
+
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         if !self.exists(path) {
             let directories = path.ancestors().map(|path| (key(path).to_owned(), None));

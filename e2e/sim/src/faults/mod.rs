@@ -18,7 +18,7 @@ use crate::random::Random;
 pub(crate) use storage::damage;
 
 /// The faults, each named by one of its counters, with its weight.
-const FAULTS: [(Count, usize); 22] = [
+const FAULTS: [(Count, usize); 23] = [
     (Count::Killed, 4),
     (Count::KilledInWrite, 3),
     (Count::AllKilled, 1),
@@ -40,6 +40,7 @@ const FAULTS: [(Count, usize); 22] = [
     (Count::FileTruncated, 2),
     (Count::FileMissing, 2),
     (Count::FileStale, 2),
+    (Count::DirectoryStale, 1),
     (Count::SectorUnreadable, 2),
 ];
 

@@ -91,8 +91,12 @@ async fn damage_with_restarts(cluster: &Cluster, random: &mut Random, place: usi
             crash(cluster, other, true, "it is to return last", random.millis(3000, 6000));
         }
     }
-    if lagging.is_some() || random.percent(50) {
+    if lagging.is_some() || kind == Count::DirectoryStale || random.percent(50) {
         crash(cluster, place, true, "its disk is damaged", random.millis(50, 1000));
+    }
+    if kind == Count::DirectoryStale {
+        disk.volume().restore(earlier);
+        return note(cluster, kind, format!("place {place} is restored as of {pause:.1?} ago"));
     }
     let mut files = disk.volume().image();
     if kind == Count::FileStale {

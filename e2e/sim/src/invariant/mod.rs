@@ -16,11 +16,13 @@ mod ready_is_writable;
 mod refused_is_not_delivered;
 mod retained_is_committed;
 mod session_expiry;
+mod steady_time;
 mod streams;
 mod wills;
 
 pub(crate) use equal_state::sample_states;
 pub(crate) use ready_is_writable::probe_ready_brokers;
+pub(crate) use steady_time::watch_time;
 
 use crate::counters::Tally;
 use crate::event::Event;

@@ -37,15 +37,12 @@ impl Network {
     }
 
     fn link(&self, dialler: NodeId, acceptor: NodeId) {
-        let is_first = !self.is_accepted(acceptor, dialler);
         self.with(|state| {
             state.last_link += 1;
             state.links.insert(state.last_link, Link::new(dialler, acceptor));
         });
-        if is_first {
-            let event = LinkEvent::Accepted { node: dialler, name: self.name(dialler) };
-            self.tell(acceptor, &event);
-        }
+        let event = LinkEvent::Accepted { node: dialler, name: self.name(dialler) };
+        self.tell(acceptor, &event);
         self.tell(dialler, &LinkEvent::Up { node: acceptor, name: self.name(acceptor) });
     }
 }
