@@ -14,7 +14,7 @@ use super::node::{Cluster, DEADLINE, Node};
 use super::raft::{found, propose, three};
 use super::retained::retain;
 
-fn bridge() -> Vec<FeedSpec> {
+pub(super) fn bridge() -> Vec<FeedSpec> {
     vec![FeedSpec {
         name: "f".into(),
         filters: vec!["t/#".into(), "t/+".into()],
@@ -26,7 +26,7 @@ fn bridge() -> Vec<FeedSpec> {
     }]
 }
 
-async fn feeds_at(level: u16, node: &Node) -> Feeds {
+pub(super) async fn feeds_at(level: u16, node: &Node) -> Feeds {
     soon("the level rises", || *node.meta.feature_level().borrow() >= level).await;
     Feeds::new(node.meta.clone())
 }

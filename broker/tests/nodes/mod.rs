@@ -2,6 +2,7 @@
 
 mod bad_peers;
 mod certificates;
+mod checksums;
 mod discovery;
 mod discovery_api_server;
 mod discovery_etcd_tls;
@@ -13,5 +14,6 @@ mod node;
 mod raft;
 mod records;
 mod retained;
+mod segments;
 mod storage;
 mod versions;

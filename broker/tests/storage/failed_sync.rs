@@ -10,22 +10,42 @@ use crate::support::client::{CONNACK, Client, PUBACK, connect, packet};
 use crate::support::eventually;
 use crate::support::process::PROGRAM;
 
-/// Makes every sync fail while the file specified in the environment exists.
+/// Makes every sync fail while the file specified in the environment exists. That file may limit
+/// the failures to paths that contain a word. With an offset too, reads of that byte fail instead.
 const FAILING: &str = r#"
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static int fails(void)
+static int fails(int descriptor, long offset, long bytes)
 {
-	const char *path = getenv("SYNC_FAILS_WITH");
-	return path && access(path, F_OK) == 0;
+	char wanted[256] = "", link[64], path[4096] = "";
+	long bad = -1;
+	FILE *order = fopen(getenv("SYNC_FAILS_WITH"), "r");
+	if (!order)
+		return 0;
+	fscanf(order, "%255s %ld", wanted, &bad);
+	fclose(order);
+	snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+	readlink(link, path, sizeof path - 1);
+	return strstr(path, wanted) && bad >= offset && bad - offset < bytes;
+}
+
+ssize_t pread64(int descriptor, void *buffer, size_t bytes, off_t offset)
+{
+	if (fails(descriptor, offset, bytes)) {
+		errno = EIO;
+		return -1;
+	}
+	return syscall(SYS_pread64, descriptor, buffer, bytes, offset);
 }
 
 int fdatasync(int descriptor)
 {
-	if (fails()) {
+	if (fails(descriptor, -1, 1)) {
 		errno = EIO;
 		return -1;
 	}
@@ -34,7 +54,7 @@ int fdatasync(int descriptor)
 
 int fsync(int descriptor)
 {
-	if (fails()) {
+	if (fails(descriptor, -1, 1)) {
 		errno = EIO;
 		return -1;
 	}
@@ -43,7 +63,7 @@ int fsync(int descriptor)
 "#;
 
 /// A wrapper that makes the broker's fsync fail while `switch` exists.
-fn program(dir: &Path, switch: &Path) -> PathBuf {
+pub(super) fn program(dir: &Path, switch: &Path) -> PathBuf {
     let (source, library) = (dir.join("failing.c"), dir.join("failing.so"));
     fs::write(&source, FAILING).unwrap();
     let mut compiler = Command::new("cc");

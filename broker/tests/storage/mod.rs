@@ -1,6 +1,7 @@
 //! Storage tests: persistence across crashes and disk faults.
 
 mod backup;
+pub(crate) mod damaged_segments;
 mod durable;
 mod failed_sync;
 mod full_disk;

@@ -85,7 +85,7 @@ fn messages_on_the_disk_come_in_order_and_survive_kill_9() {
 }
 
 #[test]
-fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_start() {
+fn a_stand_alone_broker_repairs_a_recent_message_from_its_raft_log() {
     let mut broker = Standalone::new("[sessions]\ndurable_cache_bytes = 1");
     broker.start();
     let mut client = returning(&broker, "s-0");
@@ -103,11 +103,6 @@ fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_
     let last = bytes.len() - 1;
     bytes[last] ^= 1;
     fs::write(&file, bytes).unwrap();
-    let mut client = Client::plain(broker.address);
-    client.send(&connect("s-0", None, b"", false));
-    client.until_closed();
-    broker.wait_for_end("cannot read a queued message of");
-    broker.start();
     let mut client = broker.resume("s-0");
     fetch(&mut client, 0, 0..1);
 }
@@ -117,7 +112,7 @@ fn segments(broker: &Broker) -> BTreeSet<OsString> {
     files.map(|file| file.unwrap().file_name()).collect()
 }
 
-fn backend(broker: &Broker) -> Client {
+pub(super) fn backend(broker: &Broker) -> Client {
     eventually("the backend is let in", || {
         let mut client = Client::plain(broker.process.listener("plain"));
         client.send(&connect("backend", Some("pump"), b"secret", false));

@@ -76,7 +76,7 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
 
     let broker = &mut brokers[2];
     let harms: [fn(&PathBuf) -> std::io::Result<()>; 3] = [
-        |file| File::options().write(true).open(file)?.write_all_at(b"no table", 8),
+        |file| File::options().write(true).open(file)?.write_all_at(&[0; 200], 0),
         |file| File::options().write(true).open(file)?.set_len(100_000),
         |file| fs::remove_file(file),
     ];

@@ -16,7 +16,7 @@ use openraft::AsyncRuntime;
 use super::RaftGroup;
 use super::message_copies::{repair_from_log, repair_from_peers};
 use super::restore::Erasures;
-use crate::environment::{Environment, WallClock};
+use crate::environment::Environment;
 use crate::health::Part;
 use crate::storage::segment_name;
 
@@ -104,7 +104,7 @@ impl<E: Environment> Repairer<E> {
                 let removal = FeedOperation::Remove { feed: &feed, numbers: numbers.into() };
                 let mut encoded = Vec::new();
                 let _ = Operation::Feed(removal).encode(&mut encoded);
-                let _ = self.meta.propose_sessions(self.meta.clock.now(), encoded.into()).await;
+                let _ = self.meta.propose_sessions(self.meta.now(), encoded.into()).await;
             }
             if !has_progress {
                 E::Runtime::sleep(ROUND_PAUSE * if is_stalled { 10 } else { 1 }).await;

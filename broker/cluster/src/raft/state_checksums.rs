@@ -125,7 +125,7 @@ impl<E: Environment> RaftGroup<E> {
             Some(value) if value != own.value => {
                 let reason =
                     format!("the state at log index {log_index} differs from the majority's");
-                self.health.damaged(Part::State, "", &reason);
+                self.rebuild(Part::State, &reason);
             }
             None if values.contains(&None) => return false,
             None if values.iter().any(|value| *value != Some(own.value)) => {

@@ -1,0 +1,97 @@
+//! State checksums, and the rebuild of a diverged replica.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_cluster::raft::{RaftPhase, RaftTiming};
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch, StateSnapshot};
+use broker_core::message_store::Cache;
+use broker_core::state::{
+    ApplyContext, AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
+};
+use broker_core::types::{Millis, NodeId, QoS};
+use broker_policy::{Client, Policy, Record};
+use test_kit::soon;
+
+use super::node::{Cluster, DEADLINE};
+use super::raft::{add_user, three};
+use super::retained::retain;
+
+/// Creates a session with one queued message.
+fn session(payload: &[u8]) -> SessionBatch {
+    let Command::Retain(change) = retain("t", payload, Millis::NEVER) else { unreachable!() };
+    let (username, worker, clean_start, will, subscriptions) = Default::default();
+    let (client_id, expiry_seconds, mut operations) = ("device", 3_600, Vec::new());
+    let form = AttachForm {
+        client_id,
+        username,
+        worker,
+        clean_start,
+        expiry_seconds,
+        will,
+        subscriptions,
+    };
+    let deliver = Operation::Deliver {
+        session: SessionRef { client_id, attachment: 1 },
+        qos: QoS::AtLeastOnce,
+        retain: false,
+        subscription_id: None,
+        message: MessageForm::of(change.message.as_ref().unwrap()),
+    };
+    assert!([Operation::Attach(form), deliver].iter().all(|it| it.encode(&mut operations)));
+    let origin = BatchOrigin { node: NodeId(1), start: 1, seq: 1, settled: 1 };
+    SessionBatch {
+        origin,
+        now: Millis(1),
+        limits: Default::default(),
+        operations: operations.into(),
+    }
+}
+
+fn state(seed: u64, [user, retained, queued]: [&str; 3]) -> StateSnapshot {
+    let user = Record::Client(Client { username: user.into(), ..Client::default() });
+    let commands = [
+        Command::ApplyPolicy(Policy::default().change(vec![user], Vec::new()).unwrap()),
+        Command::RaiseFeatureLevel { level: 9 },
+        retain("r", retained.as_bytes(), Millis::NEVER),
+        Command::Sessions(session(queued.as_bytes())),
+    ];
+    let batch = CommandBatch::new(Default::default(), &commands.map(|it| it.encode().unwrap()));
+    let mut state = ClusterState::new(seed, Arc::new(Cache::default()));
+    state.apply(1, &batch).unwrap();
+    state.snapshot()
+}
+
+#[test]
+fn the_checksum_depends_only_on_the_replicated_state() {
+    // Brokers of different versions compare this value: change it only with the feature level.
+    const AT_LEVEL_9: u64 = 1_040_852_419_982;
+    let mut written = Vec::new();
+    state(2, ["a"; 3]).write(&mut written).unwrap();
+    let mut restored = ClusterState::default();
+    restored.install(StateSnapshot::read(&written.into()).unwrap());
+    assert_eq!([state(1, ["a"; 3]).checksum(), restored.snapshot().checksum()], [AT_LEVEL_9; 2]);
+    let states = [["a"; 3], ["b", "a", "a"], ["a", "b", "a"], ["a", "a", "longer"]];
+    assert_eq!(BTreeSet::from(states.map(|it| state(1, it).checksum())).len(), states.len());
+}
+
+#[tokio::test]
+async fn a_diverged_leader_stops_serving_and_is_rebuilt_while_the_others_continue() {
+    let checksum_interval = Duration::from_millis(300);
+    let cluster =
+        Cluster::with_timing(3, RaftTiming { checksum_interval, ..RaftTiming::default() });
+    let [a, b, c] = three(&cluster).await;
+    let (policy, retain) = (&Policy::default(), &mut |_| true);
+    let context = ApplyContext { log_index: 1, policy, retain, is_retained: None };
+    let _ = a.meta.state().apply(&session(b"never proposed"), context);
+    tokio::time::timeout(DEADLINE, a.meta.failure()).await.unwrap();
+    assert_ne!(a.meta.status().phase, RaftPhase::Serving);
+    assert_eq!(a.meta.health().report().repairs[0].part, "state");
+    a.kill().await;
+    let a = cluster.start(0).await;
+    add_user("later", &b, &[&a, &b, &c]).await;
+    a.wait_for("it serves again", |status| status.phase == RaftPhase::Serving).await;
+    soon("the states are equal", || a.meta.state_checksum() == b.meta.state_checksum()).await;
+    assert!([b, c].iter().all(|node| node.meta.health().report().repairs.is_empty()));
+}
