@@ -72,8 +72,11 @@ fn a_completely_full_follower_recovers_once_the_data_fits_again() {
         accepted += burst(&brokers[0], 10);
         accepted > 150 && !brokers[2].status().ready
     });
+    brokers[2].process.stop();
+    let _ = std::fs::remove_file(disk.0.join("ballast"));
     disk.fill();
-    assert!(brokers[2].status().health.disk_pressure);
+    brokers[2].restart();
+    eventually("it reports its disk", || brokers[2].status().health.disk_pressure);
     lower_retention(&brokers[0], &policy);
     // The broker restarts itself, so its admin API is briefly unavailable.
     eventually("the follower serves", || brokers[2].try_log_in("probe", "pump"));

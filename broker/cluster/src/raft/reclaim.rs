@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use broker_core::cluster_state::Feature;
-use broker_core::message_store::MessageStore as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 
@@ -118,7 +117,7 @@ impl<E: Environment> RaftGroup<E> {
         let last = self.status().last_log_index?;
         E::Runtime::timeout(delay, self.applied_here(last)).await.ok()?;
         match has_space {
-            true => segments.erased(),
+            true => segments.compact_all(),
             false => segments.ask_for_snapshot(),
         }
         // Lagging followers get time to fetch the entries, unless this disk needs the space.

@@ -171,7 +171,15 @@ impl DataDirectory {
             let is_stale = self.is_copy() || earlier == 0 && !self.log_path().list()?.is_empty();
             let step = 1 + self.root.file_system().random()? % START_STEP_MAX;
             let start = earlier.saturating_add(step + u64::from(is_stale) * START_LEAP);
-            path.write_atomically(start.to_string().as_bytes())?;
+            match path.write_atomically(start.to_string().as_bytes()) {
+                // A full broker must start to free space. The text never shrinks, and fits a sector.
+                Err(error) if super::is_full(&error) && earlier > 0 => {
+                    let file = path.open(super::OpenMode::Write)?;
+                    file.write_all_at(start.to_string().as_bytes(), 0)?;
+                    file.sync_all()?;
+                }
+                written => written?,
+            }
             self.checkpoint.update(|it| it.start = start).map(|()| start)
         };
         count().map_err(failed(&path))

@@ -36,7 +36,7 @@ struct Manifest {
 #[derive(Debug, Clone, Copy)]
 pub struct Watermark {
     spilled_bytes: u64,
-    erasures: u64,
+    rewrites: u64,
 }
 
 impl Manifest {
@@ -63,7 +63,7 @@ impl Segments {
     pub fn moment(&self) -> Watermark {
         self.is_snapshot_asked.store(false, Relaxed);
         let spilled_bytes = self.stats.spilled_bytes.load(Relaxed);
-        Watermark { spilled_bytes, erasures: self.erasures.load(Relaxed) }
+        Watermark { spilled_bytes, rewrites: self.rewrites.load(Relaxed) }
     }
 
     /// Writes a snapshot, and makes all its messages durable. Only one may be under way.
@@ -99,7 +99,7 @@ impl Segments {
                     extent.end - extent.start - block.dead_bytes();
             }
         }
-        let is_erased = std::mem::replace(&mut table.erasures, moment.erasures) != moment.erasures;
+        let is_erased = std::mem::replace(&mut table.rewrites, moment.rewrites) != moment.rewrites;
         let usage = table.rows.iter_mut().map(|(&id, row)| {
             let alive = alive.get(&id).copied().unwrap_or(0);
             row.is_tainted = (row.is_tainted || is_erased) && alive < row.bytes;

@@ -56,6 +56,7 @@ pub struct Segments {
     segment_bytes: u64,
     stats: Arc<SpillStats>,
     erasures: AtomicU64,
+    rewrites: AtomicU64,
     is_compacting: AtomicBool,
     damage: Arc<Damage>,
     is_snapshot_asked: AtomicBool,
@@ -84,6 +85,7 @@ impl Segments {
             segment_bytes,
             stats,
             erasures,
+            rewrites: AtomicU64::default(),
             is_compacting,
             damage,
             is_snapshot_asked,
@@ -129,6 +131,12 @@ impl Segments {
         Ok(table.row(id).bytes)
     }
 
+    /// Requests snapshots that rewrite every segment that contains removed messages.
+    pub(crate) fn compact_all(&self) {
+        self.rewrites.fetch_add(1, Relaxed);
+        self.ask_for_snapshot();
+    }
+
     /// How many erasures this process has applied.
     pub(crate) fn erasures(&self) -> u64 {
         self.erasures.load(Relaxed)
@@ -170,6 +178,6 @@ impl MessageStore for Segments {
 
     fn erased(&self) {
         self.erasures.fetch_add(1, Relaxed);
-        self.ask_for_snapshot();
+        self.compact_all();
     }
 }

@@ -62,8 +62,8 @@ pub(super) struct Table {
     pub(super) active: Option<u64>,
     /// The segments referenced by the snapshot on disk.
     pub(super) committed: Vec<SegmentRef>,
-    /// The number of erasures reflected in the rows.
-    pub(super) erasures: u64,
+    /// The number of rewrite requests reflected in the rows.
+    pub(super) rewrites: u64,
     last_id: u64,
     pub(super) damage: Arc<Damage>,
     files: Arc<SegmentFiles>,
@@ -72,8 +72,8 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn new(files: Arc<SegmentFiles>, stats: Arc<SpillStats>, random: u64) -> Self {
-        let (rows, active, committed, erasures, damage) = Default::default();
-        Self { rows, active, committed, erasures, last_id: random / 2, damage, files, stats }
+        let (rows, active, committed, rewrites, damage) = Default::default();
+        Self { rows, active, committed, rewrites, last_id: random / 2, damage, files, stats }
     }
 
     /// Returns a segment's row, creating an empty one if necessary.
