@@ -14,6 +14,7 @@ mod node;
 mod raft;
 mod records;
 mod retained;
+mod scrub;
 mod segments;
 mod storage;
 mod versions;

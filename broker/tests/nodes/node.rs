@@ -142,7 +142,7 @@ impl Node {
             feature_level_max: config.speaks.feature_level_max,
             command_bytes_max: COMMAND_BYTES_MAX,
             is_view_followed: true,
-            health: Default::default(),
+            health: directory.health.clone(),
             timing,
         };
         let links = Links::new(config, Arc::new(ArcSwap::from_pointee(tls)));

@@ -94,7 +94,7 @@ async fn whole_records_behind_a_hole_in_the_last_batch_are_counted_and_cut() {
     writer.append_durably((2..=5).map(entry).collect()).await.unwrap();
     writer.close();
     let mut content = fs::read(&path).unwrap();
-    content[end.next_multiple_of(8) + 60] ^= 1;
+    content[end.next_multiple_of(8) + 60..][..8].fill(0);
     fs::write(&path, content).unwrap();
     let (writer, group, report) = open(directory.path());
     assert_eq!(indices(&group), [1]);
@@ -109,12 +109,12 @@ async fn whole_records_behind_a_hole_in_the_last_batch_are_counted_and_cut() {
 }
 
 #[tokio::test]
-async fn damage_before_the_last_batch_is_refused() {
+async fn a_flipped_bit_in_any_batch_is_not_taken_for_a_torn_write() {
     let directory = tempfile::tempdir().unwrap();
     let ends = write_batches(directory.path(), 4).await;
     let path = segments(directory.path()).remove(0);
     let whole = fs::read(&path).unwrap();
-    for position in [ends[0] - 5, ends[1] - 5] {
+    for position in ends.iter().map(|end| end - 5) {
         let mut damaged = whole.clone();
         damaged[position] ^= 0x10;
         fs::write(&path, &damaged).unwrap();
@@ -122,7 +122,7 @@ async fn damage_before_the_last_batch_is_refused() {
         let LogError::Damaged { path: named, offset } = &error else { panic!("{error}") };
         assert!(*named == path && *offset < position as u64, "{error}");
         let text = error.to_string();
-        for said in [path.to_str().unwrap(), &format!("byte {offset}"), "empty data directory"] {
+        for said in [path.to_str().unwrap(), &format!("byte {offset}")] {
             assert!(text.contains(said), "{text}");
         }
         assert_eq!(fs::read(&path).unwrap(), damaged, "evidence must stay");
@@ -160,6 +160,8 @@ async fn a_log_of_a_newer_version_is_refused() {
     let path = segments(directory.path()).remove(0);
     let mut content = fs::read(&path).unwrap();
     content[8] = 9;
+    // The CRC of that header.
+    content[18..22].copy_from_slice(&0xBB54E205_u32.to_le_bytes());
     fs::write(&path, content).unwrap();
     let error = refusal(directory.path());
     assert!(matches!(&error, LogError::Newer { reason, .. } if reason.contains('9')), "{error}");
@@ -220,14 +222,13 @@ async fn a_segment_with_records_is_not_removed_for_its_damaged_header() {
     write_batches(directory.path(), 2).await;
     let path = segments(directory.path()).remove(0);
     let whole = fs::read(&path).unwrap();
-    // The magic, the sequence, the checksum.
-    for position in [0, 10, 18] {
+    // The magic, the version, the sequence, the checksum.
+    for position in [0, 8, 10, 18] {
         let mut damaged = whole.clone();
         damaged[position] ^= 0x10;
         fs::write(&path, &damaged).unwrap();
         let error = refusal(directory.path());
         assert!(matches!(error, LogError::Damaged { offset: 0, .. }), "{position}: {error}");
-        assert!(error.to_string().contains("empty data directory"), "{error}");
         assert_eq!(fs::read(&path).unwrap(), damaged, "evidence must stay");
     }
 }

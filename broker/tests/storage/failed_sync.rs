@@ -17,6 +17,7 @@ const FAILING: &str = r#"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -37,6 +38,16 @@ static int fails(int descriptor, long offset, long bytes)
 ssize_t pread64(int descriptor, void *buffer, size_t bytes, off_t offset)
 {
 	if (fails(descriptor, offset, bytes)) {
+		errno = EIO;
+		return -1;
+	}
+	return syscall(SYS_pread64, descriptor, buffer, bytes, offset);
+}
+
+ssize_t pread64(int descriptor, void *buffer, size_t bytes, off_t offset)
+{
+	struct stat file;
+	if (fstat(descriptor, &file) == 0 && file.st_mode & S_ISVTX) {
 		errno = EIO;
 		return -1;
 	}

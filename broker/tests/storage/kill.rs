@@ -70,7 +70,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
     std::fs::write(&segment, &bytes).unwrap();
     broker.start();
     flows(50);
-    broker.log("damaged and was set aside");
+    broker.log("quarantined damaged data");
     let kept = data.join("damaged-1/log").join(segment.file_name().unwrap());
     assert_eq!(std::fs::read(kept).unwrap(), bytes);
     stop.store(true, Ordering::Relaxed);
@@ -165,9 +165,7 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
 
 #[test]
 fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
-    for (file, said) in
-        [("identity.json", "rebuilt from the Raft log"), ("starts", "start counter")]
-    {
+    for (file, said) in [("identity.json", "restored from its copy"), ("starts", "start counter")] {
         for damage in [&b"\xFF\0{"[..], b""] {
             let mut broker = Standalone::new("durability = \"local\"");
             broker.start();
@@ -204,7 +202,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
 }
 
 #[test]
-fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
+fn sessions_survive_the_loss_of_the_identity_its_copy_and_the_log() {
     let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let (mut client, _) = enter(&broker, &connect_with_will("a", 3600, None));
@@ -212,12 +210,13 @@ fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
     broker.kill();
     let data = broker.path("data");
     std::fs::write(data.join("identity.json"), "?").unwrap();
+    std::fs::write(data.join("checkpoint"), "?").unwrap();
     for segment in data.join("log").read_dir().unwrap() {
         std::fs::write(segment.unwrap().path(), [0xAA; 4096]).unwrap();
     }
     broker.start();
     let (_client, is_present) = enter(&broker, &connect_with_will("a", 3600, None));
-    assert!(!is_present);
-    broker.log("the identity and the Raft log are damaged and were set aside");
-    assert_eq!(number(broker.metrics, "damaged_set_aside"), 2);
+    assert!(is_present);
+    broker.log("stored data was lost");
+    assert_eq!(number(broker.metrics, "damaged_set_aside"), 1);
 }

@@ -232,7 +232,15 @@ impl<E: Environment> RaftGroup<E> {
     async fn poll_voters(&self, doubt: Doubt, timing: RaftTiming) {
         let began = InstantOf::<E>::now();
         let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
+        let mut is_quiet = doubt == Doubt::Restarted;
         while doubt != Doubt::Restarted || !has_passed(RESTARTED_ELECTIONS) {
+            if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !self.status().hears_leader {
+                is_quiet = true;
+                tracing::warn!(
+                    "waiting for a leader to catch up with: start the other brokers or, if they \
+                     are lost, recover the quorum"
+                );
+            }
             let has_waited = has_passed(WAIT_ELECTIONS);
             let peers = Peers { has_waited, ..self.poll(doubt, timing.election_max).await };
             self.voting.send_modify(|it| it.peers = peers);

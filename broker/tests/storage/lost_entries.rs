@@ -1,0 +1,167 @@
+//! Brokers that have lost acknowledged Raft log entries.
+
+use std::fs;
+
+use broker_admin_api::{RepairState, Role};
+
+use super::damage_matrix::{
+    Damage, Files, erase, paths, read_all, roll_back, until_healed, with_role,
+};
+use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
+use crate::support::broker::Broker;
+use crate::support::eventually;
+use crate::support::node::policy;
+
+fn replay(broker: &Broker) -> Reader {
+    Reader::of(broker, "reader", "$stream/plant/@first/#")
+}
+
+fn damage_log(broker: &mut Broker, damage: Damage) {
+    broker.process.kill();
+    paths(&broker.raw.data_dir.join("log")).iter().for_each(|it| damage.apply(it, &Files::new()));
+}
+
+/// Three stopped brokers, of which the last lacks messages 5 to 9, and the second's files from
+/// before those.
+fn with_a_lagging_broker() -> (Vec<Broker>, Files) {
+    let mut brokers = cluster(3, &table("plant", ROOMY));
+    let leader = with_role(&brokers, Role::Leader);
+    brokers.swap(0, leader);
+    publish(&brokers[0], "plant/a", 0..5);
+    brokers[1..].iter().for_each(|broker| replay(broker).expect(0..5));
+    brokers[1].process.stop();
+    let earlier = read_all(paths(&brokers[1].raw.data_dir));
+    brokers[1].restart();
+    until_healed(&brokers);
+    brokers[2].process.kill();
+    (5..10).for_each(|number| publish(&brokers[0], "plant/a", number..number + 1));
+    brokers.iter_mut().rev().for_each(|broker| broker.process.kill());
+    (brokers, earlier)
+}
+
+fn waits_for_the_whole_log(mut brokers: Vec<Broker>) {
+    // The second start finds files that look intact.
+    brokers[1].restart();
+    brokers[1..].iter_mut().for_each(Broker::restart);
+    eventually("it waits", || {
+        assert!(!brokers[2].status().ready, "a leader without the acknowledged messages");
+        !brokers[1].process.lines_with("waiting for a leader to catch up with").is_empty()
+    });
+    brokers[0].restart();
+    until_healed(&brokers);
+    brokers.iter().for_each(|broker| replay(broker).expect(0..10));
+    assert!(brokers[1].status().health.repairs.iter().any(|it| it.part == "log"));
+    // It votes again.
+    brokers.remove(0);
+    with_role(&brokers, Role::Leader);
+}
+
+#[test]
+fn a_broker_with_a_truncated_log_does_not_elect_a_lagging_peer() {
+    let (mut brokers, _) = with_a_lagging_broker();
+    damage_log(&mut brokers[1], Damage::Truncated);
+    waits_for_the_whole_log(brokers);
+}
+
+#[test]
+fn a_broker_restored_from_a_copy_does_not_elect_a_lagging_peer() {
+    let (brokers, earlier) = with_a_lagging_broker();
+    let directory = &brokers[1].raw.data_dir;
+    if directory.metadata().unwrap().created().is_err() {
+        return test_kit::left_out("a file system with creation times");
+    }
+    fs::remove_dir_all(directory).unwrap();
+    roll_back(directory, &earlier);
+    waits_for_the_whole_log(brokers);
+}
+
+#[test]
+fn a_rolled_back_volume_catches_up_and_its_proposals_are_not_taken_for_duplicates() {
+    let mut brokers = cluster(3, &table("plant", ROOMY));
+    let victim = with_role(&brokers, Role::Follower);
+    let broker = &mut brokers[victim];
+    broker.process.stop();
+    let earlier = read_all(paths(&broker.raw.data_dir));
+    // As after many restarts.
+    fs::write(broker.raw.data_dir.join("starts"), "100000").unwrap();
+    broker.restart();
+    publish(broker, "plant/a", 0..5);
+    broker.process.kill();
+    roll_back(&broker.raw.data_dir, &earlier);
+    broker.restart();
+    until_restarted(broker, "the start counter is stale");
+    publish(broker, "plant/a", 5..10);
+    replay(broker).expect(0..10);
+}
+
+/// Waits until the process has restarted itself.
+fn until_restarted(broker: &Broker, reason: &str) {
+    broker.process.log_with(&[reason]);
+    eventually("it starts again", || broker.process.lines_with(r#""started""#).len() == 2);
+    until_healed(std::slice::from_ref(broker));
+}
+
+#[test]
+fn a_broker_that_contradicts_the_leader_rebuilds_itself_and_keeps_its_files_until_an_erasure() {
+    let (mut brokers, earlier) = with_a_lagging_broker();
+    roll_back(&brokers[1].raw.data_dir, &earlier);
+    brokers[1..].iter_mut().for_each(Broker::restart);
+    until_healed(&brokers[1..]);
+    publish(&brokers[2], "plant/a", 100..101);
+    brokers[0].restart();
+    until_restarted(&brokers[0], "contradicts this broker's applied log");
+    assert_eq!(replay(&brokers[0]).numbers(6), [0, 1, 2, 3, 4, 100]);
+    let directory = &brokers[0].raw.data_dir;
+    assert!(directory.join("damaged-1/log/0000000000000001.log").exists());
+    erase(directory, |path, body| brokers[2].call("POST", path, body));
+    eventually("the quarantine is deleted", || !directory.join("damaged-1").exists());
+}
+
+#[test]
+fn one_of_two_voters_is_repaired_by_the_other() {
+    let mut brokers = cluster(2, &table("plant", ROOMY));
+    publish(&brokers[0], "plant/a", 0..5);
+    let leader = with_role(&brokers, Role::Leader);
+    damage_log(&mut brokers[leader], Damage::Missing);
+    brokers[leader].restart();
+    until_healed(&brokers);
+    replay(&brokers[leader]).expect(0..5);
+}
+
+#[test]
+fn the_only_voter_keeps_the_entries_after_a_hole_and_names_the_lost_one() {
+    let mut broker = cluster(1, &table("plant", ROOMY)).remove(0);
+    (70..75).for_each(|number| publish(&broker, "plant/a", number..number + 1));
+    broker.process.kill();
+    let (path, mut bytes) = read_all(paths(&broker.raw.data_dir.join("log"))).pop_first().unwrap();
+    let at = bytes.windows(6).position(|window| window == b"72    ").unwrap();
+    bytes[at..at + 512].fill(0);
+    fs::write(path, bytes).unwrap();
+    broker.restart();
+    assert_eq!(replay(&broker).numbers(4), [70, 71, 73, 74]);
+    let loss = broker.status().health.repairs.remove(0);
+    assert_eq!(loss.state, RepairState::Lost);
+    assert!(loss.detail.starts_with("1 Raft log entries written between Unix time"), "{loss:?}");
+}
+
+#[test]
+fn the_only_voter_never_starts_with_an_older_policy_unless_told_to() {
+    let (mut broker, wanted) = (Broker::founded(), policy(&["pump", "valve"]));
+    broker.change_policy(&policy(&["pump"]), &wanted);
+    damage_log(&mut broker, Damage::Missing);
+    broker.restart();
+    broker.until_enforced(&wanted.revision().to_string());
+
+    damage_log(&mut broker, Damage::Zeroed);
+    fs::remove_dir_all(broker.raw.data_dir.join("copies")).unwrap();
+    for _ in 0..2 {
+        broker.try_restart();
+        assert_eq!(broker.process.wait().code(), Some(1));
+        broker.process.log_with(&["ACLs", "accept-record-loss"]);
+    }
+    let consent = broker.raw.data_dir.join("accept-record-loss");
+    fs::write(&consent, "").unwrap();
+    broker.restart();
+    broker.set_policy(&wanted);
+    eventually("the consent is used up", || !consent.exists());
+}
