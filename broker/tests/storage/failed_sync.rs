@@ -37,17 +37,8 @@ static int fails(int descriptor, long offset, long bytes)
 
 ssize_t pread64(int descriptor, void *buffer, size_t bytes, off_t offset)
 {
-	if (fails(descriptor, offset, bytes)) {
-		errno = EIO;
-		return -1;
-	}
-	return syscall(SYS_pread64, descriptor, buffer, bytes, offset);
-}
-
-ssize_t pread64(int descriptor, void *buffer, size_t bytes, off_t offset)
-{
 	struct stat file;
-	if (fstat(descriptor, &file) == 0 && file.st_mode & S_ISVTX) {
+	if (fails(descriptor, offset, bytes) || (fstat(descriptor, &file) == 0 && file.st_mode & S_ISVTX)) {
 		errno = EIO;
 		return -1;
 	}
@@ -73,7 +64,8 @@ int fsync(int descriptor)
 }
 "#;
 
-/// A wrapper that makes the broker's fsync fail while `switch` exists.
+/// A wrapper that makes the broker's fsync fail while `switch` exists. Files with the sticky bit
+/// are always unreadable.
 pub(super) fn program(dir: &Path, switch: &Path) -> PathBuf {
     let (source, library) = (dir.join("failing.c"), dir.join("failing.so"));
     fs::write(&source, FAILING).unwrap();
