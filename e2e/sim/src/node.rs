@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::RepairState;
-use broker_cluster::WallClock;
 use broker_cluster::hub::{Hub, HubParts};
 use broker_cluster::raft::{
     COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, identify,

@@ -158,8 +158,9 @@ impl Segments {
     /// Waits for an fsync to fail and returns the error. The broker must then stop. Cancel-safe.
     pub async fn failure(&self) -> String {
         let mut failure = self.damage.failure.subscribe();
-        match failure.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or_default(),
+        let found = failure.wait_for(Option::is_some).await.map(|reason| reason.clone());
+        match found {
+            Ok(reason) => reason.unwrap_or_default(),
             // The sender lives as long as this does.
             Err(_) => std::future::pending().await,
         }
