@@ -160,3 +160,13 @@ fn damaged_voters_are_recovered_from_the_longest_intact_log() {
     assert_eq!(queue(&brokers[2]), payloads[..2]);
     eventually("all vote again", || brokers.iter().all(|it| !it.status().health.abstains));
 }
+
+#[test]
+fn a_running_learner_can_be_the_survivor() {
+    let mut brokers = Broker::cluster_with_voters(2, 1);
+    enter(&brokers[1], "away").0.subscribe("news", 1);
+    brokers[0].process.kill();
+    recover(&brokers[1], 0);
+    publish(&brokers[1], "after");
+    assert_eq!(queue(&brokers[1]), ["after"]);
+}

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{RaftStatus, RecoverRequest, Recovery, Replica, path};
 use clap::Args;
 use kube::ResourceExt as _;
+use operator_api::MqttBackup;
 use serde_json::json;
 
 use super::args::name;
@@ -31,7 +32,8 @@ pub(super) async fn recover(session: &Session, args: &RecoverArgs) -> Result<Com
     let brokers = Brokers::of(session, &cluster).await?;
     let (command, name) = (session.command(), cluster.name_any());
     let planned = plan(&brokers).await?;
-    let text = format!("{}To save the data first: {command} backup {name}\n", describe(&planned));
+    let (loss, archive) = (describe(&planned), latest_archive(session, &name).await);
+    let text = format!("{loss}{archive}To save the data first: {command} backup {name}\n");
     if args.dry_run {
         return Ok(CommandOutput { text, json: json!(planned), is_yes: true });
     }
@@ -55,6 +57,19 @@ pub(super) async fn recover(session: &Session, args: &RecoverArgs) -> Result<Com
         survivor.name
     );
     Ok(CommandOutput::done(&line, json!(done)))
+}
+
+/// A warning about the cluster's latest archive; empty if there is none or the user cannot list it.
+async fn latest_archive(session: &Session, cluster: &str) -> String {
+    let backups = session.list::<MqttBackup>("").await.unwrap_or_default();
+    let own = backups.into_iter().filter(|backup| backup.spec.cluster_ref.name == cluster);
+    let latest = own.filter_map(|backup| Some(backup.status?.last?.at.0)).max();
+    latest.map_or_else(String::new, |at| {
+        format!(
+            "The latest archive is from {at}. If the survivor was already offline then, restore \
+             that archive instead: after a recovery, retention will replace it.\n"
+        )
+    })
 }
 
 /// The reachable brokers that have a Raft log, most advanced first. There is at least one.

@@ -154,6 +154,8 @@ fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
         "published",
     );
     assert_says(&env, "recover --yes", "has a quorum");
+    apply_backup(&env, "yearly", "fleet", "0 0 1 1 *");
+    env.until("an archive", || said(&env, "backup --run yearly").contains("yearly wrote"));
     env.stop();
     for lost in ["data/fleet-0", "data/fleet-1"] {
         std::fs::remove_dir_all(env.state(lost)).unwrap();
@@ -162,6 +164,7 @@ fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
     env.until("the advice", || env.condition("mqc", "fleet", "Stalled").1.contains("ctl recover"));
     assert_says(&env, "status", "QuorumLost: 2 of 3 voters have lost data");
     assert_says(&env, "backup -f survivor", "wrote and checked");
+    assert_says(&env, "recover --dry-run", "The latest archive is from");
     for (typed, outcome) in [("y", "not confirmed"), ("fleet", "recovered fleet from fleet-2")] {
         std::fs::write(env.state("typed"), typed).unwrap();
         let input = std::fs::File::open(env.state("typed")).unwrap();
