@@ -7,6 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The cluster's calendar. All values are milliseconds.
 pub trait DateSource: Send + Sync {
+    /// Whether this broker has compared its clock with its peers.
+    fn is_known(&self) -> bool;
+
     /// The Unix time; `None` while it is unknown.
     fn now(&self) -> Option<u64>;
 
@@ -38,6 +41,11 @@ pub fn system() -> Duration {
 pub fn now() -> Duration {
     let (agreed, system) = (SOURCE.get().and_then(|source| source.now()), system());
     agreed.map(Duration::from_millis).filter(|it| it.abs_diff(system) > AGREEMENT).unwrap_or(system)
+}
+
+/// Whether the broker is still starting, so that [`now`] is unconfirmed.
+pub(crate) fn is_provisional() -> bool {
+    SOURCE.get().is_none_or(|source| !source.is_known())
 }
 
 /// The Unix time in seconds.

@@ -71,6 +71,8 @@ fn is_near(seconds: i64, error: i64) -> bool {
 }
 
 fn until_reported(broker: &Broker, error: i64) {
+    // Until it serves, it checks the administrator's certificate against its own clock.
+    broker.process.listener("plain");
     eventually("the broker serves, and reports its clock", || {
         let status = broker.status();
         let is_measured = (status.health.clock_offset_ms / 1_000).abs_diff(error) <= 2;
@@ -103,6 +105,8 @@ fn one_wrong_clock_changes_no_deadline_of_a_cluster_and_is_reported() {
     clock.set(-DAY);
     brokers[1].restart();
     verify(&brokers, [1, 0], 1, -DAY);
+    let replayed = brokers[1].process.lines_with(r#""event":"created""#);
+    assert!(replayed.is_empty(), "old audit entries are not logged again: {replayed:?}");
     let mut subscriber = Reader::of(&brokers[1], "subscriber", "forwarded");
     publish(&brokers[0], "forwarded", 0..1);
     subscriber.expect(0..1);

@@ -21,6 +21,9 @@ use crate::replier::Replier;
 /// Interval between rounds.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
+/// The interval without peers, which keeps an idle stand-alone broker asleep for longer.
+const ROUND_PAUSE_ALONE: Duration = Duration::from_secs(2);
+
 /// The interval while the time is unknown.
 const START_PAUSE: Duration = Duration::from_millis(20);
 
@@ -82,8 +85,9 @@ impl<E: Environment> RaftGroup<E> {
             }
         }
         loop {
+            let pause = if self.links.live().is_empty() { ROUND_PAUSE_ALONE } else { ROUND_PAUSE };
             // The first mark is due as soon as the feature level allows it.
-            let _ = E::Runtime::timeout(ROUND_PAUSE, level.changed()).await;
+            let _ = E::Runtime::timeout(pause, level.changed()).await;
             self.compare_clocks().await;
         }
     }
@@ -219,6 +223,10 @@ impl<E: Environment> NodeTime<E> {
 }
 
 impl<E: Environment> DateSource for NodeTime<E> {
+    fn is_known(&self) -> bool {
+        Self::is_known(self)
+    }
+
     fn now(&self) -> Option<u64> {
         let is_agreed = self.is_known() && self.state.has_feature(Feature::ClusterTime);
         is_agreed.then(|| self.state.time().date(Self::now(self)).0)

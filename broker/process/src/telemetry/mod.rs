@@ -47,7 +47,9 @@ pub fn is_before_start(millis: u64) -> bool {
     STARTED.get().is_some_and(|(time, instant)| {
         // The clock may have been set back since.
         let by_clock_now = crate::date::now().saturating_sub(instant.elapsed());
-        u128::from(millis) < since_epoch(*time).min(by_clock_now).as_millis()
+        // If the clock is behind, old entries appear to be in the future.
+        let is_future = crate::date::is_provisional() && millis > crate::date::millis() + 1_000;
+        is_future || u128::from(millis) < since_epoch(*time).min(by_clock_now).as_millis()
     })
 }
 
