@@ -109,6 +109,20 @@ async fn damage_stops_neither_a_snapshot_transfer_nor_compaction() {
     expect(&b, 8..=9).await;
 }
 
+#[tokio::test]
+async fn an_intact_record_in_the_place_of_another_is_not_delivered() {
+    let cluster = cluster(3, DEADLINE * 99);
+    let [a, b, c] = three(&cluster).await;
+    fill(&[&a, &b, &c]).await;
+    let [(file, third), (_, fourth)] = [3, 4].map(|it| locate(&cluster.path(0), it).unwrap());
+    // The records have equal sizes, and end with their payloads.
+    let [start, end] = [third, fourth].map(|at| at as usize + payload(0).len());
+    let mut bytes = std::fs::read(&file).unwrap();
+    bytes.copy_within(start..end, end);
+    std::fs::write(file, bytes).unwrap();
+    expect(&a, 1..=9).await;
+}
+
 /// Rewrites a snapshot's manifest as version 0.2.0 reads and writes it.
 fn remove_slot_tables(data: &Path) {
     type Manifest = (BTreeMap<u64, u64>, BTreeSet<u64>, Vec<(u64, u64)>);

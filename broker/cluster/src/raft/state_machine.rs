@@ -259,13 +259,18 @@ impl<E: Environment> StateMachine<E> {
             ..Growth::default()
         };
         inner.snapshot = Some(snapshot);
-        self.feature_level.send_replace(inner.state.feature_level());
+        self.announce_level(inner.state.feature_level());
         self.announce_policy(&inner);
         self.trail.send_replace(inner.state.trail().clone());
         self.events.everything();
         self.segments.damage().rescan();
         self.applied.set(inner.applied.map_or(0, |applied| applied.index));
         earlier
+    }
+
+    fn announce_level(&self, level: u16) {
+        self.segments.set_feature_level(level);
+        self.feature_level.send_replace(level);
     }
 
     fn announce_policy(&self, inner: &Inner) {
@@ -305,7 +310,7 @@ impl<E: Environment> StateMachine<E> {
                         }
                         Effect::EditOvertaken { id } => self.turns.overtaken(id),
                         Effect::FeatureLevelRaised { level } => {
-                            self.feature_level.send_replace(level);
+                            self.announce_level(level);
                         }
                         Effect::SessionsReady { sessions } => {
                             let (node, start) = self.this;

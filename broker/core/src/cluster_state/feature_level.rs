@@ -82,6 +82,8 @@ pub enum Feature {
     Orphans,
     /// Brokers compare checksums of their state at a log entry.
     StateChecksums,
+    /// A message's checksum in a segment also covers its location.
+    SaltedSegments,
 }
 
 impl Feature {
@@ -102,7 +104,12 @@ impl Feature {
             | Self::Sweeps
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
-            Self::LoginAcls | Self::Orphans | Self::StateChecksums | Self::ClusterTime | Self::QueueExpiry => 9,
+            Self::LoginAcls
+            | Self::Orphans
+            | Self::StateChecksums
+            | Self::SaltedSegments
+            | Self::ClusterTime
+            | Self::QueueExpiry => 9,
         }
     }
 

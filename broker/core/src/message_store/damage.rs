@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::block::{Block, Bodies, Content, InFile};
-use super::record::{MessageHead, is_record_of};
+use super::record::{MessageHead, salt_at, verify};
 use super::slots::Slots;
 use super::{StoredMessage, is_damage};
 use crate::router::Message;
@@ -63,11 +63,16 @@ impl Content {
 }
 
 impl InFile {
+    pub(super) fn salt(&self, start: usize) -> u32 {
+        salt_at(self.file.segment(), self.offset + start as u64)
+    }
+
     /// Reads and verifies the record at `start`.
     pub(super) fn record(&self, start: usize, head: MessageHead) -> io::Result<Vec<u8>> {
         let mut record = vec![0; head.record_bytes()];
         self.file.read_exact_at(&mut record, self.offset + start as u64)?;
-        is_record_of(&record, head).then_some(record).ok_or(io::ErrorKind::InvalidData.into())
+        let is_intact = verify(&mut record, head, self.salt(start));
+        is_intact.then_some(record).ok_or(io::ErrorKind::InvalidData.into())
     }
 }
 

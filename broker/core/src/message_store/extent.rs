@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::block::{Block, Bodies, Content, InFile};
 use super::damage::Fault;
 use super::file_range::{FileRange, ReadAt};
-use super::record::{MESSAGE_HEADER_BYTES, append, append_placeholder, decode_head, is_record_of};
+use super::record::{
+    MESSAGE_HEADER_BYTES, append, append_placeholder, decode_head, salt_at, toggle_salt, verify,
+};
 use super::slots::{Slots, SlotsForm};
 use crate::router::Message;
 use crate::types::{Millis, QoS};
@@ -46,6 +48,15 @@ pub struct Placement {
 }
 
 impl Extent {
+    /// Binds the records' checksums to the location where the extent will be written.
+    pub fn salt(&mut self, segment: u64, offset: u64) {
+        let mut at = 0;
+        while let Some(head) = self.bytes.get(at..).and_then(decode_head) {
+            toggle_salt(&mut self.bytes[at..], salt_at(Some(segment), offset + at as u64));
+            at += head.record_bytes();
+        }
+    }
+
     /// The bytes to write.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
@@ -62,8 +73,9 @@ impl Block {
         let (range, damaged) =
             (FileRange::new(Arc::clone(&file), 0, file_bytes), io::ErrorKind::InvalidData);
         let head = decode_head(&range.read(offset, MESSAGE_HEADER_BYTES)?).ok_or(damaged)?;
-        let table = range.read(offset, MESSAGE_HEADER_BYTES + head.bytes as usize)?;
-        let frame = is_record_of(&table, head).then(|| &table[MESSAGE_HEADER_BYTES..]);
+        let mut table = range.read(offset, MESSAGE_HEADER_BYTES + head.bytes as usize)?;
+        let is_intact = verify(&mut table, head, salt_at(file.segment(), offset));
+        let frame = is_intact.then(|| &table[MESSAGE_HEADER_BYTES..]);
         let form = postcard::from_bytes(frame.ok_or(damaged)?).or(Err(damaged))?;
         let (offset, table_bytes) = (offset + table.len() as u64, table.len() as u32);
         Ok(Self::new(Slots::from_form(form), Bodies::File(InFile { file, offset, table_bytes })))
@@ -162,7 +174,7 @@ impl Block {
             let patch = self.content().patches.get(&number).cloned();
             if let Some(patch) = patch {
                 append(&patch, out);
-            } else if is_read && is_record_of(&all[span.clone()], head) {
+            } else if is_read && verify(&mut all[span.clone()], head, place.salt(span.start)) {
                 out.extend_from_slice(&all[span]);
             } else if let Err(error) = place.record(span.start, head).map(|it| out.extend(it)) {
                 self.read_failed(number, place, &error);

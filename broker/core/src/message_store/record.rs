@@ -2,6 +2,8 @@
 //!
 //! Little endian: `[u32 frame length][u32 CRC of the rest][u8 QoS][u8 RETAIN][u64 expiry][frame]`.
 //! A *placeholder* reserves the space of an unreadable message. It has zeros and an inverted CRC.
+//! From feature level 9, a CRC in a segment is XORed with a *salt* derived from the record's location,
+//! so that an intact record in the wrong place counts as damage.
 
 use bytes::{Buf, BufMut};
 
@@ -78,18 +80,39 @@ fn crc_difference(record: &[u8]) -> u32 {
     (&record[4..CHECKED_FROM]).get_u32_le() ^ crc32fast::hash(&record[CHECKED_FROM..])
 }
 
-/// Whether the bytes are the intact record of a message with this metadata.
-pub(super) fn is_record_of(bytes: &[u8], head: MessageHead) -> bool {
-    bytes.len() == head.record_bytes()
-        && decode_head(bytes) == Some(head)
-        && crc_difference(bytes) == 0
+/// The salt for an offset in a segment, which is neither 0 nor the placeholder mask; 0 for other files.
+pub(super) fn salt_at(segment: Option<u64>, offset: u64) -> u32 {
+    const MIX: u64 = 0x9E37_79B9_7F4A_7C15;
+    let mixed = |id: u64| (id.wrapping_mul(MIX) ^ offset).wrapping_mul(MIX);
+    segment.map_or(0, |id| (mixed(id) >> 34) as u32 + 1)
+}
+
+/// Adds a salt to a record's CRC, or removes it.
+pub(super) fn toggle_salt(record: &mut [u8], salt: u32) {
+    let crc = (&record[4..CHECKED_FROM]).get_u32_le() ^ salt;
+    record[4..CHECKED_FROM].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// Whether the bytes are the intact record of a message with this metadata. Removes its salt.
+pub(super) fn verify(bytes: &mut [u8], head: MessageHead, salt: u32) -> bool {
+    if bytes.len() != head.record_bytes() || decode_head(bytes) != Some(head) {
+        return false;
+    }
+    let difference = crc_difference(bytes);
+    if difference == salt {
+        toggle_salt(bytes, salt);
+    }
+    difference == salt || difference == 0
 }
 
 /// Skips the next record. Returns its header and whether it is a placeholder; `None` if corrupt.
 pub(super) fn take_record(reader: &mut RangeReader<'_>) -> Option<(MessageHead, bool)> {
+    let (file, offset) = reader.place();
     let head = decode_head(reader.peek(MESSAGE_HEADER_BYTES)?)?;
     let difference = crc_difference(reader.take(head.record_bytes())?);
-    matches!(difference, 0 | PLACEHOLDER_MASK).then_some((head, difference != 0))
+    let masks = [difference, difference ^ salt_at(file.segment(), offset)];
+    let is_placeholder = masks.contains(&PLACEHOLDER_MASK);
+    (is_placeholder || masks.contains(&0)).then_some((head, is_placeholder))
 }
 
 /// Verifies a sequence of records, such as a segment, up to the one that reaches `bytes_max`.

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use broker_core::message_store::ReadAt;
@@ -23,15 +24,21 @@ pub(super) struct SegmentFiles {
     path: DiskPath,
     /// Kept open, because running out of descriptors would otherwise count as a failed fsync.
     directory: Box<dyn File>,
+    /// Whether new records have salted checksums.
+    pub(super) are_salted: AtomicBool,
     open: Mutex<VecDeque<(u64, Arc<dyn File>)>>,
 }
 
 #[derive(Debug)]
-struct Reopened(Box<dyn File>);
+struct Reopened(Box<dyn File>, u64);
 
 impl ReadAt for Reopened {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_exact_at(buffer, offset)
+    }
+
+    fn segment(&self) -> Option<u64> {
+        Some(self.1)
     }
 }
 
@@ -40,6 +47,7 @@ impl SegmentFiles {
         Ok(Self {
             path: path.clone(),
             directory: path.open(OpenMode::Read)?,
+            are_salted: AtomicBool::default(),
             open: Mutex::default(),
         })
     }
@@ -66,7 +74,7 @@ impl SegmentFiles {
 
     /// Opens the file that has the segment's name now.
     pub(super) fn reopen(&self, id: u64) -> io::Result<Arc<dyn ReadAt>> {
-        Ok(Arc::new(Reopened(self.path.join(file_name(id)).open(OpenMode::Read)?)))
+        Ok(Arc::new(Reopened(self.path.join(file_name(id)).open(OpenMode::Read)?, id)))
     }
 
     /// Moves a file, if it exists, to a quarantine directory beside the segments' directory.

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
+use broker_core::cluster_state::Feature;
 use broker_core::message_store::{Cache, FileRange, MessageLost, MessageStore, StoredMessage};
 use broker_core::router::Message;
 use broker_process::sync::lock;
@@ -91,6 +92,11 @@ impl Segments {
             is_snapshot_asked,
             asked,
         })
+    }
+
+    /// Selects the format of new records.
+    pub(crate) fn set_feature_level(&self, level: u16) {
+        self.files.are_salted.store(Feature::SaltedSegments.is_in(level), Relaxed);
     }
 
     /// Memory and disk usage.

@@ -128,7 +128,7 @@ impl Table {
     /// Moves a block to the end of the active segment. On failure, the block is unchanged.
     pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
         // Reading the block may find damage in the active segment.
-        let extent = block.extent()?;
+        let mut extent = block.extent()?;
         self.active.take_if(|id| self.damage.contains(*id));
         if let Some(id) = self.active
             && self.row(id).bytes >= segment_bytes
@@ -142,6 +142,9 @@ impl Table {
             self.last_id
         });
         self.active = Some(id);
+        if self.files.are_salted.load(Relaxed) {
+            extent.salt(id, self.row(id).bytes);
+        }
         let offset = self.append(id, extent.bytes())?;
         self.stats.spilled_bytes.fetch_add(extent.bytes().len() as u64, Relaxed);
         block.move_to(&extent, Arc::<Segment>::clone(&self.row(id).segment), offset);
