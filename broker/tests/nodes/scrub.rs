@@ -26,9 +26,13 @@ async fn the_scrub_rewrites_damaged_files_from_memory_before_a_restart_needs_the
     propose(&node, retain("a", b"1", Millis::NEVER)).await;
     snapshot(&node).await;
     propose(&node, retain("b", b"2", Millis::NEVER)).await;
+    propose(&node, retain("large", &[7; 100_000], Millis::NEVER)).await;
+    node.meta.scrub_files(u64::MAX).await;
+    assert_eq!(node.meta.health().report().repairs, []);
     let files = ["checkpoint", "identity.json", "starts", "snapshots/0.snapshot"];
     files.iter().for_each(|name| fs::write(cluster.path(0).join(name), [7; 600]).unwrap());
-    fs::remove_file(cluster.path(0).join("log/0000000000000001.log")).unwrap();
+    let log = cluster.path(0).join("log/0000000000000001.log");
+    fs::File::options().write(true).open(log).unwrap().set_len(90_000).unwrap();
     node.meta.scrub_files(u64::MAX).await;
     soon("each repair is reported", || {
         let repairs = node.meta.health().report().repairs;
@@ -42,7 +46,7 @@ async fn the_scrub_rewrites_damaged_files_from_memory_before_a_restart_needs_the
 }
 
 #[tokio::test]
-async fn a_leader_does_not_pass_on_its_damaged_snapshot() {
+async fn a_leader_never_sends_a_damaged_snapshot_and_replaces_a_followers_lost_one() {
     let scrub_interval = Duration::from_secs(3_600);
     let timing = RaftTiming { kept_entries: 0, scrub_interval, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);
@@ -59,6 +63,14 @@ async fn a_leader_does_not_pass_on_its_damaged_snapshot() {
         fs::write(path, bytes).unwrap();
     }
     let node = cluster.start(2).await;
+    node.wait_for("serving", |status| status.phase == RaftPhase::Serving).await;
+    assert_eq!(payload_of(&node, "a").unwrap(), b"intact");
+
+    // The log is purged, so only the leader can replace this node's snapshot.
+    node.kill().await;
+    fs::remove_file(cluster.path(2).join("snapshots/0.snapshot")).unwrap();
+    let node = cluster.start(2).await;
+    assert!(node.meta.is_abstaining());
     node.wait_for("serving", |status| status.phase == RaftPhase::Serving).await;
     assert_eq!(payload_of(&node, "a").unwrap(), b"intact");
 }

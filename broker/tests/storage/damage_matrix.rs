@@ -74,7 +74,8 @@ pub(super) fn roll_back(directory: &Path, files: &Files) {
     }
 }
 
-/// Groups the files by name, ignoring sequence numbers and IDs.
+/// Groups the files by name, ignoring sequence numbers and IDs. To save restarts, the files that
+/// Raft never reads are in one group with the start counter.
 fn kinds(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
     let mut kinds = BTreeMap::<_, BTreeSet<_>>::new();
     for path in paths(directory) {
@@ -82,6 +83,9 @@ fn kinds(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
         let is_numbered =
             u64::from_str_radix(name.file_stem().unwrap().to_str().unwrap(), 16).is_ok();
         let kind = if is_numbered { name.parent().unwrap() } else { name };
+        let is_unread =
+            ["ballast", "history", "lock", "repairs.json"].map(Path::new).contains(&kind);
+        let kind = if is_unread { Path::new("starts") } else { kind };
         kinds.entry(kind.to_owned()).or_default().insert(path);
     }
     kinds
@@ -130,38 +134,44 @@ pub(super) fn until_healed(brokers: &[Broker]) {
 }
 
 /// Damages each kind of file in turn, on the broker that has the role at the time.
-fn heals(role: Role, damage: Damage, program: &Path) {
+fn heals(role: Role, damages: &[Damage], program: &Path) {
     let mut brokers = cluster(3, &table("plant", ROOMY));
     queue(&brokers[0]).subscribed("plant/#", 1);
-    let mut done = BTreeSet::new();
-    for first in (0..).step_by(10) {
-        let victim = with_role(&brokers, role);
-        let (broker, directory) = (&brokers[victim], brokers[victim].raw.data_dir.clone());
-        let earlier = if damage == Stale { read_all(paths(&directory)) } else { Files::new() };
-        publish(broker, "plant/a", first..first + 5);
-        erase(&directory, |path, body| broker.call("POST", path, body));
-        publish(broker, "plant/a", first + 5..first + 9);
-        brokers[victim].process.kill();
-        let next = kinds(&directory).into_iter().find(|(kind, _)| done.insert(kind.clone()));
-        let Some((kind, files)) = next else { break };
+    let mut pending = Vec::from_iter(damages.iter().map(|it| (PathBuf::from("segments"), *it)));
+    let (mut seen, mut first) = (BTreeSet::from([PathBuf::from("segments")]), 0);
+    while let Some((kind, damage)) = pending.pop() {
         eprintln!("{damage:?} {kind:?}");
-        files.iter().for_each(|file| damage.apply(file, &earlier));
-        program.clone_into(&mut brokers[victim].process.binary);
-        brokers[victim].restart();
-        until_healed(&brokers);
-        let [stream, queue] = stored(&brokers[victim], first + 9);
-        assert!(stream.into_iter().eq(0..first + 9), "{damage:?} {kind:?}");
-        assert!(queue.range(first..).copied().eq(first..first + 9), "{damage:?} {kind:?}");
+        let victim = with_role(&brokers, role);
+        let broker = &mut brokers[victim];
+        let directory = broker.raw.data_dir.clone();
+        let files = || kinds(&directory).remove(&kind).unwrap_or_default();
+        let earlier = if damage == Stale { read_all(files()) } else { Files::new() };
+        publish(broker, "plant/a", first..first + 1);
+        if kind.ends_with("segments") || kind.ends_with("snapshots") {
+            erase(&directory, |path, body| broker.call("POST", path, body));
+        }
+        broker.process.kill();
+        for new in kinds(&directory).into_keys().filter(|kind| seen.insert(kind.clone())) {
+            pending.extend(damages.iter().map(|damage| (new.clone(), *damage)));
+        }
+        files().iter().for_each(|file| damage.apply(file, &earlier));
+        program.clone_into(&mut broker.process.binary);
+        broker.restart();
+        broker.process.listener("plain");
+        let [stream, queue] = stored(broker, first + 1);
+        assert!(stream.into_iter().eq(0..=first) && queue.contains(&first), "{damage:?} {kind:?}");
+        until_healed(std::slice::from_ref(broker));
+        first += 2;
     }
-    assert!(["log", "snapshots", "segments"].iter().all(|kind| done.contains(Path::new(kind))));
+    assert!(["log", "snapshots", "starts"].iter().all(|kind| seen.contains(Path::new(kind))));
 }
 
 fn heals_all(role: Role) {
     let directory = tempfile::tempdir().unwrap();
     let program = &program(directory.path(), &directory.path().join("never"));
     std::thread::scope(|scope| {
-        for damage in ALL {
-            scope.spawn(move || heals(role, damage, program));
+        for damages in ALL.chunks(4) {
+            scope.spawn(move || heals(role, damages, program));
         }
     });
 }

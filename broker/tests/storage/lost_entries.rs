@@ -111,10 +111,28 @@ fn a_broker_that_contradicts_the_leader_rebuilds_itself_and_keeps_its_files_unti
     brokers[0].restart();
     until_restarted(&brokers[0], "contradicts this broker's applied log");
     assert_eq!(replay(&brokers[0]).numbers(6), [0, 1, 2, 3, 4, 100]);
+    assert!(brokers[0].status().health.repairs.iter().any(|it| it.part == "state"));
     let directory = &brokers[0].raw.data_dir;
     assert!(directory.join("damaged-1/log/0000000000000001.log").exists());
     erase(directory, |path, body| brokers[2].call("POST", path, body));
     eventually("the quarantine is deleted", || !directory.join("damaged-1").exists());
+}
+
+#[test]
+fn a_volume_from_before_the_cluster_grew_does_not_stay_a_cluster_of_its_own() {
+    let mut earlier = Files::new();
+    let mut brokers = Broker::cluster_founded_by(3, |first| {
+        first.found();
+        first.until_feature_level(9);
+        earlier = read_all(paths(&first.raw.data_dir));
+    });
+    brokers[0].set_policy(&policy(&["pump"]));
+    brokers[0].process.kill();
+    with_role(&brokers[1..], Role::Leader);
+    roll_back(&brokers[0].raw.data_dir, &earlier);
+    brokers[0].restart();
+    brokers[0].process.log_with(&["predates the cluster's other voters"]);
+    eventually("it has the cluster's users", || brokers[0].try_log_in("pump", "pump"));
 }
 
 #[test]

@@ -56,6 +56,13 @@ impl<E: Environment> RaftGroup<E> {
         let is_intact = self.on_disk(move |directory| {
             let is_intact = intact_snapshot(&directory.snapshots_path())? == expected;
             if is_intact && copies.are_kept() && intact_snapshot(&copies.path())? != expected {
+                if copies.path().join(SnapshotStore::FILE_NAME).exists() {
+                    directory.report_repair(
+                        Part::Snapshot,
+                        "copies",
+                        "the snapshot was copied again",
+                    );
+                }
                 copies.copy_snapshot();
             }
             Ok(is_intact && copies.are_entries_intact())

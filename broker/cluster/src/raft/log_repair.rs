@@ -39,7 +39,8 @@ impl Survey {
         let mut this = Self { vote: decode("vote", &expected.vote).ok(), ..Self::default() };
         let (mut has_gap, mut highest) = (false, expected.log_next.max(index_after(base)));
         let is_clean = salvage(&directory.log_path(), |Salvaged { record, end, follows_gap }| {
-            has_gap |= follows_gap;
+            // Damage to entries that the snapshot covers is harmless.
+            has_gap |= follows_gap && (skips_gaps || !this.entries.is_empty());
             this.end = end;
             let LogRecord { kind, index, payload, .. } = record;
             // After a gap, a payload that resembles a frame must not replace committed entries.

@@ -14,7 +14,6 @@ use super::membership::MembershipError;
 use super::type_config::{Entry, LogId, MemberNode, Vote};
 use crate::epoch::Epoch;
 use crate::health::Part;
-use crate::storage::Marker;
 
 fn stopped(error: impl Display) -> MembershipError {
     MembershipError::Stopped { reason: error.to_string() }
@@ -102,13 +101,7 @@ impl RaftGroup {
             } else if is_behind && is_empty {
                 self.links.set_epoch(Epoch { has_data: false, ..seen });
             } else if is_behind && seen.has_data {
-                // Unlike `rebuild`, this also applies to the only voter of the old membership.
-                let reason = "the cluster was recovered from another broker";
-                self.health.damaged(Part::Log, "", reason);
-                self.restart(reason, |directory| {
-                    directory.set_rebuilding(true)?;
-                    directory.set(Marker::Discard, true)
-                });
+                self.discard(Part::Log, "the cluster was recovered from another broker");
             }
             tokio::select! {
                 changed = metrics.changed() => changed.ok()?,

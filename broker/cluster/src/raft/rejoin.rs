@@ -67,7 +67,7 @@ impl<E: Environment> RaftGroup<E> {
                 directory.checkpoint.set_voters(&voters)
             })
             .await?;
-            self.health.repaired(Part::Log, "");
+            Part::ALL.into_iter().for_each(|part| self.health.repaired(part, ""));
             self.health.repaired_all(Part::Snapshot);
         }
         if self.voting.borrow().restart.is_none() {
@@ -81,9 +81,21 @@ impl<E: Environment> RaftGroup<E> {
     /// and fetches the leader's. The only voter has no other source, and continues.
     pub fn rebuild(&self, part: Part, reason: &str) {
         if !self.directory.checkpoint.get(|it| it.is_only_voter) {
-            self.health.damaged(part, "", reason);
-            self.restart(reason, |directory| directory.set(Marker::Discard, true));
+            self.discard(part, reason);
         }
+    }
+
+    /// Like [`Self::rebuild`], even for a node that considers itself the only voter.
+    pub(super) fn discard(&self, part: Part, reason: &str) {
+        self.health.damaged(part, "", reason);
+        let note = format!("{} {reason}", part.as_str());
+        self.restart(reason, move |directory| {
+            let flagged = directory.set_rebuilding(true);
+            directory.set(Marker::Discard, true)?;
+            // The next process reports the reason again, unless the disk is too full for it.
+            let _ = directory.marker(Marker::Discard).write_atomically(note.as_bytes());
+            flagged
+        });
     }
 
     /// Whether the [`failure`](Self::failure) is one that a restart repairs.
@@ -92,7 +104,7 @@ impl<E: Environment> RaftGroup<E> {
         self.voting.borrow().restart.is_some() || self.log.has_read_failed()
     }
 
-    pub(super) fn restart(
+    fn restart(
         &self,
         reason: &str,
         prepare: impl FnOnce(&DataDirectory) -> io::Result<()> + Send + 'static,
@@ -140,8 +152,12 @@ impl<E: Environment> RaftGroup<E> {
             let index = id.index;
             let reason =
                 format!("the leader's entry {index} contradicts this broker's applied log");
-            self.rebuild(Part::State, &reason);
-            return Err(io::Error::other(reason));
+            self.discard(Part::State, &reason);
+        } else if self.directory.checkpoint.get(|it| it.is_only_voter)
+            && self.raft.is_leader()
+            && vote.leader_id.term > self.leadership.borrow().term
+        {
+            self.discard(Part::State, "the data directory predates the cluster's other voters");
         }
         let voting = self.voting.borrow();
         voting.restart.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)))?;

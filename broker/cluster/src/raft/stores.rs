@@ -52,6 +52,12 @@ impl<E: Environment> Stores<E> {
         let is_only_voter = config.is_standalone || directory.checkpoint.get(|it| it.is_only_voter);
         NewLog::resume(directory).map_err(failed)?;
         if directory.has(Marker::Discard) && !is_only_voter {
+            let note = directory.marker(Marker::Discard).read().unwrap_or_default();
+            if let Some((name, reason)) = String::from_utf8_lossy(&note).split_once(' ')
+                && let Some(part) = Part::ALL.into_iter().find(|part| part.as_str() == name)
+            {
+                directory.health.damaged(part, "", reason);
+            }
             discard(directory).map_err(failed)?;
         }
         directory.set_rebuilding(directory.is_rebuilding() && !is_only_voter).map_err(failed)?;
@@ -163,6 +169,9 @@ fn recover_snapshot(directory: &DataDirectory, is_only_voter: bool) -> io::Resul
     let expected = directory.checkpoint.get(|it| it.snapshot_next).max(index_after(copy));
     if copy < found && copied_file.exists() {
         copied_file.remove()?;
+        if is_only_voter && copy.is_none() {
+            directory.report_repair(Part::Snapshot, "copies", "the snapshot was copied again");
+        }
     }
     if index_after(found) >= expected && file.exists() == found.is_some() {
         return Ok(found);

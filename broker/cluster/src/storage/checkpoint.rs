@@ -110,7 +110,7 @@ impl Checkpoint {
             && path.read().is_ok_and(|named| named.starts_with(&head));
         file.take_if(|_| !is_intact);
         drop(file);
-        self.write(true).map(|()| is_intact)
+        if is_intact { Ok(true) } else { self.write(true).map(|()| false) }
     }
 
     fn write(&self, must_sync: bool) -> io::Result<()> {

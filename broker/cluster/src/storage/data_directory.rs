@@ -20,7 +20,7 @@ const START_STEP_MAX: u64 = 256;
 /// The increase of a start counter that may be stale.
 const START_LEAP: u64 = 1 << 16;
 
-/// An empty file whose presence is a flag.
+/// A file whose presence is a flag.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Marker {
     /// The node may have lost synced entries, and has not caught up since.

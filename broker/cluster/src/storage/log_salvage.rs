@@ -17,6 +17,9 @@ const FINISHED: &str = "log.repaired";
 
 const PAGE_BYTES: usize = 4096;
 
+/// Bytes that the scrub reads at a time, unless a record is larger.
+const WINDOW_BYTES: u64 = 64 << 10;
+
 /// An intact record of a damaged log.
 pub(crate) struct Salvaged {
     pub(crate) record: LogRecord,
@@ -71,17 +74,29 @@ pub(crate) fn verify_segment(
     end: LogPosition,
     mut batch: u64,
 ) -> io::Result<u64> {
-    let content = Bytes::from(segment_path(directory, sequence).read()?);
-    let mut offset = SEGMENT_HEADER_BYTES as usize;
-    while let Some(frame) = frame_at(sequence, &content, offset)
-        && (batch == 0 || frame.batch <= batch + 1)
-    {
-        (offset, batch) = (offset + frame.bytes, frame.batch);
+    let file = segment_path(directory, sequence).open(OpenMode::Read)?;
+    let size = file.size()?;
+    let read = |offset: u64, bytes: u64| {
+        let mut window = vec![0; bytes.min(size.saturating_sub(offset)) as usize];
+        file.read_exact_at(&mut window, offset.min(size)).map(|()| Bytes::from(window))
+    };
+    let (mut offset, mut wanted) = (SEGMENT_HEADER_BYTES, WINDOW_BYTES);
+    let mut is_intact = check_header(sequence, &read(0, offset)?) == Header::Whole;
+    while is_intact && (sequence, offset) < end {
+        let (window, mut used) = (read(offset, wanted)?, 0);
+        while let Some(frame) = frame_at(sequence, &window, used)
+            && (batch == 0 || frame.batch <= batch + 1)
+        {
+            (used, batch) = (used + frame.bytes, frame.batch);
+        }
+        if sequence < end.0 && size >= segment_bytes(directory) && written_bytes(&window) == 0 {
+            // If more was written, the next segment's first batch shows it.
+            break;
+        }
+        is_intact = used > 0 || offset + wanted < size;
+        (offset, wanted) = (offset + used as u64, if used > 0 { WINDOW_BYTES } else { wanted * 4 });
     }
-    let needed = if sequence == end.0 { end.1 as usize } else { written_bytes(&content) };
-    let is_intact = check_header(sequence, &content) == Header::Whole
-        && offset >= needed
-        && !is_truncated(directory, &content, offset);
+    is_intact &= batch > 0 || offset == end.1;
     let damage = || io::Error::new(io::ErrorKind::InvalidData, format!("damaged at byte {offset}"));
     is_intact.then_some(batch).ok_or_else(damage)
 }
