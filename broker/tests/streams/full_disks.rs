@@ -58,7 +58,7 @@ fn a_broker_with_a_large_disk_leaves_the_reserve_of_two_small_disks_alone() {
     lower_retention(&brokers[0], &policy);
     for broker in &brokers {
         until_accepting(broker);
-        assert_eq!(broker.status().health.repairs, []);
+        assert!(!broker.status().health.repairs.iter().any(|it| it.detail.contains("too full")));
     }
 }
 

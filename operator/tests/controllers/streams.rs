@@ -136,3 +136,22 @@ async fn a_stream_tells_its_contents_and_warns_of_refusals_the_volume_and_backup
     }
     running.stop().await;
 }
+
+#[tokio::test]
+async fn full_disks_and_repairs_cause_events_and_a_lower_retention_still_applies() {
+    let (world, running) = started(8).await;
+    running.stop().await;
+    let health = json!({"disk_pressure": true, "repairs": [{"part": "log", "state": "repaired"}]});
+    world.brokers.report_health(serde_json::from_value(health).unwrap());
+    let running = world.start();
+    for event in [
+        "Warning DiskPressure: Ready is False: fleet-0 has a nearly full disk",
+        "Warning Repaired: fleet-0 repaired its log",
+        "Warning Repaired: fleet-2 repaired its log",
+    ] {
+        world.until(event, |world| world.has_event(event)).await;
+    }
+    apply(&world, PLANT, &STREAM.replace("1Gi", "1Mi"));
+    world.until("it applies", |world| record(world, PLANT)["retention"]["bytes"] == 1 << 20).await;
+    running.stop().await;
+}

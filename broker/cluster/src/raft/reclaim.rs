@@ -106,20 +106,15 @@ impl<E: Environment> RaftGroup<E> {
     async fn compact(&self, sizes: Sizes, delay: Duration) -> Option<()> {
         self.status().hears_leader.then_some(())?;
         let (segments, pause) = (self.messages(), delay / CHECKS_PER_DELAY);
-        // Without space to copy a whole segment, only sparse ones are compacted.
-        let copied = self.live_bytes().min(sizes.message_segment_bytes);
-        let needed = copied.max(self.writer.reserved_bytes()) + sizes.log_segment_bytes * 3 / 2;
-        let has_space = self.writer.free_bytes().is_none_or(|free| free >= needed);
-        if has_space {
+        // A new log file must not take the snapshot's space.
+        let needed = self.writer.reserved_bytes() + sizes.log_segment_bytes;
+        if self.writer.free_bytes().is_none_or(|free| free >= needed) {
             self.writer.rotate();
             self.log.synced().await.ok()?;
         }
         let last = self.status().last_log_index?;
         E::Runtime::timeout(delay, self.applied_here(last)).await.ok()?;
-        match has_space {
-            true => segments.compact_all(),
-            false => segments.ask_for_snapshot(),
-        }
+        segments.compact_all();
         // Lagging followers get time to fetch the entries, unless this disk needs the space.
         let started = InstantOf::<E>::now();
         let grace = || match *self.is_disk_low().borrow() {

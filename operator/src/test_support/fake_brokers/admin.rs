@@ -30,6 +30,7 @@ impl BrokerAdmin for FakeBrokers {
         self.answer(broker, |state| {
             let missing = || ErrorBody::new(Reason::NotFound, "no such broker");
             let mut status = state.status(&broker.name).ok_or_else(missing)?;
+            status.health.clone_from(&state.health);
             status.orphans.clone_from(&state.orphans);
             Ok(status)
         })

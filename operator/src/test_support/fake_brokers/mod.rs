@@ -57,6 +57,7 @@ impl FakeBrokers {
                 is_policy_refused: false,
                 spreads_clients: false,
                 orphans: Vec::new(),
+                health: Default::default(),
                 feature_level: 1,
                 integration: IntegrationStatus {
                     state: IntegrationState::Running,
@@ -115,6 +116,11 @@ impl FakeBrokers {
     /// Edits the status reported for every integration: initially running and connected.
     pub fn report_integrations(&self, change: impl FnOnce(&mut IntegrationStatus)) {
         change(&mut self.lock().integration);
+    }
+
+    /// Sets the health in every status.
+    pub fn report_health(&self, health: broker_admin_api::BrokerHealth) {
+        self.lock().health = health;
     }
 
     /// Sets the orphans in every status.

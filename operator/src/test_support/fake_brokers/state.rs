@@ -27,6 +27,7 @@ pub(super) struct State {
     pub(super) is_policy_refused: bool,
     /// Whether moved clients spread evenly. Otherwise they return to the same broker.
     pub(super) spreads_clients: bool,
+    pub(super) health: broker_admin_api::BrokerHealth,
     pub(super) orphans: Vec<broker_admin_api::Orphan>,
     pub(super) feature_level: u32,
     /// The status that every broker reports for every integration.

@@ -43,6 +43,12 @@ impl ReadAt for Reopened {
 }
 
 impl SegmentFiles {
+    /// The free space beyond one log segment.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        let free = self.path.free_bytes().unwrap_or(u64::MAX);
+        free.saturating_sub(self.path.file_system().sizes().log_segment_bytes)
+    }
+
     pub(super) fn new(path: &DiskPath) -> io::Result<Self> {
         Ok(Self {
             path: path.clone(),

@@ -107,7 +107,8 @@ impl Segments {
             let known = row.begun_at.map_or(u64::MAX, |at| moment.spilled_bytes.saturating_sub(at));
             Usage { id, bytes: row.bytes.min(known), alive, is_tainted: row.is_tainted }
         });
-        let (sparse, has_more) = choose(usage.collect(), self.segment_bytes);
+        let free = self.files.spare_bytes().saturating_sub(self.stats.cached_bytes.load(Relaxed));
+        let (sparse, has_more) = choose(usage.collect(), self.segment_bytes, free);
         table.active.take_if(|active| sparse.contains(active));
         (sparse, has_more)
     }

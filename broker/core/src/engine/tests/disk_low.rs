@@ -96,3 +96,19 @@ fn a_retained_message_with_a_durable_subscriber_can_be_deleted_once() {
     }
     assert_eq!(rig.store().totals().messages, 2);
 }
+
+#[test]
+fn a_burst_of_large_messages_is_limited_until_it_commits() {
+    let (mut rig, _, publisher) = rig();
+    rig.store().set_burst_bytes_max(5_000);
+    let payload = "x".repeat(3_000);
+    for _ in 0..2 {
+        let mut bytes = Vec::new();
+        for id in 1..=3 {
+            let packet = Packet::Publish(publish("kept/t", AtLeastOnce, id, &payload));
+            crate::codec::encode(&packet, ProtocolVersion::V5, &mut bytes).unwrap();
+        }
+        rig.send_bytes(publisher, &bytes);
+        assert_eq!(rig.received(publisher), ["PUBACK #1", "PUBACK #2", "PUBACK #3 0x97"]);
+    }
+}
