@@ -26,6 +26,10 @@ pub(crate) struct Features {
     pub(crate) message_expiry: bool,
     /// The run waits for a session to expire, which is slow.
     pub(crate) session_expiry: bool,
+    /// Clients compete for client IDs.
+    pub(crate) takeovers: bool,
+    /// Clients with clean sessions subscribe and leave all the time.
+    pub(crate) visitors: bool,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -51,6 +55,8 @@ impl Features {
             wills: random.percent(35),
             message_expiry: random.percent(50),
             session_expiry: random.percent(25),
+            takeovers: in_memory || random.percent(50),
+            visitors: in_memory || random.percent(50),
         }
     }
 }

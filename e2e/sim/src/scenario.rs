@@ -88,7 +88,7 @@ fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
             subscribe(cluster, plan, random, numbers).await;
         });
     }
-    for number in 0..LIVE_CLIENTS {
+    for number in (0..LIVE_CLIENTS).filter(|_| cluster.features.visitors) {
         let client: Client = format!("{LIVE}{number}").into();
         let random = Random::new(random.number(), "live");
         spawn(listen(cluster.clone(), client, random, numbers.clone()));
@@ -149,10 +149,13 @@ pub(crate) fn start_publishers(cluster: &Cluster, random: &mut Random, numbers: 
         spawn(publish(cluster.clone(), plan, random, numbers.clone()));
     }
     start_late(cluster, random, numbers);
-    for number in 0..WATCHERS {
+    for number in (0..WATCHERS).filter(|_| cluster.features.visitors) {
         let client: Client = format!("{WATCHER}{number}").into();
         let random = Random::new(random.number(), "watcher");
         spawn(watch(cluster.clone(), client, random, numbers.clone()));
+    }
+    if !cluster.features.takeovers {
+        return;
     }
     spawn(hurry(cluster.clone(), Random::new(random.number(), "hasty"), numbers.clone()));
     for rival in ["rival 1", "rival 2"] {

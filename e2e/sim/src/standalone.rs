@@ -43,6 +43,8 @@ pub(crate) async fn play(
     if let Some(what) = faults::damage(&disk, random, Count::BitFlipped, &files) {
         cluster.history.note(Event::Fault { kind, what });
     }
+    sleep(PAUSE).await;
+    disk.volume().failure = None;
     liveness::serving(cluster).await.map_or(Ok(()), Err)?;
     policy::establish(cluster).await;
 

@@ -71,7 +71,7 @@ pub(crate) async fn declare(cluster: Cluster) {
         if let Some(node) = cluster.node(place).filter(|node| node.gate.is_open()) {
             let specs = live.iter().cloned().chain(cluster.archive.borrow().clone()).collect();
             let feeds = Feeds::new(node.meta.clone());
-            node.life.during(async { drop(feeds.streams().declare(serial, specs).await) }).await;
+            node.life.during(async { _ = feeds.streams().declare(serial, specs).await }).await;
         }
         sleep(Duration::from_millis(200)).await;
     }

@@ -43,7 +43,7 @@ impl Task {
             match self.steps(false) {
                 Next::Idle(None) => self.wake.notified().await,
                 Next::Idle(Some(time)) => {
-                    drop(SimRuntime::timeout(time, self.wake.notified()).await)
+                    _ = SimRuntime::timeout(time, self.wake.notified()).await;
                 }
                 Next::Retry(pause) => sleep(pause).await,
                 Next::Now | Next::Done => return,

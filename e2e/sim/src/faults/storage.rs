@@ -125,6 +125,10 @@ pub(crate) fn damage(
     let at = random.place(content.iter().rposition(|byte| *byte != 0)? + 1);
     let mut volume = disk.volume();
     volume.was_faulty = true;
+    if random.percent(30) {
+        // Interrupts the repair.
+        volume.failure = Some((Failure::Crash, random.below(60)));
+    }
     match kind {
         Count::BitFlipped => volume.file(path).corrupt(|bytes| bytes[at] ^= 1 << random.below(8)),
         Count::FileTruncated => volume.file(path).corrupt(|bytes| bytes.truncate(at)),
