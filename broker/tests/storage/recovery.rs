@@ -154,6 +154,7 @@ fn damaged_voters_are_recovered_from_the_longest_intact_log() {
         assert!(broker.status().health.abstains);
     }
     let best = plan(&brokers[1], 2).survivor.name;
+    assert!(brokers[1].call("GET", path::OVERVIEW, "").1.contains(path::RECOVER));
     confirm(&brokers[1], 422, &format!("the best survivor is {best}"));
     recover(&brokers[0], 2);
     (1..3).for_each(|other| rejoin(&brokers, 0, other));

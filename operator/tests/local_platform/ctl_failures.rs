@@ -162,7 +162,7 @@ fn a_cluster_that_lost_two_disks_is_recovered_only_after_confirmation() {
     }
     env.up();
     env.until("the advice", || env.condition("mqc", "fleet", "Stalled").1.contains("ctl recover"));
-    assert_says(&env, "status", "QuorumLost: 2 of 3 voters have lost data");
+    assert_says(&env, "status", "1. mqttcluster/fleet: QuorumLost: 2 of 3 voters have lost data");
     assert_says(&env, "backup -f survivor", "wrote and checked");
     assert_says(&env, "recover --dry-run", "The latest archive is from");
     for (typed, outcome) in [("y", "not confirmed"), ("fleet", "recovered fleet from fleet-2")] {

@@ -168,7 +168,7 @@ impl HealthInputs<'_> {
             ];
             return Some(problem(Critical, ProblemSubject::Cluster, None, texts));
         }
-        let answers = |id| self.statuses().any(|status| status.node_id == id);
+        let answers = |id| self.statuses().any(|it| it.node_id == id && !it.health.abstains);
         let present = voters.iter().filter(|voter| answers(voter.node_id)).count();
         let (all, needed) = (voters.len(), voters.len() / 2 + 1);
         let detail = format!(

@@ -52,6 +52,8 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
             .is_some_and(|ready| [&condition.reason, &condition.type_].contains(&&ready.reason));
         is_explained |= explains;
         let symptom = of_condition(area, &object, condition);
+        // Two conditions report lost data. Only the one that sorts before pending repairs is shown.
+        symptoms.retain(|known| known.area != Area::Quorum || known.message != symptom.message);
         let is_problem = is_problem || explains && !PLANNED_WAITS.contains(&&*condition.reason);
         symptoms.push(if is_problem { symptom } else { symptom.into_warning() });
     }
@@ -103,9 +105,8 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
     Some(match (&*condition.type_, &*condition.status, &*condition.reason) {
         ("CertificatesValid", "False", _) => (Area::Certificate, true),
         // These two repeat `QuorumHealthy` and `Available`.
-        ("MembersAligned", _, "NoLeader" | "QuorumLost")
-        | ("PolicyInSync", _, "NoBrokerServes") => return None,
-        ("MembersAligned", "False", "ClusterIDMismatch") => (Area::Volume, true),
+        ("MembersAligned", _, "NoLeader") | ("PolicyInSync", _, "NoBrokerServes") => return None,
+        ("MembersAligned", "False", "ClusterIDMismatch" | "QuorumLost") => (Area::Volume, true),
         ("MembersAligned", "False", _) => (Area::Membership, true),
         ("QuorumHealthy", "False", _) | (_, _, "MajorityAnswers") => (Area::Quorum, true),
         ("Reverted", "True", _) | (_, _, "NoWayBack") => (Area::Rollout, true),
