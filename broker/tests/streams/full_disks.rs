@@ -86,7 +86,8 @@ fn a_completely_full_follower_recovers_once_the_data_fits_again() {
 #[test]
 fn a_lower_retention_frees_a_disk_that_another_process_has_filled() {
     let tables = |keys| format!("[sessions]\ndurable_cache_bytes = 1\n{}", table("plant", keys));
-    for restarts in [false, true] {
+    // Without space for a copy, a moderately lower retention must free whole segments.
+    for (restarts, lower, freed) in [(false, "retention.bytes = 12000000", 8), (true, SMALL, 12)] {
         let mut broker = single(&tables(LARGE));
         broker.alone.kill();
         let Some(disk) = SmallDisk::mount(&broker.path("data")) else { return };
@@ -102,8 +103,10 @@ fn a_lower_retention_frees_a_disk_that_another_process_has_filled() {
             broker.alone.kill();
             broker.start();
         }
-        broker.edit(&tables(SMALL));
-        eventually("space is freed", || number(broker.alone.metrics, "disk_free_bytes") > 12 << 20);
+        broker.edit(&tables(lower));
+        eventually("space is freed", || {
+            number(broker.alone.metrics, "disk_free_bytes") > freed << 20
+        });
         broker.alone.kill();
     }
 }

@@ -13,6 +13,9 @@ use super::{Damage, SegmentRef, SpillStats, segment_name};
 /// Bytes between fsyncs, so that a large flush does not stall the write-ahead log.
 const SYNC_BYTES: u64 = 8 << 20;
 
+/// A segment takes at most this fraction of a small disk, so that it can be copied or freed alone.
+const SHARES: u64 = 16;
+
 /// A file of extents, kept while a block or snapshot references it.
 #[derive(Debug)]
 pub(super) struct Segment {
@@ -125,13 +128,21 @@ impl Table {
         Ok(offset)
     }
 
+    /// Whether to seal a segment.
+    fn is_full(&mut self, id: u64, segment_bytes: u64) -> bool {
+        let bytes = self.row(id).bytes;
+        let capacity =
+            || self.files.spare_bytes().saturating_add(self.stats.disk_bytes.load(Relaxed));
+        bytes >= segment_bytes || bytes >= segment_bytes / SHARES && bytes >= capacity() / SHARES
+    }
+
     /// Moves a block to the end of the active segment. On failure, the block is unchanged.
     pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
         // Reading the block may find damage in the active segment.
         let mut extent = block.extent()?;
         self.active.take_if(|id| self.damage.contains(*id));
         if let Some(id) = self.active
-            && self.row(id).bytes >= segment_bytes
+            && self.is_full(id, segment_bytes)
         {
             self.active = None;
             self.sync(id)?;
