@@ -99,7 +99,7 @@ fn run(
     runtime.spawn(broker_process::wake_batching::gather());
     runtime.block_on(async {
         let directory = parts.directory;
-        let started = open(
+        let started = Box::pin(open(
             &directory,
             parts.config,
             parts.identity,
@@ -111,7 +111,7 @@ fn run(
                 queue: parts.hub_queue,
                 gate: parts.gate,
             },
-        )
+        ))
         .await;
         let (meta, links) = match &started {
             Ok(started) => (started.meta.clone(), started.links.clone()),
@@ -175,7 +175,7 @@ async fn open(
         timing: RaftTiming::default(),
         health: directory.health.clone(),
     };
-    let meta = <RaftGroup>::start(meta_config, links.clone(), directory, hub.clock).await;
+    let meta = Box::pin(<RaftGroup>::start(meta_config, links.clone(), directory, hub.clock)).await;
     let meta =
         meta.map_err(|source| StartError::Meta { path: directory.path().to_owned(), source })?;
     meta.provide_date();

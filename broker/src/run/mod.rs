@@ -170,7 +170,7 @@ fn run_loaded(
                 return Ok(());
             }
         };
-        serve(prepared, signals, &reload, permissions, daemon, systemd).await
+        Box::pin(serve(prepared, signals, &reload, permissions, daemon, systemd)).await
     });
     runtime.shutdown_background();
     result
@@ -205,7 +205,7 @@ async fn serve(
     systemd: Systemd,
 ) -> Result<(), RunError> {
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
-    let (mut broker, mut listening) = start(prepared).await?;
+    let (mut broker, mut listening) = Box::pin(start(prepared)).await?;
     // Held until shutdown.
     let mut pid_file = pid_file.or_else(|| match permissions.user() {
         Some(_) => None,

@@ -118,9 +118,8 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Deletes the quarantine when it may hold erased personal data, or its space is needed. Without
     /// a quorum it stays, as it may hold the last copy of some entries.
-    pub(super) async fn expire_quarantine(self) {
+    pub(super) async fn expire_quarantine(self, mut is_known: bool) {
         let mut checked = None;
-        let mut is_known = self.on_disk(|it| Ok(it.has_quarantine())).await.unwrap_or(true);
         loop {
             E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
             let status = self.status();

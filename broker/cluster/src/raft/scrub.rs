@@ -21,6 +21,7 @@ const REST_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// Runs for as long as the broker does. The first pass starts immediately.
 pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration) {
+    let mut is_first = true;
     loop {
         let (started, mut position) = (InstantOf::<E>::now(), (0, 0));
         loop {
@@ -30,7 +31,10 @@ pub(super) async fn scrub<E: Environment>(meta: RaftGroup<E>, rest_min: Duration
             position = next;
             E::Runtime::sleep(Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND)).await;
         }
-        meta.scrub_files(BYTES_PER_SECOND).await;
+        // Startup has just verified the other files.
+        if !std::mem::take(&mut is_first) {
+            meta.scrub_files(BYTES_PER_SECOND).await;
+        }
         E::Runtime::sleep((started.elapsed() * REST_FACTOR).min(REST_MAX).max(rest_min)).await;
     }
 }

@@ -19,8 +19,8 @@ use super::service::{IncomingSnapshots, LeaderContact, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
-use super::time::NodeTime;
 use super::stores::Stores;
+use super::time::NodeTime;
 use super::type_config::Raft;
 use super::voting::Doubt;
 use super::{Leadership, RaftGroup};
@@ -61,7 +61,7 @@ impl<E: Environment> RaftGroup<E> {
         let this = links.node_id();
         let Stores { writer, log, messages, machine, start, voting } =
             Stores::<E>::recover(&config, this, directory)?;
-        let raft = start_raft(&config, &links, &log, &machine, voting.doubt).await?;
+        let raft = Box::pin(start_raft(&config, &links, &log, &machine, voting.doubt)).await?;
         let (retained, longest) = (config.retained_limits, config.command_bytes_max);
         let (proposer, proposals) =
             Proposer::new(raft.clone(), links.clone(), messages.clone(), retained, longest);
@@ -134,7 +134,8 @@ impl<E: Environment> RaftGroup<E> {
 
     /// Spawns a task that stops when Raft does.
     fn spawn_while_running(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let meta = self.clone();
+        // Unboxed, each wrapping future would hold another copy of both.
+        let (meta, task) = (Box::new(self.clone()), Box::pin(task));
         spawn::<E>(async move {
             tokio::select! {
                 biased;
@@ -160,7 +161,7 @@ impl<E: Environment> RaftGroup<E> {
         spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
         self.spawn_while_running(self.clone().resolve_doubts(*timing));
         self.spawn_while_running(self.clone().check_start_counter());
-        self.spawn_while_running(self.clone().expire_quarantine());
+        self.spawn_while_running(self.clone().expire_quarantine(self.directory.has_quarantine()));
         self.spawn_while_running(load_chunks::<E>(self.state()));
         self.spawn_while_running(Repairer::run(self.clone(), timing.sessions_at_once));
         self.spawn_while_running(scrub(self.clone(), timing.scrub_interval));

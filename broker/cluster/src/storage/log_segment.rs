@@ -101,12 +101,12 @@ fn spare_path(directory: &DiskPath) -> DiskPath {
 /// A file of zeros, synced.
 pub(super) fn zeros(path: &DiskPath, bytes: u64, batch_bytes: u64) -> io::Result<Box<dyn File>> {
     let file = path.open(OpenMode::Truncate)?;
-    let zeros = vec![0u8; 128 << 10];
+    static ZEROS: [u8; 128 << 10] = [0; 128 << 10];
     let is_reserved = batch_bytes >= LARGE_BATCH_BYTES && file.allocate(bytes).is_ok();
     let mut offset = if is_reserved { bytes } else { 0 };
     while offset < bytes {
-        let length = (bytes - offset).min(zeros.len() as u64);
-        if let Err(error) = file.write_all_at(&zeros[..length as usize], offset) {
+        let length = (bytes - offset).min(ZEROS.len() as u64);
+        if let Err(error) = file.write_all_at(&ZEROS[..length as usize], offset) {
             drop_unfinished(path);
             return Err(error);
         }
