@@ -41,7 +41,12 @@ const STALLED_MAX: Duration = Duration::from_secs(60);
 pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Administrator, path::BACKUP, backup, "Downloads a cluster backup, including secrets."),
-        post(Administrator, path::BACKUP, incremental, "Downloads an incremental backup."),
+        post(
+            Administrator,
+            path::BACKUP_INCREMENTAL,
+            incremental,
+            "Downloads an incremental backup.",
+        ),
         post(Administrator, path::RESTORE, restore, "Bootstraps the cluster from a backup.")
             .streamed(),
     ]
@@ -74,7 +79,7 @@ async fn incremental(
 ) -> Result<Response, ApiError> {
     let body = axum::body::to_bytes(request.into_body(), KnownPacks::BYTES_MAX).await;
     let known = spawn_blocking(move || KnownPacks::decode(&body.ok()?)).await.ok().flatten();
-    let message = "the body is not a list of packs: use GET for a full backup";
+    let message = "the body is not a list of packs: use GET /v1/backup for a full backup";
     let known = known.ok_or_else(|| ApiError::new(Reason::BadRequest, message))?;
     send(context, actor, Some(known), false).await
 }

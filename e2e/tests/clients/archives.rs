@@ -41,7 +41,7 @@ impl Site {
         Ok(std::fs::rename(self.path("next"), self.path("manifests").join(file))?)
     }
 
-    pub(crate) fn found(&self, name: &str, from: Value) -> Result<()> {
+    fn found(&self, name: &str, from: Value) -> Result<()> {
         let file = if name == "fleet" { "cluster.yaml" } else { "other.yaml" };
         self.put(file, cluster_manifest(name, json!({"version": "0.1.0", "foundedFrom": from})))
     }
@@ -55,7 +55,7 @@ impl Site {
     }
 
     /// A cluster with a retained message and a queue, and the credentials of its devices.
-    pub(crate) async fn original(&self) -> Result<(LocalUp, Users)> {
+    async fn original(&self) -> Result<(LocalUp, Users)> {
         let up = self.up("first")?;
         wait_until_ready(&up)?;
         let people = Users::of(&up)?;

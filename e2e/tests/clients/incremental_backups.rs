@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
-use e2e::backup_manifests::{backup_manifest, manifest};
+use e2e::backup_manifests::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
 use serde_json::{Value, json};
 use test_servers::{Minio, PASSWORD};
@@ -12,6 +12,11 @@ use crate::archives::{S3, Site, at_a_site, ctl, files, says};
 use crate::cluster::wait_until_ready;
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
+
+fn put_cluster(site: &Site, from: Value) -> Result<()> {
+    let spec = json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 1, "foundedFrom": from});
+    site.put("cluster.yaml", cluster_manifest("fleet", spec))
+}
 
 /// Each message fills a chunk, and has its own topic.
 async fn publish(users: &Users, numbers: Range<u32>) -> Result<()> {
@@ -28,18 +33,21 @@ fn back_up(up: &LocalUp) -> Result<Value> {
     Ok(up.get("mqk", "nightly")?["status"]["last"].take())
 }
 
-/// Backs up a full stream of 100 messages, and again after it has replaced the oldest.
+/// Backs up a full stream of 50 messages, and again after it has replaced the oldest.
 async fn two_backups(site: &Site, backup: impl ToString) -> Result<LocalUp> {
     let stream = json!({"clusterRef": {"name": "fleet"}, "topics": [telemetry("kept/#")],
-        "retention": {"bytes": "13000Ki"}});
+        "retention": {"bytes": "6500Ki"}});
     site.put("stream.yaml", manifest("MqttStream", "kept", stream))?;
-    let (up, users) = site.original().await?;
-    publish(&users, 0..100).await?;
+    put_cluster(site, json!("New"))?;
+    let up = site.up("first")?;
+    wait_until_ready(&up)?;
+    let users = Users::of(&up)?;
+    publish(&users, 0..50).await?;
     site.put("backup.yaml", backup)?;
     let full = says(&up, "mqk", "nightly", &["BackedUp"]).await?["last"]["bytes"].as_u64();
-    publish(&users, 100..101).await?;
+    publish(&users, 50..51).await?;
     let (full, next) = full.zip(back_up(&up)?["bytes"].as_u64()).context("sizes")?;
-    ensure!(full > 13_200_000 && next < full / 20, "{next} of {full}");
+    ensure!(full > 6_600_000 && next < full / 20, "{next} of {full}");
     Ok(up)
 }
 
@@ -58,9 +66,9 @@ fn a_bucket_stores_a_stream_once_and_restores_it() -> Result<()> {
     at_a_site(async |site| {
         let s3 = S3::start(minio).await?;
         two_backups(site, s3.manifests("nightly", "backups", Some(PASSWORD), true)).await?;
-        ensure!(s3.archives().iter().filter(|name| name.ends_with(".pack")).count() == 99);
-        site.found("fleet", json!({"backup": {"name": "nightly"}}))?;
-        has_messages(&site.up("restored")?, &[(0, false), (1, true), (100, true)])
+        ensure!(s3.archives().iter().filter(|name| name.ends_with(".pack")).count() == 49);
+        put_cluster(site, json!({"backup": {"name": "nightly"}}))?;
+        has_messages(&site.up("restored")?, &[(0, false), (1, true), (50, true)])
     })
 }
 
@@ -69,7 +77,7 @@ fn a_volume_drops_erased_messages_and_only_its_own_archives_need_its_packs() -> 
     at_a_site(async |site| {
         let spec = json!({"destination": {"volumeClaim": {"name": "b"}}, "keep": 1});
         let up = two_backups(site, backup_manifest("nightly", spec)).await?;
-        let (volume, erased) = (site.path("first/volumes/b"), telemetry("kept/50."));
+        let (volume, erased) = (site.path("first/volumes/b"), telemetry("kept/20."));
         let packs = volume.join(&files(&volume)?[0]);
         let is_stored = || {
             let mut all = files(&packs)?.into_iter().flat_map(|n| std::fs::read(packs.join(n)));
@@ -81,16 +89,16 @@ fn a_volume_drops_erased_messages_and_only_its_own_archives_need_its_packs() -> 
         ensure!(!is_stored()?);
         let [single, copy] = ["single", "copy"].map(|name| site.path(name).display().to_string());
         ctl(&up, &["backup", "--file", &single])?;
-        ensure!(std::fs::metadata(single)?.len() > 13_000_000);
+        ensure!(std::fs::metadata(single)?.len() > 6_400_000);
         drop(up);
 
-        site.found("fleet", json!("Backup"))?;
+        put_cluster(site, json!("Backup"))?;
         let up = site.up("second")?;
         says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
         std::fs::copy(&archive, &copy)?;
         let error = ctl(&up, &["restore", "--file", &copy]).err().context("it is refused")?;
         ensure!(error.to_string().contains("next to the archive"), "{error}");
         ctl(&up, &["restore", "--file", &archive.to_string_lossy()])?;
-        has_messages(&up, &[(49, true), (50, false), (100, true)])
+        has_messages(&up, &[(19, true), (20, false), (50, true)])
     })
 }

@@ -39,9 +39,11 @@ impl HttpsAdmin {
         broker: &BrokerEndpoint,
         known: Option<Bytes>,
     ) -> Result<BackupStream, AdminError> {
-        let method = if known.is_some() { Method::POST } else { Method::GET };
         let query = if self.allows_stale_backup { "?allow_stale=true" } else { "" };
-        let path = format!("{}{query}", path::BACKUP);
+        let (method, path) = match known {
+            Some(_) => (Method::POST, path::BACKUP_INCREMENTAL.to_owned()),
+            None => (Method::GET, format!("{}{query}", path::BACKUP)),
+        };
         let question = AdminRequest::new(broker, method, path, BACKUP_STALLED_MAX);
         let request = question.request(OCTETS, Full::new(known.unwrap_or_default()))?;
         let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;

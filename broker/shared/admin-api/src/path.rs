@@ -43,6 +43,8 @@ pub const SHARDS: &str = "/v1/shards";
 /// `GET`: the replicated state at one Raft log index, in the format of `broker/shared/backup`. On
 /// any broker that has caught up. Contains secrets.
 pub const BACKUP: &str = "/v1/backup";
+/// `POST` a list of stored packs: like [`BACKUP`], but without the stream data in those packs.
+pub const BACKUP_INCREMENTAL: &str = "/v1/backup/incremental";
 /// `POST` a backup: [`crate::Restored`]. On an empty broker, which bootstraps the cluster from it.
 /// `?allow_foreign=true` permits a backup of another cluster.
 pub const RESTORE: &str = "/v1/cluster/restore";
