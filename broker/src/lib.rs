@@ -3,8 +3,8 @@
 pub mod args;
 mod console;
 mod control;
-mod http_api;
 pub mod listener;
+mod mosquitto_http_api;
 pub mod run;
 pub mod signals;
 pub mod sys;

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 use broker::args::{Args, CheckArgs, Command, ImportArgs, LinkArgs, RunArgs, ScramArgs};
 use broker::{run, signals};
-use broker_process::telemetry::{self, ErrorChain};
+use broker_process::logging::{self, ErrorChain};
 use clap::Parser as _;
 
 /// Uses less memory and CPU than the system allocator for many small, long-lived allocations
@@ -54,18 +54,18 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(()) => {
-            telemetry::finish();
+            logging::finish();
             ExitCode::SUCCESS
         }
         Err(error) => {
             let own = format!("mqtt-broker: {}", ErrorChain(error.as_ref()));
             let invalid = error.chain().find_map(|cause| cause.downcast_ref::<run::LoadError>());
             let Some(invalid) = invalid.filter(|_| is_mosquitto) else {
-                telemetry::last_words(own);
+                logging::last_words(own);
                 return ExitCode::FAILURE;
             };
             let lines = [vec![own], invalid.in_mosquittos_words()].concat();
-            telemetry::last_words(lines.join("\n"));
+            logging::last_words(lines.join("\n"));
             MOSQUITTO_INVALID.into()
         }
     }
@@ -97,7 +97,7 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
     let result = run::run(args, &VERSION);
     if let (Err(run::RunError::Repair { .. }), Ok(program)) = (&result, program) {
         // There may be no supervisor. The process ID stays the same.
-        telemetry::finish();
+        logging::finish();
         let mut arguments = std::env::args_os();
         let name = arguments.next().unwrap_or_default();
         let _failed = std::process::Command::new(program).arg0(name).args(arguments).exec();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 
-use crate::telemetry::LogFormat;
+use crate::logging::LogFormat;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]

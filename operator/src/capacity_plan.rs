@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use operator_api::admit::Admission;
 use operator_api::latest::MqttCluster;
 use operator_api::measure;
-use operator_core::backup::catalogue::STREAM_BYTES_MAX;
+use operator_core::backup::pack_retention::STREAM_BYTES_MAX;
 use operator_core::capacity::{self, Bytes, Fleet, MeasuredCosts, Plan, Source};
 use serde_json::{Value, json};
 

@@ -12,13 +12,13 @@ pub mod health;
 mod http_client;
 pub mod kubernetes;
 pub mod local;
+pub mod logging;
 mod manifest_files;
 pub mod metrics;
 pub mod migrate;
 pub mod policy_sync;
 mod random;
 mod reconcile;
-mod shell;
-pub mod telemetry;
+mod shell_quoting;
 #[cfg(any(test, feature = "test-support"))]
 pub mod test_support;

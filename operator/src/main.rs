@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use operator::args::{Args, Command};
-use operator::telemetry::{self, LogFormat};
+use operator::logging::{self, LogFormat};
 use operator::{kubernetes, local};
 
 fn main() -> ExitCode {
@@ -15,19 +15,19 @@ fn main() -> ExitCode {
     let outcome = match args.command {
         Command::Run(run) => {
             let filter = args.log.as_deref().unwrap_or("info");
-            telemetry::start(filter, args.log_format.unwrap_or(LogFormat::Json))
+            logging::start(filter, args.log_format.unwrap_or(LogFormat::Json))
                 .and_then(|()| kubernetes::main(&run))
                 .map(|()| ExitCode::SUCCESS)
         }
         Command::Local(command) => {
             let filter = args.log.as_deref().unwrap_or("warn");
-            telemetry::start(filter, args.log_format.unwrap_or(LogFormat::Text))
+            logging::start(filter, args.log_format.unwrap_or(LogFormat::Text))
                 .and_then(|()| local::main(&command))
         }
         Command::Plan(plan) => {
             plan.render().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
         }
-        Command::BackupJob(job) => telemetry::start("warn", LogFormat::Text)
+        Command::BackupJob(job) => logging::start("warn", LogFormat::Text)
             .and_then(|()| operator::backup::job::main(&job))
             .map(|()| ExitCode::SUCCESS),
         Command::Ctl(ctl) => Ok(operator::ctl::main(&ctl)),

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use operator_api::MqttBackup;
 use operator_api::latest::MqttCluster;
 use operator_core::backup::status::is_failing;
-use operator_core::expiry::Forecast;
+use operator_core::certificate_expiry::Forecast;
 use parking_lot::Mutex;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -249,7 +249,7 @@ impl Metrics {
             // A cluster without backups reports 0.
             failing.with_label_values(&[namespace, name]);
             let authority = cluster.status.as_ref().and_then(|status| status.authority.as_ref());
-            let is_waiting = authority.is_some_and(crate::reconcile::rotation::is_waiting);
+            let is_waiting = authority.is_some_and(crate::reconcile::ca_rotation::is_waiting);
             rotations.with_label_values(&[namespace, name]).set(is_waiting.into());
             for found in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];

@@ -36,9 +36,9 @@ const PURE: [&str; 16] = [
 
 /// Directories, and the names that their code must not use: I/O, or modules of a higher layer.
 const LAYERS: [(&str, &[&str]); 26] = [
-    ("broker/kinds/src/integrations", &["crate::extensions", "crate::table", "crate::Kinds"]),
-    ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::table"]),
-    ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::table"]),
+    ("broker/kinds/src/integrations", &["crate::extensions", "crate::registry", "crate::Kinds"]),
+    ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::registry"]),
+    ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::registry"]),
     ("broker/shared/problems/src", PURE_FILE),
     ("broker/shared/extension/src", PURE_FILE),
     ("broker/shared/wasm/src", PURE_FILE),

@@ -7,11 +7,11 @@ use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{AuditPage, AuditQuery, Reason, path};
 use broker_core::cluster_state::Feature;
 use broker_process::blocking::spawn_blocking;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::audit::{AuditEntry, Event, Trail};
 
 use super::api_error::ApiError;
-use super::route::{Answer, Route, get};
+use super::route_definition::{Answer, Route, get};
 use super::{AdminContext, paging};
 use broker_cluster::records::line_of;
 use broker_cluster::records::{Records, RecordsError};
@@ -60,7 +60,7 @@ fn matches(entry: &AuditEntry, query: &AuditQuery) -> bool {
     query.refused.is_none_or(|refused| refused == (entry.note.event == Event::Refused))
         && query
             .since
-            .is_none_or(|since| (date::of(entry.time_millis) / 1_000).cast_signed() >= since)
+            .is_none_or(|since| (wall_clock::of(entry.time_millis) / 1_000).cast_signed() >= since)
         && query.name.as_ref().is_none_or(|name| entry.note.names(name))
 }
 

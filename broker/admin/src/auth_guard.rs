@@ -10,13 +10,13 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum::{Extension, Json};
 use broker_admin_api::{AdminRole, CONSOLE_HEADER, WhoAmI, path};
-use broker_process::date;
+use broker_process::wall_clock;
 use tokio::sync::Notify;
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::caller::{AuthResult, Caller, Certificate, Denial};
-use super::login::{self, Basis, Source};
+use super::console_login::{self, Basis, Source};
 use broker_cluster::records::Records;
 use broker_services::audit::{Attempt, Refused, refused};
 
@@ -43,7 +43,7 @@ impl Peer {
 
     /// Connection credentials take precedence. Reading the local replica needs no quorum.
     pub(super) fn claim(&self, records: &Records, authorization: Option<&str>) -> AuthResult {
-        let (policy, now) = (records.current(), date::seconds());
+        let (policy, now) = (records.current(), wall_clock::seconds());
         match &self.proof {
             Some(ConnectionAuth::Certificate(certificate)) => certificate.claim(&policy, now),
             Some(ConnectionAuth::User(uid)) => {
@@ -65,10 +65,12 @@ impl Peer {
         let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let mut claim = self.claim(&context.records, authorization);
         if self.proof.is_none() && claim.name.is_empty() {
-            return login::claim_of_cookie(context, headers, is_change).await.unwrap_or(claim);
+            return console_login::claim_of_cookie(context, headers, is_change)
+                .await
+                .unwrap_or(claim);
         }
         // Browsers present their certificate on cross-origin requests too.
-        if is_change && login::is_foreign(headers) {
+        if is_change && console_login::is_foreign(headers) {
             claim.role = Err(Denial::ForeignPage);
         }
         claim

@@ -14,7 +14,7 @@ use broker_backup::{BackupError, BackupReader, KnownPacks};
 use broker_cluster::{Environment as _, Process};
 use broker_core::message_store::FileRange;
 use broker_process::blocking::spawn_blocking;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::Actor;
 use broker_records::audit::AuditNote;
 use futures::{Stream, StreamExt as _};
@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::api_error::ApiError;
-use super::route::{Answer, Route, get, post};
+use super::route_definition::{Answer, Route, get, post};
 use super::{AdminContext, backup_packs, status};
 use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase, StateCopy};
 
@@ -96,7 +96,7 @@ async fn send(
         cluster_id: context.identity.cluster_id.clone(),
         written_by: context.links.name().to_owned(),
         broker_version: context.version.to_owned(),
-        created_at: date::seconds(),
+        created_at: wall_clock::seconds(),
         log_index: copy.log_index,
         log_term: copy.log_term,
         contains_secrets: true,

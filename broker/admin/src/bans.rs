@@ -8,13 +8,13 @@ use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, Reason, Unba
 use broker_core::bans::Ban;
 use broker_core::cluster_state::Feature;
 use broker_policy::{Edit, Policy, Record, RecordKey};
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::{Kind as _, Owner};
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::record_edits::{self, RECORDS_MAX, invalid};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -25,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn list(context: AdminContext) -> Json<BanList> {
-    let (policy, now) = (context.records.current(), date::seconds());
+    let (policy, now) = (context.records.current(), wall_clock::seconds());
     let shown = |ban: Ban| BanSummary {
         kind: ban.kind,
         until: ban.expires_at.into(),
@@ -41,7 +41,7 @@ async fn list(context: AdminContext) -> Json<BanList> {
 
 async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged> {
     let BanRequest { kind, value, until, reason } = body;
-    let now = date::seconds();
+    let now = wall_clock::seconds();
     let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?;
     let level = *context.meta.feature_level().borrow();
     if !Feature::Bans.is_in(level) {

@@ -9,7 +9,7 @@ use broker_records::{Actor, Via};
 use rustls::pki_types::CertificateDer;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use super::login::{Basis, Source};
+use super::console_login::{Basis, Source};
 use super::role_binding::Binding;
 use super::token::Token;
 use broker_tls::{common_name, subject_name};

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, post};
-use super::workers::inspect;
+use super::route_definition::{Answer, Call, Route, post};
+use super::worker_queries::inspect;
 use super::{AdminContext, paging};
-use broker_cluster::threads::{PresentedCertificate, WorkerHandle};
+use broker_cluster::inter_thread::{PresentedCertificate, WorkerHandle};
 use broker_tls::{SearchFields, TlsStore, summary};
 
 const CLIENT_ID_BYTES_MAX: usize = 1_024;

@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use axum::Json;
 use broker_admin_api::AdminRole::Operator;
 use broker_admin_api::{MoveRequest, MoveStatus, Reason, path};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_records::audit::AuditNote;
 use tokio::task::JoinHandle;
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::drain::check_rate;
-use super::route::{Answer, Call, Route, post};
-use super::workers::command;
+use super::route_definition::{Answer, Call, Route, post};
+use super::worker_queries::command;
 use broker_services::audit::acted;
 use broker_services::disconnect_pacing::Pacer;
 

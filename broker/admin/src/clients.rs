@@ -11,7 +11,7 @@ use broker_admin_api::{
 };
 use broker_core::state::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::audit::{AuditNote, cut};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
@@ -21,10 +21,10 @@ use tokio::try_join;
 
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, post};
-use super::workers::{on_each, scan};
+use super::route_definition::{Answer, Call, Route, post};
+use super::worker_queries::{on_each, scan};
 use super::{AdminContext, paging};
-use broker_cluster::threads::WorkerHandle;
+use broker_cluster::inter_thread::WorkerHandle;
 
 /// Most threads that search the durable sessions, for all requests together.
 const SEARCHERS_MAX: usize = 4;
@@ -114,7 +114,7 @@ fn checked(mut query: ClientQuery) -> Result<ClientQuery, ApiError> {
     paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
     if let Some(client) = &mut query.after {
         // Its dates were rounded down.
-        convert_times(client, |at| date::time_of(at).saturating_add(999));
+        convert_times(client, |at| wall_clock::time_of(at).saturating_add(999));
     }
     Ok(query)
 }
@@ -132,14 +132,17 @@ fn convert_seconds(time: &mut Option<i64>, convert: fn(u64) -> u64) {
 }
 
 fn dated_list(mut list: ClientList) -> ClientList {
-    list.clients.iter_mut().for_each(|client| convert_times(client, date::of));
+    list.clients.iter_mut().for_each(|client| convert_times(client, wall_clock::of));
     list
 }
 
 /// Converts a session's times to dates.
 pub(super) fn dated(mut client: ClientDetail) -> ClientDetail {
-    convert_times(&mut client.summary, date::of);
-    client.queue.iter_mut().for_each(|message| convert_seconds(&mut message.expires_at, date::of));
+    convert_times(&mut client.summary, wall_clock::of);
+    client
+        .queue
+        .iter_mut()
+        .for_each(|message| convert_seconds(&mut message.expires_at, wall_clock::of));
     client
 }
 

@@ -6,7 +6,7 @@ use broker_admin_api::{ClusterView, MemberView, NodeId, Role, ShardView, ShardsV
 use broker_process::blocking::spawn_blocking;
 
 use super::AdminContext;
-use super::route::{Answer, Route, get};
+use super::route_definition::{Answer, Route, get};
 use broker_cluster::raft::{GroupStatus, RaftMember, RaftRole};
 
 /// The Raft group that holds all shards.

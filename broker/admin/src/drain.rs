@@ -9,7 +9,7 @@ use broker_records::audit::AuditNote;
 
 use super::AdminContext;
 use super::api_error::ApiError;
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 use broker_cluster::hub::Drain;
 use broker_services::audit::acted;
 

@@ -11,7 +11,7 @@ use broker_records::RecordKey;
 
 use super::access_control::{View, with_view};
 use super::api_error::ApiError;
-use super::route::{Answer, Call, Route, post};
+use super::route_definition::{Answer, Call, Route, post};
 use super::rule_dry_run::{self, with_rule};
 
 pub(super) fn routes() -> Vec<Route> {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 use broker_kinds::integrations::{DeadLetterError, Disposal};
 
 /// Listing dead letters exposes payloads, and discarding them loses data.

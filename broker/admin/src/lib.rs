@@ -8,49 +8,49 @@ mod access_control;
 mod api_error;
 mod audit;
 mod auth_guard;
-mod authorisation;
 mod backup;
 mod backup_packs;
 mod bans;
+mod broker_handles;
 mod caller;
 mod certificates;
 mod client_moves;
+mod client_timeline;
 mod clients;
 mod cluster;
-mod components;
+mod console_login;
 mod drain;
+mod explain_acls;
 mod extensions;
-mod history;
 mod integration_specs;
 mod integrations;
-mod live;
-mod login;
+mod live_views;
 mod membership;
 mod messages;
 mod metrics;
+mod metrics_history;
 mod openapi;
 mod orphans;
 mod overview;
 mod paging;
 mod peer_query;
 mod personal_data;
-mod policy;
+mod policy_sync;
+mod quorum_recovery;
 mod record_edits;
-mod recovery;
+mod resource_usage;
 mod revocation;
 mod role_binding;
-mod route;
-mod routes;
+mod route_definition;
+mod router;
 mod rule_dry_run;
 mod schemas;
 mod serve;
-mod socket;
 mod status;
 mod streams;
-mod timeline;
 mod token;
-mod usage;
-mod workers;
+mod unix_socket;
+mod worker_queries;
 
 use std::io;
 use std::net::SocketAddr;
@@ -62,18 +62,18 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::history::History;
 use crate::metrics::Metrics;
+use crate::metrics_history::History;
 use broker_cluster::records::Records;
 
 use serve::{serve, serve_open};
 
-pub use crate::components::AdminParts;
+pub use crate::broker_handles::AdminParts;
 pub use access_control::{EditConstraints, PolicyFileStore};
 pub use api_error::ApiError;
 pub use openapi::openapi;
 pub use serve::{ADMIN_CONNECTIONS_MAX, Frontend, serve_console};
-pub use socket::{serve_socket, socket_path};
+pub use unix_socket::{serve_socket, socket_path};
 
 /// Binds the admin listener, serves it in `tasks` and returns its address.
 ///
@@ -86,8 +86,8 @@ pub async fn start(
     front: Frontend,
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
-    tasks.spawn(login::catch_up(context.clone()).boxed());
-    tasks.spawn(peer_query::serve(context.clone(), routes::questions()).boxed());
+    tasks.spawn(console_login::catch_up(context.clone()).boxed());
+    tasks.spawn(peer_query::serve(context.clone(), router::questions()).boxed());
     tasks.spawn(serve(listener, context, front).boxed());
     Ok(address)
 }
@@ -125,18 +125,18 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
 #[must_use]
 pub fn context(parts: AdminParts) -> AdminContext {
     AdminContext {
-        started_at: broker_process::date::seconds(),
+        started_at: broker_process::wall_clock::seconds(),
         started: Instant::now(),
         records: Records::new(parts.meta.clone()),
         backups: Arc::new(Semaphore::new(1)),
-        gauges: Arc::new(usage::Gauges::of(&parts)),
-        login_state: Arc::new(login::LoginState::of(&parts)),
+        gauges: Arc::new(resource_usage::Gauges::of(&parts)),
+        login_state: Arc::new(console_login::LoginState::of(&parts)),
         metrics: Arc::new(Metrics::new(parts.clone())),
         metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
         history: Arc::new(History::new(parts.clone())),
         diagnosis: Arc::default(),
         moves: Arc::default(),
-        live: live::CollectorHandle::default(),
+        live: live_views::CollectorHandle::default(),
         parts: Arc::new(parts),
     }
 }
@@ -151,14 +151,14 @@ pub struct AdminContext {
     records: Records,
     /// Held by the one backup or restore that is in progress.
     backups: Arc<Semaphore>,
-    gauges: Arc<usage::Gauges>,
-    login_state: Arc<login::LoginState>,
+    gauges: Arc<resource_usage::Gauges>,
+    login_state: Arc<console_login::LoginState>,
     metrics: Arc<Metrics>,
     metrics_need_viewer: bool,
     history: Arc<History>,
     diagnosis: Arc<overview::Diagnosis>,
     moves: Arc<client_moves::Moves>,
-    live: live::CollectorHandle,
+    live: live_views::CollectorHandle,
 }
 
 impl std::ops::Deref for AdminContext {

@@ -10,8 +10,8 @@ use broker_core::types::NodeId as CoreNodeId;
 use broker_records::audit::AuditNote;
 
 use super::api_error::ApiError;
-use super::recovery::recover;
-use super::route::{Answer, Call, Route, post};
+use super::quorum_recovery::recover;
+use super::route_definition::{Answer, Call, Route, post};
 use super::status;
 use broker_cluster::raft::GroupStatus;
 use broker_services::audit::acted;

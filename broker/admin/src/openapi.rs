@@ -12,7 +12,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
 use super::api_error::ApiError;
-use super::route::{Body, Call, Route};
+use super::route_definition::{Body, Call, Route};
 
 /// The document, as JSON.
 #[must_use]
@@ -24,7 +24,7 @@ pub fn openapi() -> Value {
     let mut requests = inline.into_generator();
     let mut answers = settings.for_serialize().into_generator();
     let mut paths = json!({});
-    for route in super::routes::table() {
+    for route in super::router::table() {
         let operation = Operation::of(&route, &mut requests, &mut answers);
         paths[route.path][route.method.as_str().to_lowercase()] = operation;
     }

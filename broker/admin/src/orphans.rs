@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::messages::{audit, commit};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 
 /// Maximum orphans in a status.
 const RECENT_MAX: usize = 100;

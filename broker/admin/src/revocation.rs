@@ -5,7 +5,7 @@ use broker_admin_api::AdminRole::{Administrator, Viewer};
 use broker_admin_api::{Reason, RevocationPage, RevocationQuery, RevocationRow, path};
 use broker_policy::{Edit, Policy};
 use broker_process::blocking::spawn_blocking;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::Owner;
 use broker_revocation::{
     ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
@@ -13,14 +13,14 @@ use broker_revocation::{
 
 use super::api_error::ApiError;
 use super::paging;
-use super::route::{Answer, Call, Route, post};
+use super::route_definition::{Answer, Call, Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
         post(Viewer, path::REVOCATIONS_SEARCH, search, "Lists revoked certificates."),
         post(Viewer, path::REVOCATIONS_LIST, list, "Returns changes to the revocation list."),
         post(Administrator, path::REVOCATIONS, revoke, "Revokes client certificates.")
-            .body_bytes_max(super::policy::CHANGE_BYTES_MAX),
+            .body_bytes_max(super::policy_sync::CHANGE_BYTES_MAX),
     ]
 }
 
@@ -33,7 +33,7 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
         );
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
-    let now = date::seconds();
+    let now = wall_clock::seconds();
     let plan = |policy: &Policy| match broker_revocation::revoke(policy, &request.certificates, now)
     {
         Ok((edit, added)) => (edit, Ok(added)),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
 use super::caller::TOKEN_PREFIX;
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 use super::{AdminContext, record_edits};
 
 /// A stored [`CertificateBinding`]. Unlike a request, it may have fields of newer versions.

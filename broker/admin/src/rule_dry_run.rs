@@ -21,8 +21,8 @@ use tokio::sync::Semaphore;
 
 use super::api_error::ApiError;
 use super::caller::Caller;
-use super::route::{Answer, Call, Route, post};
-use crate::history::since_1970;
+use super::route_definition::{Answer, Call, Route, post};
+use crate::metrics_history::since_1970;
 use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
 

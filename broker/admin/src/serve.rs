@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use super::AdminContext;
 use super::auth_guard::{ConnectionAuth, Peer};
 use super::caller::Certificate;
-use super::routes::{open_routes, routes};
+use super::router::{open_routes, routes};
 
 /// Slots reserved for connections with an administrator certificate. Excess ones are closed.
 pub const ADMIN_CONNECTIONS_MAX: usize = 64;

@@ -11,9 +11,9 @@ use broker_admin_api::{
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::AdminContext;
-use super::route::{Route, get};
+use super::route_definition::{Route, get};
+use broker_cluster::inter_thread::GateState;
 use broker_cluster::raft::{GroupStatus, RaftMember, RaftPhase, RaftRole};
-use broker_cluster::threads::GateState;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![get(Viewer, path::STATUS, own, "Returns this broker's status.")]
@@ -59,7 +59,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         unstable_links: context.links.status().unstable,
         started_at: context.started_at,
         uptime_seconds: context.started.elapsed().as_secs(),
-        usage: Some(super::usage::read(context)),
+        usage: Some(super::resource_usage::read(context)),
         failing_sources: context.logins.failing(),
         integrations: context.kinds.statuses(),
     });

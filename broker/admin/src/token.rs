@@ -7,14 +7,14 @@ use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{
     NameRequest, Reason, RoleChanged, TokenCreated, TokenRequest, TokenSummary, path,
 };
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::Kind;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
-use super::login::fingerprint;
-use super::route::{Answer, Call, Route, get, post};
+use super::console_login::fingerprint;
+use super::route_definition::{Answer, Call, Route, get, post};
 use super::{AdminContext, record_edits};
 
 /// Token prefix, which lets secret scanners detect leaks.
@@ -98,7 +98,7 @@ async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenC
     }
     let secret = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
         .map_err(|_| ApiError::new(Reason::Internal, "cannot generate random bytes"))?;
-    let created_at = date::seconds();
+    let created_at = wall_clock::seconds();
     let expires_at = created_at.saturating_add_unsigned(seconds);
     let (record, token) =
         Token::new(TokenSummary { name, role, created_at, expires_at }, secret.expose());

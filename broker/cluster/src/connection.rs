@@ -19,7 +19,7 @@ use super::frame::{FRAME_BODY_BYTES_MAX, Frame, FrameError, FrameKind, append_fr
 use super::link_types::{LinkError, LinkTiming, PeerHandler};
 use super::links::Counters;
 use super::replier::{Replier, ResponseSink};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Send buffer size at which droppable frames are dropped.
 const UNSENT_BYTES_SOFT_MAX: usize = 8 << 20;

@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
 use super::links::{Registered, Shared};
-use broker_process::critical;
-use broker_process::sync::lock;
+use broker_process::critical_tasks;
+use broker_process::poison_free_lock::lock;
 
 /// The dial task for one address. It is stopped when discovery drops the address.
 struct Dialler {
@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             diallers.entry(address).or_insert_with(|| {
                 let forget = Arc::new(Notify::new());
                 let dialling = dial_for_ever(Arc::clone(&shared), address, Arc::clone(&forget));
-                let task = tokio::spawn(critical::task("a peer dialler", dialling));
+                let task = tokio::spawn(critical_tasks::task("a peer dialler", dialling));
                 Dialler { forget, task }
             });
         }

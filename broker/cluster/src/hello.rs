@@ -9,9 +9,9 @@ use broker_core::cluster_state::FEATURE_LEVEL_FIRST;
 use broker_core::types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::epoch::Epoch;
 use super::frame::{Frame, FrameKind};
 use super::link_types::{LinksConfig, Refusal, RefusalKind};
+use super::recovery_epoch::Epoch;
 use super::version::SupportedVersions;
 use broker_tls::{CertificateNames, peer_server_name};
 

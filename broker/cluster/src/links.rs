@@ -18,16 +18,16 @@ use tokio::sync::{Notify, watch};
 
 use super::connection::{Connection, Handlers, LinkEnd, Peer};
 use super::discovery::Discovery;
-use super::epoch::Epoch;
 use super::hello::Expected;
 use super::link_flapping::FlapDetector;
 use super::link_types::{
     LinkError, LinkEvent, LinksConfig, LinksStatus, LiveNode, PeerHandler, Refusal, RefusalKind,
 };
+use super::recovery_epoch::Epoch;
 use super::refused_peers::Refusals;
 use super::{accept, dial};
-use broker_process::critical;
-use broker_process::sync::lock;
+use broker_process::critical_tasks;
+use broker_process::poison_free_lock::lock;
 use broker_tls::PeerTls;
 
 /// Maximum inbound connections per node (an old one may still be closing).
@@ -118,8 +118,8 @@ impl Links {
     /// Starts accepting on `listener` (already bound) and dialling. Runs on the current runtime.
     pub fn start(&self, listener: tokio::net::TcpListener) {
         let accepting = accept::run(Arc::clone(&self.shared), listener);
-        tokio::spawn(critical::task("the peer acceptor", accepting));
-        tokio::spawn(critical::task(
+        tokio::spawn(critical_tasks::task("the peer acceptor", accepting));
+        tokio::spawn(critical_tasks::task(
             "the peer discovery task",
             dial::run(Arc::clone(&self.shared)),
         ));

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use broker_core::types::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::health::Part;
 use crate::storage::{Checkpoint, DataDirectory, Expected, is_unreadable};
+use crate::storage_health::Part;
 
 /// Version of the identity file's layout.
 const VERSION: u32 = 1;

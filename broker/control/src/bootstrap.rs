@@ -10,7 +10,7 @@ use broker_policy::{
 use broker_records::Owner;
 
 use crate::OPERATOR_PREFIX;
-use crate::state::State;
+use crate::change_index::State;
 
 const ALL: &[AclType] =
     &[PublishClientSend, PublishClientReceive, SubscribePattern, UnsubscribePattern];

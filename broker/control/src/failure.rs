@@ -29,7 +29,7 @@ pub enum Failure {
     Reserved(String),
     /// A new ACL has a placeholder that would be matched literally.
     #[error("Invalid ACL topic: {0}")]
-    Placeholder(broker_policy::placeholder::PlaceholderError),
+    Placeholder(broker_policy::bad_placeholders::PlaceholderError),
     /// The sender would lose its access to this API.
     #[error("This would remove your own access to dynamic security: ask another administrator")]
     LockOut,

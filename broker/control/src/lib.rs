@@ -7,10 +7,10 @@
 mod batch;
 mod bootstrap;
 mod broker_info;
+mod change_index;
 mod dynsec;
 mod failure;
 mod response;
-mod state;
 
 #[cfg(test)]
 mod tests;
@@ -18,10 +18,10 @@ mod tests;
 pub use batch::{Batch, COMMANDS_MAX, MESSAGE_BYTES_MAX, Salt, hash_password};
 pub use bootstrap::{FIRST_USERS, first_import, first_records};
 pub use broker_info::{BrokerEndpoint, ListenerInfo};
+pub use change_index::State;
 pub use dynsec::{Context, Outcome, Sender};
 pub use failure::Failure;
 pub use response::{Connections, Responses, refusal};
-pub use state::State;
 
 /// The endpoint that edits clients, groups and roles.
 pub const DYNAMIC_SECURITY_TOPIC: &str = "$CONTROL/dynamic-security/v1";

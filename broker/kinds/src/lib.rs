@@ -5,8 +5,8 @@
 pub mod extensions;
 pub mod integrations;
 mod queues;
+pub mod registry;
 pub mod schemas;
-pub mod table;
 
 use futures::FutureExt as _;
 use tokio::task::JoinSet;
@@ -45,8 +45,8 @@ impl Kinds {
                 orphan_retention_seconds: site.config.limits.orphan_retention(),
                 readings: Default::default(),
                 schemas: schemas.clone(),
-                records_in: table::records_in,
-                plan: table::plan,
+                records_in: registry::records_in,
+                plan: registry::plan,
             });
         tasks.spawn(supervisor.run(site.config.cluster.is_some().then_some(site.gate)).boxed());
         Self { integrations, schemas, extensions }

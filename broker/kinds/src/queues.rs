@@ -7,7 +7,7 @@ use broker_core::engine::LOOP_GUARD_PROPERTY;
 use broker_core::feed::FeedSpec;
 use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::Millis;
-use broker_process::date;
+use broker_process::wall_clock;
 
 /// The loop guard property for a message derived from a dropped delivery. It suppresses further
 /// drop events. The hop count cannot stop that loop, because each event starts at 0.
@@ -38,5 +38,5 @@ pub(crate) fn queue_status(
 
 /// Converts cluster time to Unix seconds.
 pub(crate) fn seconds(time: Millis) -> i64 {
-    (date::of(time.0) / 1_000).cast_signed()
+    (wall_clock::of(time.0) / 1_000).cast_signed()
 }

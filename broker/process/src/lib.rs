@@ -2,10 +2,10 @@
 
 pub mod atomic_file;
 pub mod blocking;
-pub mod critical;
-pub mod date;
+pub mod critical_tasks;
 pub mod latency;
-pub mod sync;
-pub mod telemetry;
+pub mod logging;
+pub mod poison_free_lock;
 pub mod text_file;
 pub mod wake_batching;
+pub mod wall_clock;

@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::path::Path;
 
-use broker_config::text::decode;
+use broker_config::text_decoding::decode;
 
 /// Maximum file size, enough for a million users.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;

@@ -8,4 +8,4 @@ pub mod http;
 pub mod login;
 pub mod network;
 pub mod rate_limit;
-pub mod side_thread;
+pub mod server_thread;

@@ -2,7 +2,7 @@
 //!
 //! Layer: beside the admin API. IO. `page` holds the files that `build.rs` embeds.
 
-mod frontend;
+mod middleware;
 mod static_files;
 
 use std::net::{SocketAddr, TcpListener};
@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 
 use crate::run::StartError;
 use broker_admin::AdminContext;
-use broker_services::side_thread;
+use broker_services::server_thread;
 
-pub(crate) use frontend::in_front_of;
+pub(crate) use middleware::in_front_of;
 pub(crate) use static_files::content_type;
 
 /// The bound port, before the thread runs.
@@ -25,7 +25,7 @@ impl ConsolePort {
     pub(crate) fn open(config: &Config) -> Result<Option<Self>, StartError> {
         let bind = |address| {
             let failed = |source| StartError::Bind { what: "console.listen", address, source };
-            side_thread::listen(address).map(Self).map_err(failed)
+            server_thread::listen(address).map(Self).map_err(failed)
         };
         config.console.listen.map(bind).transpose()
     }
@@ -40,7 +40,7 @@ impl ConsolePort {
         let console = config.console.clone();
         let serve =
             move |listener| broker_admin::serve_console(listener, context, console, in_front_of);
-        side_thread::start(tasks, "console", self.0, serve)
+        server_thread::start(tasks, "console", self.0, serve)
             .map_err(|source| StartError::Thread { name: "console", source })
     }
 }

@@ -13,7 +13,7 @@ use broker_policy::dynsec_json::{DocumentForm, export_at, import};
 
 use super::random;
 use broker_process::atomic_file::sync_parent;
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
 
 /// Holds the password of `admin` in a new document.

@@ -3,8 +3,8 @@
 //! It has its own thread because it hashes passwords and writes files. It responds once the change
 //! is committed and enforced by every broker, and affected clients are disconnected.
 
-mod cluster;
 mod dynsec_file;
+mod dynsec_raft_store;
 mod user_connections;
 
 use broker_control::{
@@ -16,13 +16,13 @@ use broker_records::{Actor, Via};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::mpsc;
 
+use broker_cluster::inter_thread::{ControlAction, ControlRequest, ToWorker};
 use broker_cluster::records::RecordsError;
-use broker_cluster::threads::{ControlAction, ControlRequest, ToWorker};
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 use broker_services::audit::{Attempt, Refused, refused};
 
-pub(crate) use cluster::import_once;
 pub(crate) use dynsec_file::{Document, check_writable, create_document};
+pub(crate) use dynsec_raft_store::import_once;
 pub(crate) use user_connections::Users;
 
 /// Storage for dynamic security records: the Raft log, or a stand-alone broker's file.

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use broker_cluster::threads::{ControlAction, ToWorker, UserAddresses, WorkerHandle};
+use broker_cluster::inter_thread::{ControlAction, ToWorker, UserAddresses, WorkerHandle};
 use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
 
 /// Slower brokers are skipped. The new ACLs still apply to their clients.

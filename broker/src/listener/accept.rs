@@ -10,11 +10,11 @@ use broker_config::Bind;
 use broker_core::token_bucket::TokenBucket;
 
 use crate::signals::is_reload_due;
-use broker_cluster::threads::{
+use broker_cluster::inter_thread::{
     AcceptedSocket, Admission, ConnectionSlot, Gate, ListenerCounters, ListenerId, ToWorker,
     WorkerHandle,
 };
-use broker_process::critical;
+use broker_process::critical_tasks;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -35,7 +35,7 @@ pub async fn run(
     gate: Gate,
 ) {
     let name = format!("listener {:?}", listener.listener.name);
-    critical::task(&name, serve(listener, workers, admission, gate)).await;
+    critical_tasks::task(&name, serve(listener, workers, admission, gate)).await;
 }
 
 async fn serve(

@@ -8,7 +8,7 @@ use nix::sys::socket::SockFlag;
 use socket2::Socket;
 use tokio::net::unix::pipe;
 
-use broker_cluster::threads::ClientSocket;
+use broker_cluster::inter_thread::ClientSocket;
 
 /// Backlog length that counts as a connection storm.
 const STORM_CLIENTS: u32 = 4;

@@ -13,8 +13,8 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::sync::mpsc;
 
 use super::acceptor::Acceptor;
-use crate::http_api::HttpApi;
-use broker_cluster::threads::{ListenerCounters, ListenerId};
+use crate::mosquitto_http_api::HttpApi;
+use broker_cluster::inter_thread::{ListenerCounters, ListenerId};
 
 /// The listen backlog: one second of a connection storm.
 const BACKLOG: i32 = 4_096;

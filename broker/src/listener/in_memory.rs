@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use super::BoundListener;
 use super::accept::{Destination, hand_over, until_not_busy};
 use super::acceptor::Accepted;
-use broker_cluster::threads::{
+use broker_cluster::inter_thread::{
     Admission, ClientSocket, Gate, ListenerCounters, ListenerId, MemorySocket, WorkerHandle,
 };
 

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use super::{Broker, BrokerInfo, ResourceMonitor, StartError};
 use crate::console::{ConsolePort, in_front_of};
 use broker_admin::{self as admin, AdminParts};
-use broker_cluster::threads::{Gate, ListenerCounters};
+use broker_cluster::inter_thread::{Gate, ListenerCounters};
 
 /// The broker's HTTP addresses.
 #[derive(Debug, Clone, Copy, Default)]

@@ -12,12 +12,12 @@ use super::StartError;
 use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
 use super::loop_latency::measured_runtime;
 use broker_cluster::hub::{Hub, HubParts};
+use broker_cluster::inter_thread::{Clock, GateHandle, ToHub, WorkerHandle};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::raft::{RaftConfig, RaftGroup, RaftTiming};
 use broker_cluster::storage::DataDirectory;
-use broker_cluster::threads::{Clock, GateHandle, ToHub, WorkerHandle};
 use broker_cluster::{LinkTiming, Links, LinksConfig, SupportedVersions};
-use broker_process::critical;
+use broker_process::critical_tasks;
 use broker_process::latency::LoopLatency;
 use broker_services::cluster_stats::Totals;
 use broker_tls::TlsStore;
@@ -58,7 +58,7 @@ pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
     let thread = std::thread::Builder::new()
         .name("cluster".to_owned())
         .spawn(move || {
-            critical::thread("the cluster thread", || run(parts, counted, ready, stopped))
+            critical_tasks::thread("the cluster thread", || run(parts, counted, ready, stopped))
         })
         .map_err(|source| StartError::Thread { name: "cluster", source })?;
     let started = started.await.unwrap_or(Err(StartError::Ended { name: "cluster" }));

@@ -15,12 +15,12 @@ use broker_core::types::QoS;
 use broker_mosquitto::{ConfError, ConfErrors};
 use broker_policy::{Digest, Quotas};
 
-use super::mosquitto::{TempDataDir, translate_mosquitto};
+use super::mosquitto_conf::{TempDataDir, translate_mosquitto};
 use super::privileges;
 use crate::args::MosquittoArgs;
 use broker_cluster::Discovery;
+use broker_cluster::inter_thread::WORKERS_MAX;
 use broker_cluster::raft::COMMAND_BYTES_MAX;
-use broker_cluster::threads::WORKERS_MAX;
 
 /// A configuration and the digest of its text.
 #[derive(Debug)]

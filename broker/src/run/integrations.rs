@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use super::{Cluster, LoadError, Workers};
 use broker_cluster::Links;
 use broker_cluster::feeds::Feeds;
-use broker_cluster::threads::{Clock, Gate};
+use broker_cluster::inter_thread::{Clock, Gate};
 use broker_kinds::{Kinds, extensions::ExtensionEnv};
 
 /// Checks a file's SQL and templates, and that this build has the drivers. It connects to nothing.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_process::latency::LoopLatency;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;

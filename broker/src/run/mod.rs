@@ -6,24 +6,24 @@
 //! caught-up member and every worker enforces the policy. A stand-alone broker has no admin port;
 //! it bootstraps a single-node cluster and applies its policy files before starting the listeners.
 
+mod acquire_resources;
 mod admin;
 mod cluster_thread;
 mod config;
 mod console_link;
-mod control;
+mod control_api_thread;
 mod daemon;
 mod error;
-mod file_store;
 mod integrations;
 mod legacy_data;
-mod limits;
 mod loop_latency;
-mod memory;
-mod mosquitto;
+mod memory_monitor;
+mod mosquitto_conf;
 mod mosquitto_db;
+mod open_file_limit;
 mod pid_file;
+mod policy_file_store;
 mod policy_files;
-mod prepare;
 mod privileges;
 mod reload;
 mod schema_files;
@@ -44,26 +44,26 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
-use crate::http_api::HttpApi;
 use crate::listener::{self, BoundListener, Clients, MemoryListener};
+use crate::mosquitto_http_api::HttpApi;
 use crate::signals::{Request, Signals};
+use broker_cluster::inter_thread::{
+    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
+};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
 use broker_cluster::storage::count_set_aside;
-use broker_cluster::threads::{
-    Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
-};
 use broker_kinds::Kinds;
-use broker_process::telemetry::{self, ErrorChain};
+use broker_process::logging::{self, ErrorChain};
 use broker_services::enrolment::Endpoint;
 use broker_tls::TlsStore;
 
+use acquire_resources::{Prepared, prepare};
 use cluster_thread::{Cluster, ClusterParts};
 use daemon::Daemon;
-use file_store::FileStore;
 use pid_file::PidFile;
+use policy_file_store::FileStore;
 use policy_files::PolicyFiles;
-use prepare::{Prepared, prepare};
 use privileges::Privileges;
 use reload::Reload;
 use systemd::Systemd;
@@ -72,7 +72,7 @@ use workers::Workers;
 pub use config::{LoadError, LoadedConfig, load, load_mosquitto};
 pub use console_link::{LinkError, console_link};
 pub use error::{RunError, StartError};
-pub use mosquitto::{Imported, import_mosquitto};
+pub use mosquitto_conf::{Imported, import_mosquitto};
 pub use privileges::PrivilegeError;
 pub use scram_password::{ScramLineError, scram_line};
 pub use standalone::StandaloneError;
@@ -106,7 +106,7 @@ pub fn run_with_clients(
     if let Some(dir) = &transient {
         permissions.give(dir.path()).map_err(StartError::from)?;
     }
-    permissions.as_user(|| telemetry::start(&loaded.config.log)).map_err(StartError::from)?;
+    permissions.as_user(|| logging::start(&loaded.config.log)).map_err(StartError::from)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -292,7 +292,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let mut shared = workers::shared(&config, clock, &tls, &cluster.meta, hub_sender, &handles)?;
     shared.engine.node = facts.identity.node_id;
     let sys_tree = sys::place(&config, &mut shared);
-    let commands = control::place(&config, &mut shared);
+    let commands = control_api_thread::place(&config, &mut shared);
     let http_api = HttpApi::new(&shared, &cluster.meta, sys_tree.clone(), version);
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
@@ -321,7 +321,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     broker_tls::start_revocation_checks(&mut broker.tasks, &broker.tls, &config.data_dir);
     let only_logs = config.cluster.is_none() && config.console.listen.is_none();
     broker.tasks.spawn(broker_services::audit::run(broker.cluster.meta.clone(), only_logs).boxed());
-    control::start(&broker, &config, commands)?;
+    control_api_thread::start(&broker, &config, commands)?;
     prepared.enrolment.map(|endpoint| enrol(&mut broker, endpoint, &gate)).transpose()?;
     watch.start(&mut broker);
     if config.cluster.is_some() {
@@ -411,10 +411,10 @@ struct ResourceMonitor {
 impl ResourceMonitor {
     fn new(config: &Config, budget: Option<u64>, needs_files: bool) -> Self {
         let counters = Arc::<MemoryCounters>::default();
-        let open_files = limits::raise_open_files(config);
+        let open_files = open_file_limit::raise_open_files(config);
         counters.set_open_files(open_files.unwrap_or(0));
         let admission =
-            Admission::new(limits::admission(config, open_files.filter(|_| needs_files)));
+            Admission::new(open_file_limit::admission(config, open_files.filter(|_| needs_files)));
         Self { admission, counters, budget }
     }
 
@@ -428,7 +428,10 @@ impl ResourceMonitor {
         let (admission, counters) = (Arc::clone(&self.admission), Arc::clone(&self.counters));
         let (workers, meta) = (broker.workers.handles(), &broker.cluster.meta);
         let spill = Arc::clone(meta.messages().stats());
-        let kept = memory::HeldMemory { retained: meta.retained(), state: meta.state(), spill };
-        broker.tasks.spawn(memory::watch(budget, workers, kept, admission, counters).boxed());
+        let kept =
+            memory_monitor::HeldMemory { retained: meta.retained(), state: meta.state(), spill };
+        broker
+            .tasks
+            .spawn(memory_monitor::watch(budget, workers, kept, admission, counters).boxed());
     }
 }

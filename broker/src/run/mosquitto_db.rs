@@ -9,8 +9,8 @@ use broker_core::router::Message;
 use broker_mosquitto::{DatabaseFile, log_path, read_database};
 use broker_policy::RecordSet;
 
+use broker_cluster::inter_thread::Clock;
 use broker_cluster::raft::CheckedState;
-use broker_cluster::threads::Clock;
 
 /// The imported state.
 pub(super) struct InitialState {

@@ -13,9 +13,9 @@ use broker_policy::realm::{RealmSettings, enter};
 use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Settings};
 use broker_records::{Actor, Owner, Via};
 
-use super::mosquitto::TempDataDir;
+use super::mosquitto_conf::TempDataDir;
 use crate::control::{check_writable, create_document};
-use broker_kinds::table::records_of;
+use broker_kinds::registry::records_of;
 use broker_process::text_file::read_text;
 
 /// The files that define the policy.

@@ -8,10 +8,10 @@ use broker_config::{Config, Integrations, Listener, PolicyPaths};
 use super::policy_files::PolicyFiles;
 use super::{Broker, load_for, schema_files};
 use crate::args::RunArgs;
-use broker_cluster::threads::ToWorker;
+use broker_cluster::inter_thread::ToWorker;
 use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
-use broker_process::telemetry::{self, ErrorChain};
+use broker_process::logging::{self, ErrorChain};
 
 /// The configuration's source and its content at start-up.
 pub(super) struct Reload<'a> {
@@ -27,7 +27,7 @@ impl<'a> Reload<'a> {
     /// Reloads certificates and, when stand-alone, users, ACLs and integrations. Reopens the log
     /// file.
     pub(super) async fn all(&self, broker: &Broker) {
-        telemetry::reopen();
+        logging::reopen();
         broker.tls.reload(true);
         let Some(policy) = &broker.policy else { return };
         // Clients that connect after the signal must get the new policy.

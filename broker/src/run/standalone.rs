@@ -8,8 +8,8 @@ use broker_core::feed::FeedError;
 use broker_mosquitto::{ConfErrors, DatabaseFile};
 use broker_policy::RecordSet;
 
-use super::file_store::FileStore;
 use super::mosquitto_db::first_state;
+use super::policy_file_store::FileStore;
 use broker_cluster::raft::{MembershipError, ProposeError, RaftGroup, RaftPhase};
 
 /// Timeout for becoming leader, which normally takes milliseconds.

@@ -8,7 +8,7 @@ use broker_config::Config;
 use super::Broker;
 use crate::sys::{SysParts, SysTree, run};
 use crate::worker::WorkerShared;
-use broker_cluster::threads::ListenerCounters;
+use broker_cluster::inter_thread::ListenerCounters;
 
 /// Overlays the `$SYS` values on the workers' retained messages; `None` if disabled.
 pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {

@@ -6,16 +6,16 @@ use std::thread::JoinHandle;
 
 use broker_config::{Config, Durability};
 use broker_policy::Policy;
-use broker_policy::placeholder::PlaceholderError;
+use broker_policy::bad_placeholders::PlaceholderError;
 use tokio::sync::mpsc;
 
 use super::StartError;
 use super::config::engine;
 use crate::worker::{self, WorkerShared};
+use broker_cluster::inter_thread::{Clock, ToHub, ToWorker, WorkerHandle};
 use broker_cluster::raft::RaftGroup;
-use broker_cluster::threads::{Clock, ToHub, ToWorker, WorkerHandle};
 use broker_kinds::schemas::ActiveSchemas;
-use broker_process::critical::{self, panic_message};
+use broker_process::critical_tasks::{self, panic_message};
 use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
@@ -125,7 +125,7 @@ impl Workers {
         let closed = self.handles.iter().map(|worker| Box::pin(worker.inbox.closed()));
         let number = tokio::select! {
             biased;
-            reason = critical::failure() => return reason,
+            reason = critical_tasks::failure() => return reason,
             ((), number, _) = futures::future::select_all(closed) => number,
             () = self.hub.closed() => return "the cluster hub stopped".to_owned(),
         };

@@ -4,7 +4,7 @@
 //! threads' counters and sends changed values to the workers. An interval of 0 disables it.
 
 mod load_averages;
-mod overlay;
+mod retained_overlay;
 mod values;
 
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use std::time::Duration;
 use broker_core::engine::{Counters, SysValue};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use broker_cluster::inter_thread::{ListenerCounters, ToWorker, WorkerHandle};
 use broker_cluster::raft::RaftGroup;
-use broker_cluster::threads::{ListenerCounters, ToWorker, WorkerHandle};
 use broker_services::cluster_stats::Totals;
 
-pub use overlay::SysTree;
+pub use retained_overlay::SysTree;
 use values::{ClusterReading, Reading, Values};
 
 /// The task's dependencies.

@@ -8,7 +8,7 @@ use broker_core::engine::{ConnectionOrigin, RejectedClient};
 use broker_core::types::ConnectionId;
 
 use super::handshake::shake_hands;
-use super::http;
+use super::http_publish;
 use super::linger::LINGER;
 use super::socket::{Phase, Socket};
 use super::socket_reader::receive;
@@ -16,7 +16,7 @@ use super::state::Worker;
 use super::tasks::contained;
 use super::tls_scheduler::{ConnectTimer, is_abandoned};
 use super::transport::{Stream, Transport};
-use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
+use broker_cluster::inter_thread::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::{FailedHandshake, tell_refused};
 
 /// Adopts an accepted socket, first running any handshakes.
@@ -55,8 +55,8 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         match time.within(timeout, handshake).await {
             Some(Ok((transport, origin, certificate))) if listener.http_publish => {
                 let address = place.proxied().or(address);
-                let peer = http::Peer { listener: id, address, origin, certificate, place };
-                http::start(&worker, transport, peer, slot);
+                let peer = http_publish::Peer { listener: id, address, origin, certificate, place };
+                http_publish::start(&worker, transport, peer, slot);
             }
             Some(Ok((transport, origin, certificate))) => {
                 let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());

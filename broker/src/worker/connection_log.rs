@@ -8,7 +8,7 @@ use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
 use broker_policy::realm::name_of;
 
-use broker_process::telemetry::LogRateLimit;
+use broker_process::logging::LogRateLimit;
 use broker_services::audit::{self, Attempt, Refused};
 
 static REFUSED: LogRateLimit = LogRateLimit::new("more clients were refused");

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use super::socket::Socket;
 use super::state::Worker;
-use broker_cluster::threads::ListenerId;
+use broker_cluster::inter_thread::ListenerId;
 use broker_services::login::{Login, TopicChecks};
 
 /// The engine has at most one pending request per direction, so the queue never overflows.

@@ -12,7 +12,7 @@ use super::authentication::Decision;
 use super::external_acl::Topics;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use broker_process::telemetry::LogRateLimit;
+use broker_process::logging::LogRateLimit;
 use broker_services::login::Login;
 
 static ENDED: LogRateLimit = LogRateLimit::new("more logins have ended");

@@ -20,7 +20,7 @@ use super::connection_log;
 use super::rejections::{QUOTA_USED, Why};
 use super::socket::{Phase, Socket};
 use super::state::Worker;
-use broker_cluster::threads::ToHub;
+use broker_cluster::inter_thread::ToHub;
 
 /// Buffers that live as long as the task.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use super::proxy_protocol::read_header;
 use super::state::Worker;
 use super::tls_scheduler::{ConnectTimer, PendingClient};
 use super::transport::{Stream, TlsStream, Transport, WebSocket};
-use broker_cluster::threads::{ConnectionPermit, ListenerId};
+use broker_cluster::inter_thread::{ConnectionPermit, ListenerId};
 use broker_tls::{ExternalCertificate, NoDataReceived, username, valid_from};
 
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.

@@ -11,7 +11,7 @@ use super::connection::accept;
 use super::drain::set_pace;
 use super::flush::tell_dropping;
 use super::state::Worker;
-use broker_cluster::threads::{ToHub, ToWorker};
+use broker_cluster::inter_thread::{ToHub, ToWorker};
 use broker_process::wake_batching::gathered;
 
 /// Messages handled before yielding to the sockets.

@@ -2,9 +2,9 @@
 
 use broker_admin_api::ClientDetail;
 use broker_certificates::CertificateFields;
-use broker_cluster::threads::{CertificateBatch, PresentedCertificate, WorkerView};
+use broker_cluster::inter_thread::{CertificateBatch, PresentedCertificate, WorkerView};
 use broker_core::engine::Inspector;
-use broker_core::scan::{BATCH_BUDGET, Scan};
+use broker_core::incremental_scan::{BATCH_BUDGET, Scan};
 
 use super::state::Worker;
 

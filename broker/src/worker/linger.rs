@@ -11,9 +11,9 @@ use std::time::Duration;
 use mio::Token;
 use tokio::time::Instant;
 
-use super::signal::Signal;
 use super::socket::Socket;
 use super::state::Worker;
+use super::wake_flag::Signal;
 
 /// Time allowed for a client to read its final output, and then to close.
 pub(super) const LINGER: Duration = Duration::from_millis(1_000);

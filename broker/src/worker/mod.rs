@@ -8,7 +8,7 @@
 mod authentication;
 mod connection;
 mod connection_log;
-mod control;
+mod control_commands;
 mod drain;
 mod extension_acl;
 mod extension_login;
@@ -16,12 +16,12 @@ mod external_acl;
 mod external_login;
 mod flush;
 mod handshake;
-mod http;
-mod http_login;
+mod http_publish;
 mod inbox;
 mod inspect;
 mod key_pinning;
 mod linger;
+mod mosquitto_api_login;
 mod outbox;
 mod policy_update;
 mod poller;
@@ -29,7 +29,6 @@ mod proxy_protocol;
 mod rejections;
 mod revocation;
 mod scram;
-mod signal;
 mod socket;
 mod socket_reader;
 mod state;
@@ -38,6 +37,7 @@ mod tasks;
 mod timer;
 mod tls_scheduler;
 mod transport;
+mod wake_flag;
 
 #[cfg(test)]
 mod authentication_test;
@@ -56,13 +56,13 @@ use broker_policy::Policy;
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc;
 
-use broker_cluster::threads::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
+use broker_cluster::inter_thread::{Clock, ControlQueue, ToHub, ToWorker, WorkerHandle};
 use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
-pub use http::HttpShared;
-pub(crate) use http::basic_credentials;
-pub(crate) use http_login::{Credentials, HttpLogins};
+pub use http_publish::HttpShared;
+pub(crate) use http_publish::basic_credentials;
+pub(crate) use mosquitto_api_login::{Credentials, HttpLogins};
 use state::Worker;
 
 /// Deadline for the thread to stop, regardless of client behaviour.
@@ -75,7 +75,7 @@ pub struct WorkerShared {
     pub clock: Clock,
     /// Engine limits. Each worker sets its own seed and index.
     pub engine: EngineConfig,
-    /// The listeners, in the order of their [`broker_cluster::threads::ListenerId`].
+    /// The listeners, in the order of their [`broker_cluster::inter_thread::ListenerId`].
     pub listeners: Arc<[Listener]>,
     /// TLS configurations in use.
     pub tls: Arc<TlsStore>,

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
-use super::signal::Signal;
+use super::wake_flag::Signal;
 
 /// An overflow queue for a bounded channel. It holds at most one iteration's output, because the
 /// next iteration reads nothing.

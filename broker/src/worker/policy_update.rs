@@ -8,7 +8,7 @@ use broker_policy::Policy;
 use tokio::sync::mpsc;
 
 use super::state::Worker;
-use broker_cluster::threads::ToHub;
+use broker_cluster::inter_thread::ToHub;
 use broker_kinds::extensions::Loaded;
 use broker_kinds::schemas::Compiled;
 

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::scan::BATCH_BUDGET;
+use broker_core::incremental_scan::BATCH_BUDGET;
 use broker_core::types::ConnectionId;
 use broker_revocation::{Reason, Revocation};
 use rustls::pki_types::CertificateDer;
@@ -13,7 +13,7 @@ use rustls::pki_types::CertificateDer;
 use super::socket::Phase;
 use super::state::Worker;
 use super::transport::Transport;
-use broker_process::telemetry::LogRateLimit;
+use broker_process::logging::LogRateLimit;
 use broker_tls::client_name;
 
 static LINES: LogRateLimit = LogRateLimit::new("more clients presented revoked certificates");

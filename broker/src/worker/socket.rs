@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use super::external_acl::Questions;
 use super::scram::Exchange;
 use super::transport::{Side, Transport};
-use broker_cluster::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
+use broker_cluster::inter_thread::{ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::ExternalCertificate;
 
 /// The connection's lifecycle phase.

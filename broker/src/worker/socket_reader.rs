@@ -14,7 +14,7 @@ use mio::Token;
 
 use super::socket::{Phase, ReadProgress, Socket};
 use super::state::Worker;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Read budget per iteration, exceeded by at most one buffer. Far below `mqtt.output_bytes_max`, so
 /// a single iteration cannot make a fast client a slow consumer.

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use broker_cluster::threads::{Admission, AdmissionLimits, ClientSocket};
+use broker_cluster::inter_thread::{Admission, AdmissionLimits, ClientSocket};
 
 use super::*;
 

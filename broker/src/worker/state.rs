@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use broker_core::engine::Engine;
+use broker_core::incremental_scan::Scan;
 use broker_core::interest::Destination;
-use broker_core::scan::Scan;
 use broker_core::types::{ConnectionId, Millis};
 use mio::Token;
 
@@ -19,13 +19,13 @@ use super::linger::Lingering;
 use super::outbox::Outbox;
 use super::policy_update::Enforcing;
 use super::poller::Poller;
-use super::signal::Signal;
 use super::socket::{Phase, Scratch, Socket};
 use super::socket_reader::ReadyList;
 use super::tasks::Failure;
 use super::timer::Timer;
 use super::tls_scheduler::Handshakes;
-use broker_cluster::threads::{
+use super::wake_flag::Signal;
+use broker_cluster::inter_thread::{
     InterestUpdateId, ListenerId, ToHub, ToWorker, WorkerHandle, WorkerId,
 };
 

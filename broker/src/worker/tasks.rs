@@ -10,10 +10,10 @@ use std::rc::Rc;
 use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 
-use super::signal::Signal;
 use super::socket::Socket;
 use super::state::Worker;
-use broker_process::critical::panic_message;
+use super::wake_flag::Signal;
+use broker_process::critical_tasks::panic_message;
 
 /// The worker's fatal error.
 #[derive(Debug, Default)]

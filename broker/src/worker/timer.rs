@@ -9,8 +9,8 @@ use std::task::Poll;
 use broker_core::types::Millis;
 use tokio::time::{Instant, sleep_until};
 
-use super::signal::Signal;
 use super::state::Worker;
+use super::wake_flag::Signal;
 
 /// The engine's next deadline.
 #[derive(Debug, Default)]

@@ -1,6 +1,6 @@
 //! Connection limits and abusive clients.
 
-use broker_cluster::threads::AdmissionLimits;
+use broker_cluster::inter_thread::AdmissionLimits;
 use broker_policy::{Client as ClientRecord, Policy, Quotas, Record};
 
 use crate::support::client::{
@@ -133,7 +133,7 @@ fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_a
     // Metrics are published at the end of an event-loop iteration, after its responses.
     eventually("the numbers of what was granted and refused", || {
         let readings = node.worker_readings();
-        let sum = |get: fn(&broker_cluster::threads::WorkerReading) -> u64| {
+        let sum = |get: fn(&broker_cluster::inter_thread::WorkerReading) -> u64| {
             readings.iter().map(get).sum::<u64>()
         };
         let found = (sum(|r| r.engine.subscriptions), sum(|r| r.engine.limits.subscriptions));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use broker_cluster::threads::{GateState, ToWorker};
+use broker_cluster::inter_thread::{GateState, ToWorker};
 use broker_config::ClientCertificates;
 
 use crate::support::client::{

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use broker_cluster::inter_thread::Clock;
 use broker_cluster::node_identity::Identity;
 use broker_cluster::raft::{COMMAND_BYTES_MAX, GroupStatus, RaftConfig, RaftGroup, RaftTiming};
 use broker_cluster::storage::DataDirectory;
-use broker_cluster::threads::Clock;
 use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, SupportedVersions};
 use broker_core::cluster_state::RetainedLimits;
 use broker_core::state::SessionLimits;

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
+use broker_cluster::inter_thread::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
 use broker_core::engine::{ClaimOutcome, CommitOutcome};
 use broker_core::interest::{FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use broker_core::types::{Claim, ClientId};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker::listener::{self, BoundListener};
 use broker::worker::{self, WorkerShared};
-use broker_cluster::threads::{
+use broker_cluster::inter_thread::{
     Admission, AdmissionLimits, Clock, Gate, GateHandle, GateState, HUB_QUEUE_MESSAGES_MAX,
     ListenerCounters, ListenerId, ListenerReading, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX,
     WorkerHandle, WorkerId, WorkerReading,

@@ -120,6 +120,6 @@ fn is_readable(file: &Path, certificate: &CertificateDer<'static>) -> bool {
 }
 
 fn left_out(file: &Path, error: &dyn std::error::Error) {
-    let error = broker_process::telemetry::ErrorChain(error).to_string();
+    let error = broker_process::logging::ErrorChain(error).to_string();
     tracing::warn!(file = %file.display(), error, "skipped a file in a CA directory");
 }

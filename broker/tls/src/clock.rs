@@ -39,7 +39,7 @@ impl SystemClock {
 
 impl TimeProvider for SystemClock {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(broker_process::date::now()))
+        Some(UnixTime::since_unix_epoch(broker_process::wall_clock::now()))
     }
 }
 

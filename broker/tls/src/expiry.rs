@@ -13,7 +13,7 @@ use broker_certificates::name::subject_name;
 use broker_certificates::{CertificateFields, date};
 use rustls::pki_types::CertificateDer;
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Days left, the most urgent first.
 const THRESHOLDS: [i64; 4] = [0, 7, 14, 30];

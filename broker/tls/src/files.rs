@@ -9,7 +9,7 @@ use broker_config::{ClusterTlsPaths, Config, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
-use super::external_ca::ExternalCaFiles;
+use super::identity_provider_cas::ExternalCaFiles;
 use super::load::BrokerMode;
 
 /// One broker's TLS file paths, with placeholders expanded.

@@ -13,15 +13,15 @@ use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
 use super::ca_bundle::CaBundle;
-use super::chain_validity::ChainValidity;
+use super::chain_reload_check::ChainValidity;
 use super::client_auth::ClientTrust;
 use super::config::{ServerParts, server_config};
 use super::context::TlsContext;
 use super::crl;
 use super::error::TlsError;
 use super::expiry::Expiry;
-use super::external_ca::ExternalCa;
 use super::files::read;
+use super::identity_provider_cas::ExternalCa;
 use super::peer::{PeerTls, PeerTlsError};
 use super::server_certs::ServerCerts;
 use super::tickets::Audience;

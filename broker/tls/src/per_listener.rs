@@ -8,13 +8,13 @@ use broker_config::TlsPaths;
 
 use super::context::TlsContext;
 use super::error::TlsError;
-use super::external_ca::ExternalCa;
 use super::files::{FilesMark, paths_of};
+use super::identity_provider_cas::ExternalCa;
 use super::load::{BrokerMode, ListenerTls, read_server};
 use super::revocation_checks::RevocationChecker;
 use super::server_certs::ServerCerts;
 use super::store::report;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// The active TLS state of a listener with its own files.
 pub(super) struct PerListenerTls {

@@ -16,7 +16,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 
 use super::ca_bundle::CaBundle;
-use super::chain_validity::ChainValidity;
+use super::chain_reload_check::ChainValidity;
 use super::context::TlsContext;
 use super::error::TlsError;
 use super::files::read;
@@ -24,7 +24,7 @@ use super::load::served;
 use super::revocation_checks::RevocationChecker;
 use super::sni::{Chains, Resolver};
 use super::tickets::{KeyShare, TicketKeys};
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 
 /// A loaded chain and its key.
 pub(super) struct Pair {

@@ -9,12 +9,12 @@ use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
-use super::chain_validity::ChainValidity;
+use super::chain_reload_check::ChainValidity;
 use super::clock::{SystemClock, TlsClock};
 use super::context::TlsContext;
 use super::error::TlsError;
-use super::external_ca::{ExternalCa, Issuers};
 use super::files::{FilesMark, TlsFiles};
+use super::identity_provider_cas::{ExternalCa, Issuers};
 use super::load::{ListenerTls, PeerSide, read_peer, read_server};
 use super::ocsp::OcspCounts;
 use super::peer::PeerTls;
@@ -22,8 +22,8 @@ use super::per_listener::PerListenerTls;
 use super::revocation_checks::RevocationChecker;
 use super::revoked::Revoked;
 use super::server_certs::ServerCerts;
-use broker_process::sync::lock;
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
+use broker_process::poison_free_lock::lock;
 
 /// The active TLS state, shared by all code that opens or accepts TLS connections.
 pub struct TlsStore {

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use broker_admin_api::RepairState;
 use broker_cluster::hub::{Hub, HubParts};
+use broker_cluster::inter_thread::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_cluster::raft::{
     COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftRole, RaftTiming, identify,
 };
 use broker_cluster::storage::DataDirectory;
-use broker_cluster::threads::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_config::Config;
 use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::state::{SESSIONS_AT_ONCE, SessionLimits};
 use broker_core::types::NodeId;
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 use tokio::sync::mpsc;
 
 use crate::cluster::Cluster;

@@ -46,7 +46,7 @@ struct Thing {
 
 /// The devices in a file.
 pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
-    let text = broker_config::text::decode(file.content.to_vec());
+    let text = broker_config::text_decoding::decode(file.content.to_vec());
     let devices: Vec<Device> = serde_json::from_str(&text)
         .map_err(|error| Problem::Devices(format!("{error}: provide a JSON array of devices")))?;
     let mut names = BTreeSet::new();

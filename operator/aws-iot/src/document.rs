@@ -134,7 +134,7 @@ impl Statement {
 
 /// The policy in a file.
 pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
-    let text = broker_config::text::decode(file.content.to_vec());
+    let text = broker_config::text_decoding::decode(file.content.to_vec());
     let unreadable = |error: serde_json::Error| Problem::Unreadable(error.to_string());
     if !text.trim_start().starts_with('{') {
         return Err(Problem::Unreadable("not a JSON object".to_owned()));

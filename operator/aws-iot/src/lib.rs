@@ -94,7 +94,7 @@ pub enum Problem {
 /// Whether a file looks like a policy, even a malformed one.
 #[must_use]
 pub fn is_policy(content: &[u8]) -> bool {
-    let text = broker_config::text::decode(content.to_vec());
+    let text = broker_config::text_decoding::decode(content.to_vec());
     let has_key = |key| text.split(key).skip(1).any(|rest| rest.trim_start().starts_with(':'));
     text.trim_start().starts_with('{')
         && (has_key("\"Statement\"") || has_key("\"policyDocument\""))

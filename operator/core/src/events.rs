@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use operator_api::{Condition, MqttAclStatus, MqttUserStatus};
 
-use crate::expiry::CERTIFICATE_RENEWED;
+use crate::certificate_expiry::CERTIFICATE_RENEWED;
 use crate::kinds::{QUEUE_HAS_ROOM, Status};
 
 /// The burst limit for Events on a cluster's individual users and rules.

@@ -4,13 +4,13 @@
 //! and list each difference in a [`Report`]. Where possible, a rule without an exact equivalent
 //! grants less.
 
+mod acl_placeholders;
 mod error;
 mod export;
 mod import;
 mod manifests;
 mod report;
 mod roles;
-mod topic;
 
 pub use error::Error;
 pub use export::{ExportOptions, Exported, export};

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 
-use crate::authority::generate;
+use crate::ca_set::generate;
+use crate::ca_signing::Signer;
 use crate::certificate::{first_certificate, is_signed_by, parse, read_pair};
-use crate::signing::Signer;
 use crate::{PkiError, Purpose, SecretData, given_authority};
 
 /// An external root CA.

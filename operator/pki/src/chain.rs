@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use rustls_pki_types::CertificateDer;
 
 use crate::certificate::{self, CertificateFacts};
-use crate::ensure::SecretData;
+use crate::issue_outcome::SecretData;
 
 /// How far the clock of a CA may be ahead. Its new certificate must not raise an alarm.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);

@@ -13,7 +13,7 @@ use rustls_pki_types::pem::PemObject as _;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{CertificateRevocationList, X509Certificate};
 
-use crate::authority::Authority;
+use crate::ca_set::Authority;
 use crate::certificate::{KeyPairPem, first_certificate, parse};
 use crate::error::PkiError;
 use crate::purpose::Purpose;

@@ -23,9 +23,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ca_loss::CasInUse;
 use crate::certificate::{self, CertificateFacts, KeyPairPem};
-use crate::ensure::{IssueReason, SecretData};
 use crate::error::PkiError;
 use crate::hierarchy::{each_certificate, id};
+use crate::issue_outcome::{IssueReason, SecretData};
 use crate::reconcile_ca::ReconciledCa;
 use crate::retired_ca::{CaStage, ListedCa, MARGIN};
 use crate::rotation::{

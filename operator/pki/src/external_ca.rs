@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::authority::{self, Authority};
+use crate::ca_set::{self, Authority};
 use crate::ca_validation::{ChainLink, unfit};
-use crate::dry_run;
-use crate::ensure::SecretData;
 use crate::error::PkiError;
+use crate::external_ca_trial;
 use crate::hierarchy::{Ca, Counters, Hierarchy, Names, each_certificate, id, not_after};
+use crate::issue_outcome::SecretData;
 use crate::parent_ca::{self, ParentCa};
 use crate::purpose::Purpose;
 use crate::reconcile_ca::CaSpec;
@@ -21,7 +21,7 @@ use crate::secret_layout::{self, Keys, Marks};
 /// [`PkiError::AuthorityBroken`] if an entry is missing, damaged or inconsistent,
 /// [`PkiError::GivenAuthorityEnded`] if one has expired.
 pub fn given_authority(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
-    let authority = authority::read(data)?;
+    let authority = ca_set::read(data)?;
     check_ends(&places(&authority.current), now)?;
     Ok(authority)
 }
@@ -114,11 +114,11 @@ impl ExternalCa {
     ) -> Result<(), PkiError> {
         let new = self.new_places(in_use);
         for purpose in Purpose::ALL {
-            let path = dry_run::path(wanted, purpose);
+            let path = external_ca_trial::path(wanted, purpose);
             let suspects: Vec<&ChainLink> =
                 new.iter().filter(|new| path.contains(&new.pem)).collect();
             let Some(lowest) = suspects.first() else { continue };
-            if let Some(fault) = dry_run::refusal(wanted, purpose, wish, now) {
+            if let Some(fault) = external_ca_trial::refusal(wanted, purpose, wish, now) {
                 return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(
                     || {
                         let problem = format!(

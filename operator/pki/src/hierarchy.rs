@@ -10,13 +10,13 @@ use rustls_pki_types::pem::PemObject as _;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::authority::generate;
+use crate::ca_set::generate;
+use crate::ca_signing::{self, Signer};
 use crate::certificate::{CertificateFacts, first_certificate, parse};
 use crate::der;
-use crate::ensure::IssueReason;
 use crate::error::PkiError;
+use crate::issue_outcome::IssueReason;
 use crate::purpose::Purpose;
-use crate::signing::{self, Signer};
 
 /// The role name of the root. An intermediate's role name is its purpose.
 pub(crate) const ROOT: &str = "root";
@@ -162,7 +162,7 @@ impl Hierarchy {
         now: Timestamp,
     ) -> Result<Self, PkiError> {
         let key = generate("root key")?;
-        let root = Ca::new(signing::root(&names.of(ROOT, &key), &key, now)?, &key);
+        let root = Ca::new(ca_signing::root(&names.of(ROOT, &key), &key, now)?, &key);
         let signer = Signer { certificate: root.certificate.clone(), key };
         let (chain, intermediates) = (String::new(), BTreeMap::new());
         let mut made = Self { root, chain, intermediates, signer: None, counters };
@@ -237,7 +237,7 @@ impl Hierarchy {
         if now >= facts.renew_at()
             && let Some(root) = self.root.signer()
         {
-            self.root.certificate = signing::root(&facts.common_name, &root.key, now)?;
+            self.root.certificate = ca_signing::root(&facts.common_name, &root.key, now)?;
             renewed = Some(IssueReason::RenewalDue { not_after: facts.not_after });
         }
         Ok(self.renew_intermediates(self.root.signer().as_ref(), now)?.or(renewed))

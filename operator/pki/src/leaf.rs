@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyUsagePurpose};
 use zeroize::Zeroizing;
 
-use crate::authority::{self, Authority};
+use crate::ca_set::{self, Authority};
 use crate::certificate::{self, CertificateFacts, KeyPairPem};
-use crate::ensure::{Ensured, IssueReason, SecretData};
 use crate::error::PkiError;
+use crate::issue_outcome::{Ensured, IssueReason, SecretData};
 use crate::purpose::Purpose;
 
 const LIFETIME_MIN: Duration = Duration::from_secs(3_600);
@@ -243,7 +243,7 @@ pub(crate) fn params(wanted: &LeafRequest, now: Timestamp) -> Result<Certificate
 
 fn issue(authority: &Authority, wanted: &LeafRequest, now: Timestamp) -> Result<Leaf, PkiError> {
     let what = || format!("{} certificate of {}", wanted.purpose, wanted.common_name);
-    let key = authority::generate("leaf key")?;
+    let key = ca_set::generate("leaf key")?;
     let certificate = params(wanted, now)?
         .signed_by(&key, &authority.issuer(wanted.purpose)?)
         .map_err(|source| PkiError::Issue { what: what(), source })?;

@@ -16,8 +16,9 @@
 //! This crate does not access Secrets or files.
 
 mod adopt;
-mod authority;
 mod ca_loss;
+mod ca_set;
+mod ca_signing;
 mod ca_validation;
 mod certificate;
 mod chain;
@@ -25,13 +26,13 @@ mod crl;
 mod dates;
 mod der;
 mod device_csr;
-mod dry_run;
 mod enrolment;
-mod ensure;
 mod error;
 mod external_ca;
+mod external_ca_trial;
 mod hierarchy;
 mod internal_certificates;
+mod issue_outcome;
 mod leaf;
 mod parent_ca;
 mod personal_certificate;
@@ -42,22 +43,21 @@ mod retired_ca;
 mod rotation;
 mod secret_layout;
 mod secret_validation;
-mod signing;
 
 pub use adopt::{ForeignRoot, adopt_root};
-pub use authority::{Authority, AuthorityRequest, ensure_authority};
 pub use ca_loss::{CasInUse, loss_id};
+pub use ca_set::{Authority, AuthorityRequest, ensure_authority};
 pub use certificate::{CertificateFacts, KeyPairPem};
 pub use chain::{check_client_chain, check_renewed_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
 pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};
 pub use device_csr::{Curve, DeviceRequest, ensure_requested_leaf};
 pub use enrolment::{EnrolmentCa, EnrolmentCaSpec, keep_enrolment_ca};
-pub use ensure::{Ensured, IssueReason, SecretData};
 pub use error::PkiError;
 pub use external_ca::{given_authority, have_one_source};
 pub use hierarchy::Counters;
 pub use internal_certificates::InternalCertificates;
+pub use issue_outcome::{Ensured, IssueReason, SecretData};
 pub use leaf::{Leaf, LeafRequest, ensure_leaf};
 pub use personal_certificate::{Holder, SigningRequest, sign_personal};
 pub use purpose::Purpose;
@@ -74,7 +74,7 @@ pub use secret_validation::{
 };
 
 #[cfg(test)]
-mod authority_test;
+mod ca_set_test;
 #[cfg(test)]
 mod leaf_test;
 #[cfg(test)]

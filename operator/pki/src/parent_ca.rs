@@ -8,14 +8,14 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;
 
+use crate::ca_signing::Signer;
 use crate::ca_validation::{ChainLink, unfit};
 use crate::certificate::{first_certificate, is_signed_by, parse};
 use crate::der::{any_key, certificate_pem};
-use crate::ensure::SecretData;
 use crate::error::PkiError;
 use crate::hierarchy::id;
+use crate::issue_outcome::SecretData;
 use crate::purpose::Purpose;
-use crate::signing::Signer;
 
 pub(crate) const CERTIFICATE: &str = "tls.crt";
 pub(crate) const KEY: &str = "tls.key";

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use rcgen::{CertificateParams, CertificateSigningRequestParams, DnType};
 use zeroize::Zeroizing;
 
-use crate::{Authority, LeafRequest, PkiError, Purpose, SecretData, authority, leaf};
+use crate::{Authority, LeafRequest, PkiError, Purpose, SecretData, ca_set, leaf};
 
 /// A new key, and the request to certify it.
 pub struct SigningRequest {
@@ -21,7 +21,7 @@ impl SigningRequest {
     /// # Errors
     /// [`PkiError::Issue`].
     pub fn new() -> Result<Self, PkiError> {
-        let key = authority::generate("personal key")?;
+        let key = ca_set::generate("personal key")?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "kubectl-mqtt");
         let pem = params.serialize_request(&key).and_then(|request| request.pem());
@@ -101,7 +101,7 @@ mod tests {
         let mut wish = CertificateParams::new(["fleet.example".to_owned()]).unwrap();
         wish.distinguished_name.push(DnType::CommonName, "mqtt-operator");
         wish.distinguished_name.push(DnType::OrganizationalUnitName, "dunlin:administrator");
-        let request = wish.serialize_request(&authority::generate("key").unwrap()).unwrap();
+        let request = wish.serialize_request(&ca_set::generate("key").unwrap()).unwrap();
         let der = first_certificate(sign(&request.pem().unwrap()).unwrap().as_bytes()).unwrap();
         let leaf = parse(&der).unwrap();
         assert_eq!(leaf.subject().to_string(), "CN=ada, OU=dunlin:viewer, O=dunlin:01K");

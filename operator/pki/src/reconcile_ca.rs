@@ -5,14 +5,14 @@
 
 use jiff::Timestamp;
 
-use crate::authority::{Authority, read};
 use crate::ca_loss::CasInUse;
+use crate::ca_set::{Authority, read};
 use crate::certificate::is_signed_by;
-use crate::dry_run::refusal;
-use crate::ensure::{IssueReason, SecretData};
 use crate::error::PkiError;
 use crate::external_ca::ExternalCa;
+use crate::external_ca_trial::refusal;
 use crate::hierarchy::{Counters, Hierarchy, Names};
+use crate::issue_outcome::{IssueReason, SecretData};
 use crate::purpose::Purpose;
 use crate::rotation::RotationEvent;
 

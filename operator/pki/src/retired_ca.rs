@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::authority::Authority;
+use crate::ca_set::Authority;
 use crate::certificate::{first_certificate, is_signed_by, parse};
 use crate::error::PkiError;
 use crate::hierarchy::{Ca, Hierarchy, ROOT, id, not_after};

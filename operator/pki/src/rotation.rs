@@ -16,7 +16,7 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 
-use crate::authority::Authority;
+use crate::ca_set::Authority;
 use crate::certificate::{CertificateFacts, is_signed_by};
 use crate::error::PkiError;
 use crate::hierarchy::{Counters, Hierarchy};

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::authority::Authority;
+use crate::ca_set::Authority;
 use crate::certificate;
-use crate::ensure::SecretData;
 use crate::error::PkiError;
 use crate::hierarchy::{Ca, Counters, Hierarchy, ROOT, each_certificate};
+use crate::issue_outcome::SecretData;
 use crate::purpose::Purpose;
 use crate::retired_ca::{Record, Retired};
 

@@ -12,7 +12,7 @@ use x509_parser::prelude::CertificateRevocationList;
 
 use crate::certificate::parse;
 use crate::chain::{check_dates, check_key};
-use crate::ensure::SecretData;
+use crate::issue_outcome::SecretData;
 
 const DAMAGED: &str = "is truncated or damaged: write the whole file again";
 

@@ -16,7 +16,7 @@ use rusty_s3::Credentials;
 use serde_json::Value;
 use url::{Host, Url, form_urlencoded};
 
-use super::https;
+use super::s3_http_retry;
 use crate::http_client::HttpClient;
 
 /// Credentials are renewed this long before expiry, which covers a request and its retries.
@@ -80,7 +80,7 @@ impl Issuer {
     /// Parses credentials and their expiry from an STS (XML) or agent (JSON) response.
     fn lease(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
         let json: Value = serde_json::from_str(answer).unwrap_or_default();
-        let field = |name| https::element(answer, name).or(json[name].as_str());
+        let field = |name| s3_http_retry::element(answer, name).or(json[name].as_str());
         let token = field(if self.arn.is_some() { "SessionToken" } else { "Token" })?;
         let keys =
             Credentials::new_with_token(field("AccessKeyId")?, field("SecretAccessKey")?, token);
@@ -142,7 +142,7 @@ impl Role {
         if let Some(credentials) = lasting(RENEW_BEFORE) {
             return Ok(credentials);
         }
-        let mut pauses = https::RETRIES.into_iter();
+        let mut pauses = s3_http_retry::RETRIES.into_iter();
         loop {
             let failure = match self.ask().await {
                 Ok(lease) => return Ok(self.lease.lock().insert(lease).0.clone()),
@@ -166,9 +166,11 @@ impl Role {
         // The kubelet replaces the token before it expires.
         let token = tokio::fs::read_to_string(token_file).await;
         let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
-        let response =
-            https::send(&self.client, self.issuer.request(token.trim())).await.map_err(broken)?;
-        let (status, answer) = (response.status(), https::text(response).await.map_err(broken)?);
+        let response = s3_http_retry::send(&self.client, self.issuer.request(token.trim()))
+            .await
+            .map_err(broken)?;
+        let (status, answer) =
+            (response.status(), s3_http_retry::text(response).await.map_err(broken)?);
         if status.is_client_error() {
             let cause = format!(
                 "{service} keeps returning {status} ({}). If this is a permission error, allow the \
@@ -186,8 +188,10 @@ impl Role {
 
 /// Returns the start of a service's error message as one line, with the token redacted.
 fn own_words(answer: &str, token: &str) -> String {
-    let parts: Vec<_> =
-        ["Code", "Message"].iter().filter_map(|name| https::element(answer, name)).collect();
+    let parts: Vec<_> = ["Code", "Message"]
+        .iter()
+        .filter_map(|name| s3_http_retry::element(answer, name))
+        .collect();
     let text = if parts.is_empty() { answer.to_owned() } else { parts.join(": ") };
     let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|w| !w.is_empty());
     // A very long word may be a part of the token.

@@ -6,7 +6,7 @@ use broker_backup::{KnownPacks, PackId, PackReference, Part};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
-use operator_core::backup::catalogue::{Catalogue, PackFile, PackIndex};
+use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex};
 use operator_core::backup::{Failure, Reason, Series};
 use tokio::sync::mpsc;
 

@@ -10,7 +10,7 @@ use broker_backup::{BackupReader, BackupWriter, Chunks, KnownPacks, Packer};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use operator_core::backup::catalogue::{Catalogue, PackFile, PackIndex};
+use operator_core::backup::pack_retention::{Catalogue, PackFile, PackIndex};
 use operator_core::backup::{Failure, Identities, Reason, Series};
 
 use super::archive;

@@ -20,8 +20,8 @@ use super::store::ArchiveStore;
 use super::tasks::{self, BackUp};
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
 use crate::error_chain::chain;
-use crate::kubernetes::backup::handover;
-use crate::local::backup::read_secret;
+use crate::kubernetes::backup::job_secret_transfer;
+use crate::local::backup_request_files::read_secret;
 
 /// `mqtt-operator backup-job`.
 #[derive(Debug, Clone, clap::Args)]
@@ -112,7 +112,7 @@ pub(super) async fn run(
             let fetched = tasks::fetch(&store, &keys, &series, &source).await?;
             let client =
                 kube::Client::try_default().await.map_err(|error| failed(chain(&error)))?;
-            handover::write(&client, &namespace, &cluster, &fetched).await.map(|()| None)
+            job_secret_transfer::write(&client, &namespace, &cluster, &fetched).await.map(|()| None)
         }
         Task::Restore { archive, broker } => {
             let keys = PrivateKeys::of(encryption, key_files);

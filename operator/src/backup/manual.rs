@@ -21,7 +21,7 @@ use super::store::ArchiveStore;
 use super::{archive, tasks};
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
 use crate::kubernetes::backup::manual;
-use crate::local::backup as local;
+use crate::local::backup_request_files as local;
 
 const LOOK: Duration = Duration::from_millis(250);
 /// How long to wait for the operator to react.

@@ -6,7 +6,6 @@
 pub(crate) mod archive;
 mod directory;
 mod encryption;
-mod https;
 mod iam_role;
 mod incremental;
 pub mod job;
@@ -14,6 +13,7 @@ pub mod keys;
 pub mod manual;
 mod packs;
 mod s3;
+mod s3_http_retry;
 pub(crate) mod store;
 pub(crate) mod tasks;
 

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use broker_backup::{BackupReader, BackupWriter, PackReference, Part};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
-use operator_core::backup::catalogue::{Catalogue, PackFile, file_time};
+use operator_core::backup::pack_retention::{Catalogue, PackFile, file_time};
 use operator_core::backup::{Failure, Reason, Series};
 
 use super::archive::{damaged, invalid};

@@ -20,8 +20,8 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::time::timeout;
 
 use super::ByteStream;
-use super::https::{self, ANSWER_WITHIN};
 use super::iam_role::Role;
+use super::s3_http_retry::{self, ANSWER_WITHIN};
 use crate::error_chain::chain;
 use crate::http_client::HttpClient;
 
@@ -216,7 +216,7 @@ impl Bucket {
     }
 
     async fn send(&self, call: Call, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        let answer = https::send(&self.client, call.request(body)).await;
+        let answer = s3_http_retry::send(&self.client, call.request(body)).await;
         let response = answer.map_err(|cause| broken(&self.spec, cause))?;
         match response.status() {
             status if status.is_success() => Ok(response),
@@ -225,7 +225,7 @@ impl Bucket {
     }
 
     async fn text(&self, response: Response<Incoming>) -> Result<String, Failure> {
-        https::text(response).await.map_err(|cause| broken(&self.spec, cause))
+        s3_http_retry::text(response).await.map_err(|cause| broken(&self.spec, cause))
     }
 
     fn no_s3(&self) -> Failure {
@@ -233,7 +233,7 @@ impl Bucket {
     }
 
     fn refusal(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
-        let code = https::error_code(answer);
+        let code = s3_http_retry::error_code(answer);
         let grant = match &self.access {
             Access::Keys(_) => {
                 let secret = &self.spec.credentials_secret_ref.name;
@@ -303,7 +303,7 @@ mod tests {
     #[test]
     fn the_largest_backup_fits_the_parts_of_one_upload() {
         let bytes: u64 = (1..=PARTS_MAX).map(|number| part_bytes(number) as u64).sum();
-        assert!(bytes > operator_core::backup::catalogue::ARCHIVE_BYTES_MAX + (1 << 30));
+        assert!(bytes > operator_core::backup::pack_retention::ARCHIVE_BYTES_MAX + (1 << 30));
     }
 
     #[test]

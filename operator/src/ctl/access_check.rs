@@ -13,9 +13,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Action, CanArgs};
-use super::brokers::{Brokers, Responses};
+use super::broker_connections::{Brokers, Responses};
+use super::command_context::Session;
 use super::output::{CommandOutput, facts, or_dash};
-use super::session::Session;
 
 /// The source of a decision.
 #[derive(Default, Serialize)]

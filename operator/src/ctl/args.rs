@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_admin_api::DrainRequest;
 use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 
-use super::roles::{BindingCommand, TokenCommand};
+use super::admin_roles::{BindingCommand, TokenCommand};
 use crate::args::duration;
 
 const AFTER_HELP: &str = "Examples:
@@ -171,7 +171,7 @@ pub(super) struct StatusArgs {
 pub(super) struct WhyArgs {
     #[arg(num_args = 0..=2, help = format!(
         "NAME, KIND/NAME or KIND NAME. The kinds are {} [default: the cluster]",
-        super::explain::kind_words("and")
+        super::why_not_ready::kind_words("and")
     ))]
     pub(super) object: Vec<String>,
 }

@@ -7,9 +7,9 @@ use broker_admin_api::{AuditLine, AuditPage, AuditQuery, path};
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::{CommandOutput, write_entry};
-use super::session::Session;
 use crate::args::duration;
 use crate::broker_admin::BrokerEndpoint;
 

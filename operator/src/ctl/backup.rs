@@ -8,12 +8,12 @@ use kube::ResourceExt as _;
 use operator_core::cluster::names::ClusterNames;
 use serde_json::json;
 
+use super::admin_certificate;
 use super::args::{BackupArgs, RestoreArgs};
-use super::brokers::{Brokers, leads};
-use super::certificate;
+use super::broker_connections::{Brokers, leads};
+use super::command_context::Session;
+use super::object_source::Platform;
 use super::output::{CommandOutput, file_name, relative};
-use super::platform::Platform;
-use super::session::Session;
 use crate::backup::keys::{EncryptionKeys, PrivateKeys};
 use crate::backup::manual::{self, NewFile};
 use crate::broker_admin::BrokerEndpoint;
@@ -83,7 +83,8 @@ pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Com
     manual::prepare_restore(&platform(session)?, &cluster, &args.file, &keys, args.allow_foreign)
         .await?;
     // The shared admin certificate now comes from the restored CA. A personal one might not yet.
-    let brokers = Brokers::with(session, &cluster, certificate::shared(session, &name)).await?;
+    let brokers =
+        Brokers::with(session, &cluster, admin_certificate::shared(session, &name)).await?;
     let first = brokers.named(&ClusterNames::new(&name).broker(0))?;
     session.progress.say(&format!("waiting for {} to load its new certificates", first.name));
     let progress = counting(session, format!("sending to {}", first.name));

@@ -19,12 +19,12 @@ use operator_core::diagnosis::{Dependent, Evidence, Redactor, redact_object};
 use serde_json::{Value, json};
 
 use super::args::ReportArgs;
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::diagnostics::{self, Gaps};
 use super::log_source::{Excerpt, Line, LogSource};
+use super::object_source::{Platform, resource};
 use super::output::{CommandOutput, file_name, printable};
-use super::platform::{Platform, resource};
-use super::session::Session;
 use super::status::screen;
 
 /// Lines of each log.

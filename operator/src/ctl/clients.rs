@@ -10,9 +10,9 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use super::args::{ClientsArgs, DisconnectArgs};
-use super::brokers::{Brokers, Responses};
+use super::broker_connections::{Brokers, Responses};
+use super::command_context::Session;
 use super::output::{CommandOutput, columns, facts, or_dash, relative, sections};
-use super::session::Session;
 use crate::local::table::span;
 
 pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<CommandOutput> {

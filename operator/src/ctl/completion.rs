@@ -12,10 +12,10 @@ use operator_core::diagnosis::Dependent;
 
 use super::Program;
 use super::args::{self, GlobalArgs, PluginArgs, Shell};
-use super::brokers::broker_names;
+use super::broker_connections::broker_names;
+use super::command_context::{Session, kubeconfig};
+use super::object_source::{Kind, is_optional, resource};
 use super::output::write;
-use super::platform::{Kind, is_optional, resource};
-use super::session::{Session, kubeconfig};
 
 const SCRIPT: &str = "#!/bin/sh\nexec kubectl-mqtt __complete \"$@\"\n";
 /// Directives that enable or disable file name completion.

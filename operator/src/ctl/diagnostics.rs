@@ -13,9 +13,9 @@ use operator_api::latest::MqttCluster;
 use operator_core::cluster::names::ClusterNames;
 use operator_core::diagnosis::{BrokerEvidence, Dependent, Evidence};
 
-use super::brokers::{Brokers, broker_names};
-use super::platform::Platform;
-use super::session::Session;
+use super::broker_connections::{Brokers, broker_names};
+use super::command_context::Session;
+use super::object_source::Platform;
 use crate::kubernetes::lease::{LEASE, LEASE_DURATION, is_held};
 use crate::kubernetes::pod_failure;
 

@@ -8,9 +8,9 @@ use operator_core::rollout::pace;
 use serde_json::json;
 
 use super::args::DrainArgs;
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::{CommandOutput, or_dash};
-use super::session::Session;
 use crate::broker_admin::BrokerAdmin as _;
 
 const LOOK: Duration = Duration::from_millis(250);

@@ -8,10 +8,10 @@ use operator_core::cluster::names::ClusterNames;
 use serde_json::{Value, json};
 
 use super::args::{PluginArgs, TopCommand};
+use super::command_context::Session;
+use super::object_source::Platform;
 use super::output::CommandOutput;
-use super::platform::Platform;
 use super::progress::Progress;
-use super::session::Session;
 
 const CORE: &str = "/api/v1/namespaces/iot";
 const OURS: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces";

@@ -7,8 +7,8 @@ use broker_admin_api::{ErrorBody, Gathered};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::failover::{FailoverClient, Requester};
-use super::session::Session;
+use super::command_context::Session;
+use super::failover_client::{FailoverClient, Requester};
 
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 

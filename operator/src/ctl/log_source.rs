@@ -12,8 +12,8 @@ use kube::api::LogParams;
 use kube::{Api, ResourceExt as _};
 use operator_core::cluster::names::{MANAGER, NAME_LABEL};
 
-use super::platform::{Platform, in_time};
-use super::session::Session;
+use super::command_context::Session;
+use super::object_source::{Platform, in_time};
 
 /// Maximum bytes read from the end of a file.
 const FILE_BYTES_MAX: u64 = 32 << 20;

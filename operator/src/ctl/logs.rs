@@ -9,10 +9,10 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::args::LogsArgs;
-use super::brokers::{Responses, broker_names};
+use super::broker_connections::{Responses, broker_names};
+use super::command_context::Session;
 use super::log_source::{Excerpt, Line, LogSource};
 use super::output::{CommandOutput, write_entry};
-use super::session::Session;
 
 const TAIL_DEFAULT: u32 = 100;
 /// Delay before reopening a log.

@@ -5,43 +5,43 @@
 //! `operator_core::diagnosis`.
 
 mod access_check;
+mod admin_certificate;
+mod admin_roles;
 mod args;
 mod audit;
 mod backup;
-mod brokers;
+mod broker_connections;
 mod bug_report;
-mod certificate;
 mod clients;
+mod command_context;
 mod completion;
 mod console;
+mod definition_files;
 mod diagnostics;
 mod drain;
-mod explain;
 mod extension;
-mod failover;
-mod files;
+mod failover_client;
 #[cfg(test)]
 mod kubernetes_test;
 mod live_view;
 mod log_source;
 mod logs;
 mod mqtt_connect;
+mod object_source;
 mod orphans;
 mod output;
 mod personal_data;
-mod platform;
 mod progress;
 mod pub_sub;
 mod rebalance;
 mod recover;
 mod revoke;
-mod roles;
 mod rule;
 mod schema;
-mod session;
 mod status;
 mod stream;
 mod trace;
+mod why_not_ready;
 
 use std::process::ExitCode;
 
@@ -50,8 +50,8 @@ use clap::Parser as _;
 
 pub use self::args::CtlArgs;
 use self::args::{Command, PluginArgs};
+use self::command_context::Session;
 use self::output::{CommandOutput, printable_lines};
-use self::session::Session;
 
 /// The exit status for errors. 1 means a negative result.
 const FAILED: u8 = 2;
@@ -122,7 +122,7 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
 async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
     match command {
         Command::Status(args) => status::status(session, args).await,
-        Command::Why(args) => explain::why(session, args).await,
+        Command::Why(args) => why_not_ready::why(session, args).await,
         Command::Can(args) => access_check::can(session, args).await,
         Command::Console(args) => console::console(session, args).await,
         Command::Trace(args) => trace::trace(session, args).await,
@@ -144,8 +144,8 @@ async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
         Command::DeadLetters(command) => rule::dead_letters(session, command).await,
         Command::Stream(command) => stream::stream(session, command).await,
         Command::Orphans(command) => orphans::orphans(session, command).await,
-        Command::Whoami => roles::whoami(session).await,
-        Command::Token(command) => roles::token(session, command).await,
-        Command::Binding(command) => roles::binding(session, command).await,
+        Command::Whoami => admin_roles::whoami(session).await,
+        Command::Token(command) => admin_roles::token(session, command).await,
+        Command::Binding(command) => admin_roles::binding(session, command).await,
     }
 }

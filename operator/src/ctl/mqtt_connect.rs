@@ -12,9 +12,9 @@ use operator_api::latest::{Listener, MqttCluster};
 use tokio_rustls::TlsConnector;
 
 use super::args::LoginArgs;
-use super::brokers::{broker_names, dial, endpoint};
-use super::platform::Platform;
-use super::session::Session;
+use super::broker_connections::{broker_names, dial, endpoint};
+use super::command_context::Session;
+use super::object_source::Platform;
 use crate::broker_admin::{BrokerEndpoint, Dial, Wire, tls_config};
 
 pub(super) const VERSION: ProtocolVersion = ProtocolVersion::V5;

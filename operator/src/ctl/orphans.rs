@@ -5,9 +5,9 @@ use broker_admin_api::{EntryDeleted, NameRequest, OrphanList, path};
 use indicatif::HumanBytes;
 use serde_json::json;
 
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::{CommandOutput, columns, relative};
-use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum OrphanCommand {

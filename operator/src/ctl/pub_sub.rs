@@ -13,9 +13,9 @@ use serde_json::json;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::args::{LoginArgs, PublishArgs, SubscribeArgs};
+use super::command_context::Session;
 use super::mqtt_connect::{KEEP_ALIVE_SECONDS, Link, VERSION, connect, named};
 use super::output::{CommandOutput, printable, write, write_entry};
-use super::session::Session;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const PING_EVERY: Duration = Duration::from_secs(KEEP_ALIVE_SECONDS as u64 / 2);

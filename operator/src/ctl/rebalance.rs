@@ -10,9 +10,9 @@ use operator_core::balance::{Outcome, Pace, Step, is_even, spread, step_for};
 use serde_json::json;
 
 use super::args::RebalanceArgs;
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::CommandOutput;
-use super::session::Session;
 
 const LOOK: Duration = Duration::from_millis(250);
 

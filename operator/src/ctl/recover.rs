@@ -8,10 +8,10 @@ use operator_api::MqttBackup;
 use serde_json::json;
 
 use super::args::name;
-use super::brokers::{Brokers, Responses, leads};
+use super::broker_connections::{Brokers, Responses, leads};
+use super::command_context::Session;
 use super::output::{CommandOutput, columns, printable_lines};
 use super::progress::write_error;
-use super::session::Session;
 use crate::broker_admin::BrokerEndpoint;
 
 #[derive(Debug, Args)]

@@ -18,10 +18,10 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::json;
 
-use super::brokers::Brokers;
-use super::certificate;
+use super::admin_certificate;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::{CommandOutput, columns, or_dash, relative};
-use super::session::Session;
 use crate::reconcile::revocation::{BATCH, certificates_of, key_in};
 
 /// Maximum file size, enough for over 100,000 certificates.
@@ -87,7 +87,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Comma
     }
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
     let name = cluster.name_any();
-    let identity = certificate::best(session, &name).await?;
+    let identity = admin_certificate::best(session, &name).await?;
     let own =
         InternalCertificates::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
     for (file, blocks) in &files {

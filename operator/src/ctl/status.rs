@@ -12,9 +12,9 @@ use operator_core::diagnosis::{BrokerEvidence, Evidence, Health, Overview, Sympt
 use serde_json::json;
 
 use super::args::StatusArgs;
+use super::command_context::Session;
 use super::diagnostics::{self, Gaps};
 use super::output::{CommandOutput, columns, facts, or_dash, printable, relative, sections};
-use super::session::Session;
 use crate::local::table::span;
 
 /// Symptoms that fit on the screen.

@@ -11,10 +11,10 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::failover::FailoverClient;
+use super::command_context::Session;
+use super::failover_client::FailoverClient;
 use super::live_view::View;
 use super::output::{CommandOutput, or_dash, write_entry};
-use super::session::Session;
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArgs {

@@ -16,7 +16,7 @@ use operator_core::cluster::names::REPLICAS_MAX;
 use operator_pki::{Holder, sign_personal};
 
 use super::cache::watch_config;
-use super::cluster::brokers::endpoint;
+use super::cluster::admin_client_registry::endpoint;
 use super::error::{told, watch_told};
 use super::scope::{ClusterKey, Scope};
 use super::watch::watch;

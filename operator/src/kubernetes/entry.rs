@@ -5,7 +5,7 @@ use kube::Config;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::connect::clients;
+use super::api_client::clients;
 use super::run::{Options, run};
 use super::scope::Settings;
 use crate::args::RunArgs;

@@ -1,6 +1,7 @@
 //! The Kubernetes platform: controllers, server-side apply, leader election. IO.
 
 mod access_control;
+mod api_client;
 mod apply;
 mod backoff;
 pub(crate) mod backup;
@@ -8,7 +9,6 @@ mod cache;
 mod cert_manager;
 mod clock;
 mod cluster;
-mod connect;
 mod csr_signer;
 mod dirty_set;
 mod entry;
@@ -22,15 +22,15 @@ mod raw_object;
 mod rollout_limiter;
 mod run;
 mod scope;
-mod secrets;
+mod secret_cache;
 mod status_writer;
 mod watch;
 
+pub use api_client::{Clients, clients};
 pub use apply::APPLIED_ANNOTATION;
 pub use clock::Clock;
 pub(crate) use cluster::data_of;
 pub(crate) use cluster::observe::failure as pod_failure;
-pub use connect::{Clients, clients};
 pub use entry::main;
 pub use error::Error;
 pub(crate) use raw_object::RawObject;

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use operator_api::MqttUser;
-use operator_core::decode::decode;
+use operator_core::lenient_decode::decode;
 use serde_json::json;
 
 use super::RawObject;

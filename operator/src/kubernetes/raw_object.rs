@@ -6,7 +6,7 @@ use std::fmt;
 use kube::api::{ApiResource, ObjectMeta};
 use kube::core::DynamicResourceScope;
 use kube::{Api, Client, Resource};
-use operator_core::decode::DEPTH_MAX;
+use operator_core::lenient_decode::DEPTH_MAX;
 use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -15,7 +15,7 @@ use serde_json::{Map, Value};
 #[derive(Clone, Debug, Serialize)]
 #[serde(transparent)]
 pub(crate) struct RawObject {
-    /// The input of [`operator_core::decode`].
+    /// The input of [`operator_core::lenient_decode`].
     pub(crate) json: Value,
     /// Only the name, namespace and resource version.
     #[serde(skip)]

@@ -21,17 +21,17 @@ use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::accepted_spec;
 use operator_core::cluster::names::MANAGER;
-use operator_core::decode::unreadable;
+use operator_core::lenient_decode::unreadable;
 use parking_lot::Mutex;
 
 use super::access_control::AccessControl;
 use super::apply::NoOpApplies;
 use super::backoff::Backoff;
-use super::cluster::brokers::Brokers;
-use super::secrets::Secrets;
+use super::cluster::admin_client_registry::Brokers;
+use super::secret_cache::Secrets;
 use crate::broker_admin::{AdminIdentity, BrokerAdmin};
 use crate::metrics::Metrics;
-use crate::reconcile::diagnosis::Diagnosed;
+use crate::reconcile::push_diagnosis::Diagnosed;
 
 /// Creates a cluster's admin API client from the operator's certificate.
 pub type AdminFactory = Arc<dyn Fn(AdminIdentity) -> Arc<dyn BrokerAdmin> + Send + Sync>;
@@ -154,7 +154,7 @@ pub(crate) struct Scope {
     /// Objects that applying does not change.
     pub unchangeable: NoOpApplies,
     /// The state of cert-manager Certificates.
-    pub orders: super::cluster::certificate_orders::Orders,
+    pub orders: super::cluster::cert_manager::Orders,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
     /// The console diagnosis last sent to each cluster.

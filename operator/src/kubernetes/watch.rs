@@ -6,7 +6,7 @@ use futures::stream::{BoxStream, StreamExt as _};
 use kube::{Api, Client, Resource, ResourceExt as _};
 use kube_runtime::WatchStreamExt as _;
 use kube_runtime::watcher::{Config, Error, Event, watcher};
-use operator_core::decode::{decode, unreadable};
+use operator_core::lenient_decode::{decode, unreadable};
 use serde::de::DeserializeOwned;
 
 use super::RawObject;

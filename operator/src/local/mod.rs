@@ -6,7 +6,7 @@
 //! `down` (`inspect`).
 
 mod address;
-pub(crate) mod backup;
+pub(crate) mod backup_request_files;
 mod cluster;
 mod cluster_metrics;
 mod inspect;
@@ -14,7 +14,7 @@ mod manifest;
 mod manifest_diff;
 mod ports;
 mod process;
-mod state;
+mod state_directory;
 mod store;
 mod terminal;
 mod unknown_cluster;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::state::{StateError, make_private_dir};
+use super::state_directory::{StateError, make_private_dir};
 
 /// A larger log is rotated when the broker starts.
 const LOG_BYTES_MAX: u64 = 16 * 1024 * 1024;

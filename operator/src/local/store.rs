@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::manifest::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
-use super::state::{StateDir, StateError, write_private};
+use super::state_directory::{StateDir, StateError, write_private};
 
 const OBJECTS: &str = "objects";
 const SECRETS: &str = "secrets";

@@ -20,7 +20,7 @@ use super::manifest::{
 };
 use super::manifest_diff::{edits, statuses_of, without_statuses};
 use super::process;
-use super::state::{Session, StateDir, write_private};
+use super::state_directory::{Session, StateDir, write_private};
 use super::store::Store;
 use super::terminal::Terminal;
 use super::watch::ManifestWatch;

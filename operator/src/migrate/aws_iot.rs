@@ -9,7 +9,7 @@ use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
 use operator_mosquitto::Difference;
 
 use super::{manifests, output};
-use crate::shell::quoted;
+use crate::shell_quoting::quoted;
 
 /// Maximum file size. A policy is a few kilobytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;

@@ -8,7 +8,7 @@ use operator_mosquitto::{Difference, ImportOptions, Imported, import};
 
 use super::mosquitto_files::Disk;
 use super::{aws_iot, manifests, output, read};
-use crate::shell::quoted;
+use crate::shell_quoting::quoted;
 
 const BACKUP: &str = "state.backup";
 

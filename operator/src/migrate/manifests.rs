@@ -146,11 +146,11 @@ fn add(path: &Path, objects: &mut Objects) -> Result<()> {
     };
     // A list of ten thousand users is beyond the parser's usual budget.
     let options = serde_saphyr::options! { with_snippet: false, budget: None };
-    let documents: Vec<Value> =
-        serde_saphyr::from_str_multiple_with_options(&broker_config::text::decode(bytes), options)
-            .map_err(|error| {
-                anyhow::Error::msg(broker_redact::parser_message(&error.to_string()))
-            })?;
+    let documents: Vec<Value> = serde_saphyr::from_str_multiple_with_options(
+        &broker_config::text_decoding::decode(bytes),
+        options,
+    )
+    .map_err(|error| anyhow::Error::msg(broker_redact::parser_message(&error.to_string())))?;
     for mut document in documents {
         let items = document.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take);
         for object in items.unwrap_or_else(|| vec![document]) {

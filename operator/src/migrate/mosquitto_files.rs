@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use broker_config::text::decode;
+use broker_config::text_decoding::decode;
 use broker_mosquitto::ConfSource;
 use operator_mosquitto::Files;
 

@@ -8,7 +8,7 @@ use operator_pki::{
     RotationEvent, SecretData, ensure_leaf, have_one_source, keep_authority,
 };
 
-use super::rotation::wish;
+use super::ca_rotation::wish;
 use super::{Backend, Content, Event, Freshness, Reconcile};
 
 /// The certificates of a cluster.

@@ -3,8 +3,8 @@
 use operator_api::measure;
 use operator_pki::{EnrolmentCa, EnrolmentCaSpec, ReconciledCa, SecretData, keep_enrolment_ca};
 
+use super::ca_rotation::counter;
 use super::certificates::holds;
-use super::rotation::counter;
 use super::{Backend, Content, Freshness, Reconcile};
 
 impl<B: Backend> Reconcile<'_, B> {

@@ -8,7 +8,7 @@
 //! 4. [`Reconcile::rotate`] advances a CA rotation if the brokers are ready.
 //! 5. The platform executes the planned step, with [`membership_change`] or [`balance`].
 //! 6. [`Reconcile::report`] writes the status, and warns about expiring certificates.
-//! 7. The brokers receive the [`diagnosis`] for their console.
+//! 7. The brokers receive the [`push_diagnosis`] for their console.
 //!
 //! No step is repeated: certificates that step 4 requires are issued by the next reconcile.
 //!
@@ -17,15 +17,15 @@
 
 pub(crate) mod balance;
 mod ca_loss;
+pub(crate) mod ca_rotation;
+pub(crate) mod certificate_expiry;
 mod certificates;
 pub(crate) mod credentials;
-pub(crate) mod diagnosis;
 mod enrolment;
-pub(crate) mod expiry;
 mod external_certificates;
 pub(crate) mod membership_change;
+pub(crate) mod push_diagnosis;
 pub(crate) mod revocation;
-pub(crate) mod rotation;
 mod secret_copies;
 pub(crate) mod wasm_modules;
 
@@ -36,8 +36,8 @@ use jiff::Timestamp;
 use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 use operator_core::backup::IdentityImport;
+use operator_core::certificate_expiry::Warning;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::expiry::Warning;
 use operator_pki::{Authority, IssueReason, PkiError, RotationEvent, SecretData};
 
 pub(crate) use ca_loss::loss_told;

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use operator_api::{MqttClusterStatus, MqttUser, MqttUserStatus};
+use operator_core::certificate_expiry::{Certificate, Inventory, Place, Role, Stage, Validity};
 use operator_core::events::news;
-use operator_core::expiry::{Certificate, Inventory, Place, Role, Stage, Validity};
 use operator_core::policy::{Enforcement, Problem, ProblemReason, UserFacts};
 use operator_core::user::status::{UserStatusInput, changed};
 use operator_pki::{

@@ -16,8 +16,8 @@ use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttBackup, MqttUser, each_declared};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
-use operator_core::decode::{DEPTH_MAX, decode, unreadable};
 use operator_core::kinds::{self, DesiredRecords, Find, Module};
+use operator_core::lenient_decode::{DEPTH_MAX, decode, unreadable};
 use serde_json::{Value, json};
 
 use super::world::{GROUP, World};

@@ -6,7 +6,7 @@ use kube::{Api, ResourceExt as _};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::cluster::{ClusterFacts, for_access_control};
-use operator_core::decode::decode;
+use operator_core::lenient_decode::decode;
 use serde_json::{Value, json};
 
 use super::api_server;

@@ -7,7 +7,7 @@ use operator::policy_sync::{recall_access, survey};
 use operator_api::{MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, validate};
-use operator_core::decode::decode;
+use operator_core::lenient_decode::decode;
 use operator_core::policy::{UserCredential, UserInput};
 use serde_json::{Value, json};
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeSet, HashSet};
 
 use broker_admin_api::{GroupSpec, Reason, RoleSpec, UserSpec};
 use broker_control::State;
-use broker_policy::placeholder::PlaceholderError;
+use broker_policy::bad_placeholders::PlaceholderError;
 use broker_policy::{Edit, PasswordHash, Policy, Record, RecordKey, RecordKind, Role};
 use broker_records::Owner;
 
+use super::api_conversion::{self, missing, named};
 use super::read::holders;
-use super::spec::{self, missing, named};
-use super::view::View;
+use super::record_snapshot::View;
 use crate::api_error::ApiError;
 use crate::record_edits::invalid;
 
@@ -46,19 +46,19 @@ impl Change {
                 if let Some(password) = password {
                     (old.password, old.scram) = (password.clone(), None);
                 }
-                Record::Client(spec::client(user, old))
+                Record::Client(api_conversion::client(user, old))
             }
-            DesiredRecord::Group(group) => Record::Group(spec::group(group)),
+            DesiredRecord::Group(group) => Record::Group(api_conversion::group(group)),
             DesiredRecord::Role(role) => {
                 let old = policy.role(&role.name).cloned().unwrap_or_else(|| Role::new(""));
-                Record::Role(spec::role(role, old))
+                Record::Role(api_conversion::role(role, old))
             }
             DesiredRecord::Removal(_) => return None,
         })
     }
 
     fn check_version(&self, key: &RecordKey, old: Option<&Record>) -> Result<(), ApiError> {
-        let now = old.map(spec::version).unwrap_or_default();
+        let now = old.map(api_conversion::version).unwrap_or_default();
         match self.version.as_deref().filter(|read| *read != now) {
             None => Ok(()),
             Some("") => {
@@ -148,7 +148,7 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
         }
     }
     let keys = |record: &Record| {
-        let (groups, roles) = spec::references(record);
+        let (groups, roles) = api_conversion::references(record);
         let groups = groups.iter().map(|group| RecordKey::group(&group.name));
         BTreeSet::from_iter(groups.chain(roles.iter().map(|role| RecordKey::role(&role.name))))
     };

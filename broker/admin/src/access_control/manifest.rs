@@ -4,7 +4,7 @@ use broker_control::OPERATOR_PREFIX;
 use broker_policy::{AclType, Client, Digest, Group, Record, RecordKey, Role, realm};
 
 use super::read::holders;
-use super::view::View;
+use super::record_snapshot::View;
 
 /// Maximum subjects or rules per `MqttAcl`, and maximum manifests rendered.
 const ITEMS_MAX: usize = 64;

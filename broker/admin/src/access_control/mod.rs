@@ -3,12 +3,12 @@
 //! Handlers run on blocking threads. Searches read a snapshot and hold no lock. An edit continues
 //! if the caller disconnects.
 
+mod api_conversion;
 mod change;
 mod manifest;
 mod read;
+mod record_snapshot;
 mod schema_manifest;
-mod spec;
-mod view;
 
 use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Viewer};
@@ -23,11 +23,11 @@ use tokio::runtime::Handle;
 
 use super::AdminContext;
 use super::api_error::ApiError;
-use super::route::{Answer, Call, Route, post};
+use super::route_definition::{Answer, Call, Route, post};
 use change::{Change, DesiredRecord};
 
-pub use view::{EditConstraints, PolicyFileStore};
-pub(super) use view::{View, with_view};
+pub use record_snapshot::{EditConstraints, PolicyFileStore};
+pub(super) use record_snapshot::{View, with_view};
 
 /// The longest password that CONNECT can carry. Spec: MQTT 5.0 section 3.1.3.6.
 const PASSWORD_BYTES_MAX: usize = 65_535;
@@ -49,7 +49,7 @@ async fn list(Call(context, _, query): Call<RightsQuery>) -> Answer<RightsList> 
 
 async fn read(Call(context, _, body): Call<RightsName>) -> Answer<RightsRecord> {
     let RightsName { kind, name } = body;
-    with_view(&context, move |view| view.read(&spec::key(kind, &name))).await.map(Json)
+    with_view(&context, move |view| view.read(&api_conversion::key(kind, &name))).await.map(Json)
 }
 
 async fn put_user(Call(context, actor, body): Call<UserEdit>) -> Answer<RightsChanged> {
@@ -85,7 +85,7 @@ async fn put_role(Call(context, actor, body): Call<RoleEdit>) -> Answer<RightsCh
 
 async fn remove(Call(context, actor, body): Call<RightsName>) -> Answer<RightsChanged> {
     let RightsName { kind, name } = body;
-    let wish = DesiredRecord::Removal(spec::key(kind, &name));
+    let wish = DesiredRecord::Removal(api_conversion::key(kind, &name));
     commit(context, actor, Change { wish, version: None }).await
 }
 

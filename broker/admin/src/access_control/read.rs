@@ -6,8 +6,8 @@ use broker_admin_api::{
 };
 use broker_policy::{DefaultAccess, Policy, Record, RecordKey, RecordKind, Role, realm};
 
-use super::spec::{self, missing};
-use super::view::View;
+use super::api_conversion::{self, missing};
+use super::record_snapshot::View;
 use crate::api_error::ApiError;
 use crate::paging;
 
@@ -43,10 +43,10 @@ impl View {
     pub(super) fn list(&self, query: &RightsQuery) -> Result<RightsList, ApiError> {
         let limit = paging::limit(query.limit.map(|limit| limit as usize))?;
         let after = query.after.as_deref().unwrap_or_default();
-        let all = self.policy.records().of_kind(spec::key(query.kind, after));
+        let all = self.policy.records().of_kind(api_conversion::key(query.kind, after));
         let names = all.map(|record| name_and_title(record).0);
         let found = names.filter(|name| name.contains(&query.search) && *name != after);
-        let mut found = found.filter_map(|name| self.row(&spec::key(query.kind, name)));
+        let mut found = found.filter_map(|name| self.row(&api_conversion::key(query.kind, name)));
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < limit
             && bytes <= PAGE_BYTES_MAX
@@ -67,13 +67,14 @@ impl View {
 
     fn row(&self, key: &RecordKey) -> Option<RightsRow> {
         let record = self.record(key)?;
-        let ((name, title), (groups, roles)) = (name_and_title(record), spec::references(record));
+        let ((name, title), (groups, roles)) =
+            (name_and_title(record), api_conversion::references(record));
         Some(RightsRow {
             name: name.to_owned(),
             title: title.to_owned(),
             source: self.source(key)?,
             disabled: matches!(record, Record::Client(client) if client.disabled),
-            logins: spec::logins(self.policy.records().get(key)?),
+            logins: api_conversion::logins(self.policy.records().get(key)?),
             groups: groups.iter().take(NAMES_IN_ROW_MAX).map(|of| of.name.clone()).collect(),
             roles: roles.iter().take(NAMES_IN_ROW_MAX).map(|of| of.name.clone()).collect(),
             acls: if let Record::Role(role) = record { role.acls.len() as u64 } else { 0 },
@@ -82,12 +83,12 @@ impl View {
 
     pub(super) fn read(&self, key: &RecordKey) -> Result<RightsRecord, ApiError> {
         let (record, row) = self.record(key).zip(self.row(key)).ok_or_else(|| missing(key))?;
-        let (user, group, role) = spec::specs(record);
+        let (user, group, role) = api_conversion::specs(record);
         let (mut users, mut groups) = holders(&self.policy, key);
         Ok(RightsRecord {
             cannot_edit: (!row.source.editable).then(|| self.cannot_edit(key)),
             source: row.source,
-            version: spec::version(record),
+            version: api_conversion::version(record),
             user,
             logins: row.logins,
             group,
@@ -104,8 +105,10 @@ impl View {
         let anonymous = realm::user_in("", None);
         let (mut left, mut more) = (EFFECTIVE_ACLS_MAX, false);
         let one = |role: Role| {
-            let mut all =
-                role.evaluated_acls().map(|(_, acl)| spec::acl_spec(acl)).chain(rest_of(&role));
+            let mut all = role
+                .evaluated_acls()
+                .map(|(_, acl)| api_conversion::acl_spec(acl))
+                .chain(rest_of(&role));
             let acls: Vec<_> = all.by_ref().take(left).collect();
             (left, more) = (left - acls.len(), more || all.next().is_some());
             EffectiveRole {

@@ -5,7 +5,7 @@ use broker_records::RecordKey;
 use broker_schema::SchemaRecord;
 
 use super::manifest::{list, quoted};
-use super::view::View;
+use super::record_snapshot::View;
 
 impl View {
     pub(crate) fn schema_manifest(&self, spec: &SchemaSpec) -> String {

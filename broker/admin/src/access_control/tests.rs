@@ -7,7 +7,7 @@ use broker_records::Owner;
 use serde_json::{Value, from_value, json};
 
 use super::change::{Change, DesiredRecord};
-use super::view::View;
+use super::record_snapshot::View;
 
 fn view(owner: Owner, records: Value) -> View {
     let edit = Edit { upserts: from_value(records).unwrap(), ..Edit::new(owner) };

@@ -8,7 +8,7 @@ use broker_admin_api::{
 };
 use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec, OnHookFailure};
 use broker_extension::{ExtensionRecord, Hook};
-use broker_kinds::table::records;
+use broker_kinds::registry::records;
 use broker_policy::Policy;
 use broker_records::{Digest, Opaque};
 use mqtt_protocol::topic::matches;

@@ -21,7 +21,7 @@ use super::api_error::ApiError;
 use super::caller::Caller;
 use super::clients::Disconnect;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 
 pub(super) use describe::at_delivery;
 

@@ -7,7 +7,7 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
 use broker_core::types::{Millis, QoS};
-use broker_process::date;
+use broker_process::wall_clock;
 
 use super::{ApiError, invalid};
 
@@ -23,7 +23,7 @@ pub(crate) fn summary(message: &Message) -> MessageSummary {
         qos: message.qos().as_u8(),
         retain: message.retain(),
         payload_bytes: message.publish().map_or(0, |publish| publish.payload.len() as u64),
-        expires_at: expires_at.map(|at| (date::of(at.0) / 1_000).cast_signed()),
+        expires_at: expires_at.map(|at| (wall_clock::of(at.0) / 1_000).cast_signed()),
     }
 }
 

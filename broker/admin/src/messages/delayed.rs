@@ -7,7 +7,7 @@ use broker_admin_api::{
     DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Gathered, Listing,
     MessageContent, Reason,
 };
-use broker_cluster::threads::WorkerHandle;
+use broker_cluster::inter_thread::WorkerHandle;
 use broker_core::admin_scan::{DelayedKey, HeldMessage};
 use broker_core::router::Message;
 use broker_core::state::Operation;
@@ -15,7 +15,7 @@ use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_policy::realm::name_of;
 use broker_process::blocking::spawn_blocking;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
@@ -25,8 +25,8 @@ use super::page::{Page, Row};
 use super::{AdminContext, ApiError, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peer_query::{PeerQuery, everywhere};
-use crate::route::{Answer, Call};
-use crate::workers::{command, inspect, scan};
+use crate::route_definition::{Answer, Call};
+use crate::worker_queries::{command, inspect, scan};
 
 impl Row for DelayedSummary {
     type Key = DelayedId;
@@ -63,7 +63,7 @@ impl Search {
             return;
         }
         let (broker, worker) = (self.broker.clone(), self.worker);
-        let id = DelayedId { due_at_ms: date::of(key.0.0), number: key.1, broker, worker };
+        let id = DelayedId { due_at_ms: wall_clock::of(key.0.0), number: key.1, broker, worker };
         if after.as_ref().is_none_or(|after| id > *after) {
             let (client_id, username) = (client_id.to_owned(), name_of(username).map(Into::into));
             self.page.offer(DelayedSummary { id, message: summary(message), client_id, username });
@@ -77,7 +77,7 @@ impl Search {
 }
 
 fn key_of(id: &DelayedId) -> DelayedKey {
-    (Millis(date::time_of(id.due_at_ms)), id.number)
+    (Millis(wall_clock::time_of(id.due_at_ms)), id.number)
 }
 
 fn start_of(query: &DelayedQuery) -> DelayedKey {

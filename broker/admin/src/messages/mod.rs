@@ -4,12 +4,12 @@
 
 pub(super) mod convert;
 mod delayed;
-mod explain;
-mod groups;
+mod explain_routing;
 mod page;
 mod publish;
 mod receivers;
 mod retained;
+mod shared_subscriptions;
 mod subscriptions;
 
 use broker_admin_api::AdminRole::{Operator, Viewer};
@@ -19,13 +19,13 @@ use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
 use broker_records::audit::AuditNote;
 
-pub(super) use explain::listener;
+pub(super) use explain_routing::listener;
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::peer_query::QueryHandler;
 use super::record_edits::invalid;
-use super::route::{Route, post};
+use super::route_definition::{Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
     use subscriptions::{delete, list};
@@ -38,9 +38,19 @@ pub(super) fn routes() -> Vec<Route> {
         post(Operator, path::DELAYED_DELETE, delayed::delete, "Deletes a delayed message."),
         post(Viewer, path::SUBSCRIPTIONS_LIST, list, "Lists subscriptions."),
         post(Operator, path::SUBSCRIPTIONS_DELETE, delete, "Deletes a subscription."),
-        post(Viewer, path::GROUPS_LIST, groups::list, "Lists shared subscription groups."),
+        post(
+            Viewer,
+            path::GROUPS_LIST,
+            shared_subscriptions::list,
+            "Lists shared subscription groups.",
+        ),
         post(Operator, path::MESSAGES_PUBLISH, publish::publish, "Publishes a message."),
-        post(Viewer, path::MESSAGES_EXPLAIN, explain::explain, "Explains a message's route."),
+        post(
+            Viewer,
+            path::MESSAGES_EXPLAIN,
+            explain_routing::explain,
+            "Explains a message's route.",
+        ),
     ]
 }
 
@@ -51,8 +61,8 @@ pub(super) fn questions() -> Vec<QueryHandler> {
         QueryHandler::of::<delayed::Delete>(),
         QueryHandler::of::<subscriptions::List>(),
         QueryHandler::of::<subscriptions::Delete>(),
-        QueryHandler::of::<groups::List>(),
-        QueryHandler::of::<explain::ListenerOf>(),
+        QueryHandler::of::<shared_subscriptions::List>(),
+        QueryHandler::of::<explain_routing::ListenerOf>(),
         QueryHandler::of::<receivers::Receivers>(),
     ]
 }

@@ -11,8 +11,8 @@ use broker_records::audit::cut;
 
 use super::convert::{check_topic, packet, payload, qos};
 use super::{AdminContext, ApiError, audit, invalid};
-use crate::route::{Answer, Call};
-use crate::workers::{any_worker, command};
+use crate::route_definition::{Answer, Call};
+use crate::worker_queries::{any_worker, command};
 
 /// The Client Identifier that rules see.
 const PUBLISHER: &str = "$console";

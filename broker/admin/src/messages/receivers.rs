@@ -4,21 +4,21 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use broker_admin_api::{Gathered, Listing, WayCounts, WayOutcome, WayReceiver};
-use broker_core::message_route::{Probe, RouteReceiver};
 use broker_core::router::Message;
+use broker_core::routing_dry_run::{Probe, RouteReceiver};
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::convert::{is_found, packet, qos};
-use super::groups::share_name;
 use super::page::{Page, Row};
+use super::shared_subscriptions::share_name;
 use super::subscriptions::Brokers;
 use super::{AdminContext, ApiError, invalid};
 use crate::paging::LIMIT_MAX;
 use crate::peer_query::{PeerQuery, everywhere};
-use crate::workers::scan;
+use crate::worker_queries::scan;
 
 /// An admitted message. Its payload stays on the broker that was called.
 #[derive(Clone, Serialize, Deserialize)]

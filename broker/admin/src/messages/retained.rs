@@ -15,7 +15,7 @@ use super::audit;
 use super::convert::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
 use crate::paging::limit;
-use crate::route::{Answer, Call};
+use crate::route_definition::{Answer, Call};
 
 impl Row for MessageSummary {
     type Key = String;

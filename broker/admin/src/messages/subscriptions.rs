@@ -22,8 +22,8 @@ use super::page::{Page, Row};
 use super::{AdminContext, ApiError, audit, check_removals, commit};
 use crate::paging::limit;
 use crate::peer_query::{PeerQuery, everywhere};
-use crate::route::{Answer, Call};
-use crate::workers::{command, scan};
+use crate::route_definition::{Answer, Call};
+use crate::worker_queries::{command, scan};
 
 /// Interval and number of polls for an engine's proposal to be applied.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);

@@ -1,7 +1,7 @@
 //! Integration metrics: rules, sinks and bridges.
 
 use broker_admin_api::{IntegrationState, IntegrationStatus};
-use broker_process::date;
+use broker_process::wall_clock;
 
 use super::Metrics;
 use super::exposition::Kind::{Counter, Gauge};
@@ -9,7 +9,7 @@ use super::exposition::{Page, Written};
 
 /// The age of a time in Unix seconds; 0 without one.
 pub(super) fn seconds_since(at: Option<i64>) -> u64 {
-    at.map_or(0, |at| date::seconds() - at).max(0).cast_unsigned()
+    at.map_or(0, |at| wall_clock::seconds() - at).max(0).cast_unsigned()
 }
 
 impl Metrics {

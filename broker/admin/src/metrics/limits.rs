@@ -4,7 +4,7 @@ use broker_core::engine::Limits;
 
 use super::Metrics;
 use super::exposition::{Kind, Page, Written};
-use broker_cluster::threads::{AdmissionReading, WorkerReading};
+use broker_cluster::inter_thread::{AdmissionReading, WorkerReading};
 
 impl Metrics {
     pub(super) fn limits(&self, page: &mut Page) -> Written {

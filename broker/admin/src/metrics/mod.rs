@@ -8,12 +8,12 @@ mod cluster;
 mod enrolment;
 mod exposition;
 mod extensions;
-mod http;
+mod http_publish;
 mod hub;
 mod identity_providers;
 mod integrations;
 mod limits;
-mod queues;
+mod queue_age;
 mod revocation_checks;
 mod schemas;
 mod storage;
@@ -22,7 +22,7 @@ mod workers;
 
 use std::sync::Mutex;
 
-use crate::components::AdminParts;
+use crate::broker_handles::AdminParts;
 use exposition::{Kind, Page, Written};
 
 pub(crate) use workers::DROPS;
@@ -30,7 +30,7 @@ pub(crate) use workers::DROPS;
 /// The broker's metrics collector.
 pub(crate) struct Metrics {
     parts: AdminParts,
-    sampler: Mutex<queues::Sampler>,
+    sampler: Mutex<queue_age::Sampler>,
 }
 
 impl Metrics {

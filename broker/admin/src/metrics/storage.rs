@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_admin_api::{BrokerHealth, RepairState};
-use broker_cluster::health::Part;
+use broker_cluster::storage_health::Part;
 
 use super::Metrics;
 use super::exposition::{Kind, Page, Written};

@@ -2,7 +2,7 @@
 
 use super::Metrics;
 use super::exposition::{Kind, Page, Written};
-use broker_cluster::threads::WorkerReading;
+use broker_cluster::inter_thread::WorkerReading;
 
 type Count = fn(&WorkerReading) -> u64;
 

@@ -12,17 +12,17 @@ use broker_admin_api::{
 };
 use broker_config::Config;
 use broker_integration_spec::BridgeRecord;
-use broker_kinds::table::problems;
+use broker_kinds::registry::problems;
 use broker_problems::HealthInputs;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 use super::{AdminContext, status};
-use crate::history::{Row, since_1970};
+use crate::metrics_history::{Row, since_1970};
 
 /// Longer finding texts are truncated.
 const TEXT_BYTES_MAX: usize = 2_000;

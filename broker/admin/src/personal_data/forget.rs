@@ -16,7 +16,7 @@ use broker_records::audit::{AuditNote, Erasure, cut};
 use futures::future::try_join_all;
 
 use super::{AdminContext, Answer, ApiError, Call, checked, search};
-use crate::workers::command;
+use crate::worker_queries::command;
 use broker_services::audit;
 
 pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> Answer<Forgotten> {

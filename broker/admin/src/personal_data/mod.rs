@@ -27,8 +27,8 @@ use super::AdminContext;
 use super::api_error::ApiError;
 use super::audit::audited_records;
 use super::clients::{dated, list_of};
-use super::route::{Answer, Call, Route, post};
-use crate::workers::inspect;
+use super::route_definition::{Answer, Call, Route, post};
+use crate::worker_queries::inspect;
 use broker_cluster::records::facts_of;
 
 /// Maximum sessions per user. With more, the request is rejected.
@@ -46,7 +46,7 @@ async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
     let request = checked(&context, body)?;
     let policy = context.records.fresh().await?;
     let mut sessions = sessions_in_memory(&context, &request).await?;
-    let events = super::timeline::of_user(&context, &request.username).await?;
+    let events = super::client_timeline::of_user(&context, &request.username).await?;
     let (source, looked_up) = match request.local_only || policy.client(&request.username).is_some()
     {
         true => (None, None),

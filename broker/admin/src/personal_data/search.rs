@@ -13,7 +13,7 @@ use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 
 use super::{AdminContext, ApiError};
-use crate::workers::inspect;
+use crate::worker_queries::inspect;
 
 /// After this time a request stops searching and returns a cursor.
 pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use broker_records::{Digest, Opaque};
 use broker_schema::{SchemaRecord, format_name, format_of, outcome_of};
 
 use crate::access_control::View;
-use broker_kinds::table::records;
+use broker_kinds::registry::records;
 
 /// The brokers' reports, by schema.
 pub(super) struct Reports<'a> {

@@ -16,7 +16,7 @@ use super::missing;
 use crate::access_control::with_view;
 use crate::api_error::ApiError;
 use crate::record_edits::invalid;
-use crate::route::{Answer, Body, Call};
+use crate::route_definition::{Answer, Body, Call};
 use crate::rule_dry_run::in_turn;
 
 const MESSAGES_MAX: usize = 100;

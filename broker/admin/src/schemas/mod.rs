@@ -21,7 +21,7 @@ use super::AdminContext;
 use super::access_control::with_view;
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route::{Answer, Call, Route, get, post};
+use super::route_definition::{Answer, Call, Route, get, post};
 use super::rule_dry_run::in_turn;
 use describe::Reports;
 

@@ -11,7 +11,7 @@ use super::scan::Scan;
 use crate::AdminContext;
 use crate::api_error::ApiError;
 use crate::messages::{audit, commit};
-use crate::route::{Answer, Call};
+use crate::route_definition::{Answer, Call};
 
 pub(super) async fn rewind(
     Call(context, actor, body): Call<StreamRewindRequest>,

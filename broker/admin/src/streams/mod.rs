@@ -3,14 +3,14 @@
 mod groups;
 mod read;
 mod scan;
-mod series;
+mod time_series;
 
 use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
 use broker_admin_api::{StreamList, path};
 
 use super::AdminContext;
-use super::route::{Route, get, post};
+use super::route_definition::{Route, get, post};
 
 /// A series exposes payload values, and deleting a group loses its position.
 pub(super) fn routes() -> Vec<Route> {
@@ -18,7 +18,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Viewer, path::STREAMS, list, "Lists streams and their groups."),
         post(Viewer, path::STREAMS_READ, read::read, "Reads a page of stream messages."),
-        post(Operator, path::STREAMS_SERIES, series::series, "Returns a stream time series."),
+        post(Operator, path::STREAMS_SERIES, time_series::series, "Returns a stream time series."),
         post(Operator, path::STREAM_GROUPS_REWIND, rewind, "Rewinds a consumer group."),
         post(Administrator, path::STREAM_GROUPS_DELETE, delete, "Deletes a consumer group."),
     ]

@@ -11,7 +11,7 @@ use super::scan::Scan;
 use crate::caller::Caller;
 use crate::messages::convert::{summary, user_properties};
 use crate::paging::limit;
-use crate::route::{Answer, Call};
+use crate::route_definition::{Answer, Call};
 
 /// A page ends with the message that reaches this size.
 const PAGE_BYTES: usize = 4 << 20;

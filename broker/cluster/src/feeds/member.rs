@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::{Feeds, removals};
 use crate::{Environment, Process, spawn};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// A member stops when its replica has been unconfirmed for this long: longer than an election, but
 /// before the leader reassigns its messages.

@@ -7,13 +7,13 @@
 
 mod core;
 mod counters;
-mod outbox;
 mod peers;
 mod policy_enforcement;
 mod readiness;
 mod run;
 mod sessions;
 mod wire;
+mod worker_overflow;
 
 #[cfg(test)]
 mod core_test;
@@ -26,8 +26,8 @@ use tokio::sync::{mpsc, watch};
 
 pub use counters::{HubCounters, HubReading};
 
+use crate::inter_thread::{GateHandle, ToHub, WorkerHandle};
 use crate::raft::RaftGroup;
-use crate::threads::{GateHandle, ToHub, WorkerHandle};
 use crate::{Environment, Process, WallClock};
 
 /// The hub's dependencies.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::core::Core;
 use crate::{Environment, LinkEvent, PeerHandler, PeerLinks, Replier};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Sends frames to peers. Frames to a node arrive in order unless the link fails.
 pub(super) trait PeerTransport: Send {

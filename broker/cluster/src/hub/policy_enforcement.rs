@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use broker_policy::Revision;
 use tokio::sync::watch;
 
-use crate::threads::WorkerId;
+use crate::inter_thread::WorkerId;
 
 /// Tracks each policy sent to the workers until all of them enforce it.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use broker_config::PartitionPolicy;
 use broker_core::types::Millis;
 
+use crate::inter_thread::GateState;
 use crate::raft::{LEADERLESS_MILLIS_MAX, RaftPhase, RaftRole};
-use crate::threads::GateState;
 
 /// How long a serving node may continuously lag the commit index while in contact with a leader, in
 /// milliseconds. Brief lag is normal under load.

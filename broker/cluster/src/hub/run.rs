@@ -20,10 +20,10 @@ use super::readiness::{Readiness, ReadinessInputs};
 use super::sessions::CatchUp;
 use super::wire;
 use super::{Drain, Hub, HubParts, sessions};
+use crate::inter_thread::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
 use crate::raft::{ProposeError, Proposed, RaftGroup, RaftPhase};
-use crate::threads::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
 use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_process::wake_batching::gathered;
 
 /// Maximum worker messages per batch, so that peer frames are not starved.

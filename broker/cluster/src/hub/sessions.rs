@@ -10,10 +10,10 @@ use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
 use super::core::Core;
+use crate::inter_thread::{ToWorker, WorkerId};
 use crate::raft::{ProposeError, RaftGroup, SessionUpdates, SessionsProposed};
-use crate::threads::{ToWorker, WorkerId};
 use crate::{Environment, spawn};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Retry delay for announcing this process.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);

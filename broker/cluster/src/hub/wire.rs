@@ -1,7 +1,7 @@
 //! The wire format of messages between hubs. Pure.
 
-use broker_core::claim::{Claim, FromArbiter, ToArbiter, ToPeer};
-use broker_core::forward::NUMBERS_LEVEL;
+use broker_core::client_id_claims::{Claim, FromArbiter, ToArbiter, ToPeer};
+use broker_core::forward_batch_format::NUMBERS_LEVEL;
 use broker_core::interest::InterestMessage;
 use broker_core::session::{HandoverItem, SessionState};
 use serde::de::DeserializeOwned;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{FRAME_BODY_BYTES_MAX, FrameKind};
 
-/// Messages for the receiver's sessions, in the format of `broker_core::forward`.
+/// Messages for the receiver's sessions, in the format of `broker_core::forward_batch_format`.
 pub(super) const PUBLISHES: u8 = FrameKind::HUB_FIRST;
 /// An [`InterestMessage`].
 pub(super) const INTEREST: u8 = FrameKind::HUB_FIRST + 1;

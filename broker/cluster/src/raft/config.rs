@@ -6,8 +6,8 @@ use broker_core::cluster_state::{RetainedLimits, SnapshotError as StateSnapshotE
 use broker_core::state::{SESSIONS_AT_ONCE, SessionLimits};
 use openraft::{Config, SnapshotPolicy};
 
-use crate::health::Health;
 use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError};
+use crate::storage_health::Health;
 
 /// The Raft group's configuration.
 #[derive(Debug, Clone)]

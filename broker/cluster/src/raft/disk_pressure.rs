@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
@@ -17,12 +17,12 @@ use super::disk_reports::{DiskReport, VoterDisks};
 use super::encoding::{decode_form, encode_form};
 use super::proposals::InstantOf;
 use super::{GroupStatus, RaftGroup, RaftRole};
-use crate::environment::{Environment, PeerLinks};
 use crate::frame::FrameKind;
-use crate::health::Part;
 use crate::link_types::{LinkEvent, PeerHandler};
 use crate::replier::Replier;
+use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage::{DiskPath, OpenMode, ballast_bytes, set_ballast};
+use crate::storage_health::Part;
 
 /// Minimum interval between checks, unless a disk's pressure changes.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);

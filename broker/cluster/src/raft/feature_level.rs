@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::proposals::PROPOSE_TIMEOUT;
 use super::type_config::Raft;
-use crate::environment::{Environment, PeerLinks};
+use crate::runtime_traits::{Environment, PeerLinks};
 
 /// Serialises bootstrap, membership changes and feature level changes, so that their preconditions
 /// hold until the entry is written.

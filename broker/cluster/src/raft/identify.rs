@@ -6,9 +6,9 @@ use broker_core::types::NodeId;
 
 use super::encoding::decode;
 use super::type_config::Vote;
-use crate::health::Part;
 use crate::node_identity::{FILE_NAME, Identity, IdentityError};
 use crate::storage::{DataDirectory, RecordKind, salvage};
+use crate::storage_health::Part;
 
 /// Loads the directory's identity, replacing it if both its copies are lost. A stand-alone broker
 /// has no `cluster_id`.

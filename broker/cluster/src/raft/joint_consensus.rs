@@ -12,7 +12,7 @@ use openraft::{AsyncRuntime, ChangeMembers, ServerState};
 
 use super::proposals::PROPOSE_TIMEOUT;
 use super::type_config::Raft;
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 
 /// Check interval. A change normally takes less; completing a slow one twice is harmless.
 const JOINT_CHECK: Duration = Duration::from_secs(1);

@@ -10,13 +10,13 @@ use openraft::{EntryPayload, Membership};
 
 use super::RaftConfig;
 use super::encoding::{Layout, LogIdForm, decode, encode};
-use super::stores::index_after;
+use super::open_storage::index_after;
 use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
-use crate::health::Part;
 use crate::storage::{
     Copies, DataDirectory, GroupId, LogPosition, LogRecord, Marker, NewLog, RecordKind, Salvaged,
     SnapshotStore, into_io, salvage,
 };
+use crate::storage_health::Part;
 
 /// More entries than a checkpoint can lag behind the log.
 const UNRECORDED_MAX: u64 = 1 << 20;

@@ -18,9 +18,9 @@ use openraft::{EntryPayload, LogState, Membership, OptionalSend, RaftLogReader};
 use super::encoding::{decode, encode};
 use super::log_tail::Tail;
 use super::type_config::{Entry, LogId, MemberNode, TypeConfig, Vote};
-use crate::environment::{Environment, Process};
+use crate::runtime_traits::{Environment, Process};
 use crate::storage::{GroupId, LogRecord, LogWriter, RecordKind, RecoveredGroup};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// The log of one Raft group. Clones share it.
 #[derive(Clone)]

@@ -15,12 +15,12 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::watch;
 
 use super::Leadership;
+use super::clock_sync::NodeTime;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
 use super::state_machine::StateMachine;
-use super::time::NodeTime;
 use super::type_config::Raft;
-use crate::environment::{Environment, PeerLinks};
+use crate::runtime_traits::{Environment, PeerLinks};
 
 /// Maximum retained messages expired per command, which blocks readers while it runs.
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;

@@ -12,7 +12,7 @@ use openraft::{AsyncRuntime, ChangeMembers};
 use super::RaftGroup;
 use super::status::{GroupStatus, RaftMember, RaftRole};
 use super::type_config::{MemberNode, TypeConfig};
-use crate::environment::{Environment, PeerLinks};
+use crate::runtime_traits::{Environment, PeerLinks};
 
 type WriteError<E> = RaftError<TypeConfig<E>, ClientWriteError<TypeConfig<E>>>;
 

@@ -14,11 +14,11 @@ use broker_core::state::{
 use openraft::AsyncRuntime;
 
 use super::RaftGroup;
-use super::message_copies::{repair_from_log, repair_from_peers};
-use super::restore::Erasures;
-use crate::environment::Environment;
-use crate::health::Part;
+use super::backup_restore::Erasures;
+use super::fetch_intact_messages::{repair_from_log, repair_from_peers};
+use crate::runtime_traits::Environment;
 use crate::storage::segment_name;
+use crate::storage_health::Part;
 
 /// Delay after a round without progress.
 const ROUND_PAUSE: Duration = Duration::from_millis(500);

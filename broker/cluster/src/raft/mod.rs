@@ -3,12 +3,15 @@
 //! Runs on the cluster thread. Only an explicit [`RaftGroup::bootstrap`] or [`RaftGroup::restore`]
 //! creates a cluster; a node with an empty disk waits to be added.
 
+mod backup_restore;
+mod clock_sync;
 mod config;
 mod disk_pressure;
 mod disk_reports;
 mod encoding;
 mod feature_level;
-mod file_upkeep;
+mod fetch_intact_messages;
+mod file_repair;
 mod identify;
 mod joint_consensus;
 mod log_repair;
@@ -16,21 +19,20 @@ mod log_store;
 mod log_tail;
 mod maintenance;
 mod membership;
-mod message_copies;
 mod message_repair;
-mod network;
+mod open_storage;
+mod payload_purge;
 mod policy_barrier;
 mod proposal_stats;
 mod proposals;
 mod proposer;
+mod quorum_recovery;
 mod read_lease;
-mod reclaim;
 mod record_edits;
 mod rejoin;
-mod recovery;
-mod restore;
+mod rpc_client;
+mod rpc_server;
 mod scrub;
-mod service;
 mod sessions;
 mod snapshot_builder;
 mod snapshot_timing;
@@ -38,10 +40,8 @@ mod start;
 mod state_checksums;
 mod state_machine;
 mod status;
-mod time;
-mod stores;
 mod type_config;
-mod voting;
+mod vote_eligibility;
 mod wills;
 
 use std::sync::Arc;
@@ -57,26 +57,26 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
+pub use backup_restore::{CheckError, CheckedState, StateCopy};
 pub use config::{RaftConfig, RaftStartError, RaftTiming};
 pub use identify::identify;
 pub use membership::MembershipError;
 pub use policy_barrier::LEADERLESS_MILLIS_MAX;
 pub use proposal_stats::ProposalStats;
 pub use proposals::{COMMAND_BYTES_MAX, PROPOSE_TIMEOUT, ProposeError, Proposed};
-pub use restore::{CheckError, CheckedState, StateCopy};
 pub use sessions::{SessionEvents, SessionUpdates, SessionsProposed};
 pub use state_machine::AppliedPolicy;
 pub use status::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 
-use super::environment::{Environment, PeerLinks, Process};
-use crate::health::Health;
+use super::runtime_traits::{Environment, PeerLinks, Process};
 use crate::storage::{LogWriter, SpillStore};
+use crate::storage_health::Health;
 use feature_level::{FeatureLevel, MembershipLock};
 use log_store::LogStore;
 use policy_barrier::PolicyBarrier;
 use proposals::{InstantOf, ProposalQueue};
 use read_lease::ReadLeases;
-use service::LeaderContact;
+use rpc_server::LeaderContact;
 use sessions::SessionProposer;
 use state_machine::StateMachine;
 use type_config::Raft;
@@ -119,9 +119,9 @@ pub struct RaftGroup<E: Environment = Process> {
     level: Arc<FeatureLevel<E>>,
     enforced: Arc<PolicyBarrier<E>>,
     health: Health,
-    time: time::NodeTime<E>,
+    time: clock_sync::NodeTime<E>,
     directory: crate::storage::DataDirectory,
-    voting: watch::Sender<voting::Voting>,
+    voting: watch::Sender<vote_eligibility::Voting>,
     /// Why this node must restart, once it is ready to.
     stopped: watch::Sender<Option<String>>,
 }
@@ -274,7 +274,7 @@ impl<E: Environment> RaftGroup<E> {
         });
         if status.phase == RaftPhase::Serving && !self.time.is_known() {
             status.phase = RaftPhase::Joining;
-}
+        }
         if status.phase == RaftPhase::Serving && self.is_abstaining() {
             (status.phase, status.is_caught_up) = (RaftPhase::Joining, false);
         }

@@ -13,14 +13,14 @@ use broker_core::types::NodeId;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
-use super::network::kind;
 use super::proposals::InstantOf;
 use super::read_lease::numbers;
+use super::rpc_client::kind;
 use super::{RaftGroup, STATUS_POLL};
-use crate::environment::{Environment, PeerLinks, spawn};
 use crate::link_types::LinkEvent;
 use crate::replier::Replier;
-use broker_process::sync::lock;
+use crate::runtime_traits::{Environment, PeerLinks, spawn};
+use broker_process::poison_free_lock::lock;
 
 /// How long a node keeps serving without a leader, in milliseconds. Longer than an election.
 pub const LEADERLESS_MILLIS_MAX: u64 = 5_000;

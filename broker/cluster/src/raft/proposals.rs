@@ -14,9 +14,9 @@ use tokio::sync::{mpsc, oneshot};
 use super::encoding::encode_form;
 use super::proposal_stats::ProposalStats;
 use super::type_config::Raft;
-use crate::environment::Environment;
 use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::replier::Replier;
+use crate::runtime_traits::Environment;
 
 /// Maximum queued proposals. A forwarded batch counts as one.
 const QUEUE_MAX: usize = 16_384;

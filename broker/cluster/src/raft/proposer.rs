@@ -20,13 +20,13 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
 use super::encoding::{decode_form, encode_form};
-use super::network::kind;
 use super::proposals::{
     ForwardResponse, InstantOf, Origin, PROPOSE_TIMEOUT, PendingProposal, ProposalQueue,
     ProposeError, Proposed, answer_not_leader,
 };
+use super::rpc_client::kind;
 use super::type_config::Raft;
-use crate::environment::{Environment, PeerLinks};
+use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage::SpillStore;
 
 /// Maximum batch size per log entry. A larger proposal gets its own entry, so that every entry fits
@@ -409,7 +409,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::environment::Process;
+    use crate::runtime_traits::Process;
 
     #[test]
     fn what_an_earlier_try_may_have_left_is_told_though_the_last_one_was_turned_down() {

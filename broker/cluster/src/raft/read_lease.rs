@@ -22,15 +22,15 @@ use openraft::{AsyncRuntime, Instant};
 use serde::{Deserialize, Serialize};
 
 use super::encoding::{decode_form, encode_form};
-use super::network::kind;
 use super::proposals::InstantOf;
-use super::service::LeaderContact;
+use super::rpc_client::kind;
+use super::rpc_server::LeaderContact;
 use super::sessions::AppliedIndex;
 use super::type_config::Raft;
-use crate::environment::{Environment, PeerLinks, WallClock, spawn};
 use crate::link_types::LinkError;
 use crate::replier::Replier;
-use broker_process::sync::lock;
+use crate::runtime_traits::{Environment, PeerLinks, WallClock, spawn};
+use broker_process::poison_free_lock::lock;
 
 /// Maximum wait for a member to apply a committed entry. After that it counts as down, as it does
 /// for subscription interest.

@@ -12,7 +12,7 @@ use openraft::AsyncRuntime;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use super::{PROPOSE_TIMEOUT, ProposeError, RaftGroup};
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 
 /// Maximum wait for conflicted edits, whose writers may have given up.
 const YIELD_MAX: Duration = Duration::from_millis(500);

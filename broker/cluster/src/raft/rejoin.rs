@@ -9,15 +9,15 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use openraft::{AsyncRuntime, Instant};
 
 use super::encoding::{decode, encode};
-use super::network::kind;
 use super::proposals::InstantOf;
+use super::rpc_client::kind;
 use super::type_config::{LogId, TypeConfig, Vote};
-use super::voting::{Doubt, Peers, Voting};
+use super::vote_eligibility::{Doubt, Peers, Voting};
 use super::{RaftGroup, RaftTiming};
-use crate::environment::{Environment, PeerLinks, spawn};
-use crate::health::Part;
 use crate::link_types::LinkError;
+use crate::runtime_traits::{Environment, PeerLinks, spawn};
 use crate::storage::{DataDirectory, Marker};
+use crate::storage_health::Part;
 
 /// How long a starting node waits for unreachable voters, in maximum election timeouts.
 const WAIT_ELECTIONS: u32 = 3;

@@ -7,7 +7,7 @@ use openraft::{AsyncRuntime, Instant};
 
 use super::RaftGroup;
 use super::proposals::InstantOf;
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 
 /// The read rate during a pass.
 const BYTES_PER_SECOND: u64 = 8 << 20;

@@ -13,8 +13,8 @@ use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
 use super::proposals::{ProposalQueue, ProposeError};
-use crate::environment::Environment;
-use broker_process::sync::lock;
+use crate::runtime_traits::Environment;
+use broker_process::poison_free_lock::lock;
 
 /// Proposes this process's durable session operations in order.
 #[derive(Clone)]

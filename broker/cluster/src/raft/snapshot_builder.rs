@@ -11,7 +11,7 @@ use openraft::{AsyncRuntime, RaftSnapshotBuilder};
 use super::encoding::encode;
 use super::state_machine::{Growth, StateMachine};
 use super::type_config::{Snapshot, SnapshotMeta, TypeConfig};
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 use crate::storage::{SnapshotContent, Watermark, into_io, is_full};
 
 /// Retry delay after a snapshot fails on a full disk.

@@ -11,7 +11,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::log_store::LogStore;
 use super::state_machine::{Growth, StateMachine};
 use super::type_config::Raft;
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 use crate::storage::LogWriter;
 
 /// Log growth that triggers a snapshot. These bytes must be replayed on restart.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::clock_sync::NodeTime;
 use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
 use super::disk_pressure::{DiskMonitor, PeerDisks};
 use super::feature_level::{FeatureLevel, announce};
@@ -11,21 +12,20 @@ use super::joint_consensus::finish_joint;
 use super::log_store::LogStore;
 use super::maintenance::{expire_retained, follow_leadership, give_secret, keep_sessions};
 use super::message_repair::Repairer;
-use super::network::NetworkFactory;
+use super::open_storage::Stores;
 use super::proposer::Proposer;
 use super::read_lease::ReadLeases;
+use super::rpc_client::NetworkFactory;
+use super::rpc_server::{IncomingSnapshots, LeaderContact, RaftService};
 use super::scrub::scrub;
-use super::service::{IncomingSnapshots, LeaderContact, RaftService};
 use super::sessions::SessionProposer;
 use super::snapshot_timing::make_snapshots;
 use super::state_machine::StateMachine;
-use super::stores::Stores;
-use super::time::NodeTime;
 use super::type_config::Raft;
-use super::voting::Doubt;
+use super::vote_eligibility::Doubt;
 use super::{Leadership, RaftGroup};
-use crate::environment::{Environment, PeerLinks, spawn};
 use crate::frame::FrameKind;
+use crate::runtime_traits::{Environment, PeerLinks, spawn};
 use crate::storage::{DataDirectory, LogWriterStats};
 use crate::streams::loader::load_chunks;
 

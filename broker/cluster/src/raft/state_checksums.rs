@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use broker_core::cluster_state::{Command, Feature, StateSnapshot, majority_checksum};
 use broker_core::types::NodeId;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use bytes::Bytes;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::Notify;
 
 use super::RaftGroup;
+use super::backup_restore::Erasures;
 use super::encoding::{decode_form, encode_form};
-use super::network::kind;
 use super::proposals::InstantOf;
-use super::restore::Erasures;
+use super::rpc_client::kind;
 use super::type_config::LogId;
-use crate::environment::{Environment, PeerLinks};
-use crate::health::Part;
+use crate::runtime_traits::{Environment, PeerLinks};
+use crate::storage_health::Part;
 
 /// The interval is at least this multiple of the time that a checksum takes.
 const COST_FACTOR: u32 = 50;

@@ -23,20 +23,20 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, Membership, OptionalSend};
 use tokio::sync::watch;
 
+use super::backup_restore::Erasures;
 use super::encoding::{decode, encode};
 use super::record_edits::EditQueue;
-use super::restore::Erasures;
 use super::sessions::{AppliedIndex, SessionEvents};
 use super::snapshot_builder::SnapshotBuilder;
 use super::state_checksums::Checksums;
 use super::type_config::{
     BatchOutcome, LogId, MemberNode, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
-use crate::environment::{Environment, Process, spawn};
+use crate::runtime_traits::{Environment, Process, spawn};
 use crate::storage::{
     Copies, GroupId, Segments, SnapshotContent, SnapshotFile, SnapshotStore, into_io,
 };
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Bytes of a snapshot that are copied at a time.
 const COPY_BYTES: usize = 1 << 20;

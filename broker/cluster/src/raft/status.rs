@@ -6,7 +6,7 @@ use broker_core::types::NodeId;
 use openraft::{Instant, ServerState};
 
 use super::type_config::{StoredMembership, TypeConfig};
-use crate::environment::Environment;
+use crate::runtime_traits::Environment;
 
 type RaftMetrics<E> = openraft::RaftMetrics<TypeConfig<E>>;
 

@@ -16,12 +16,12 @@ use openraft::{AsyncRuntime, Instant};
 use tokio::sync::watch;
 
 use super::RaftGroup;
-use super::network::kind;
 use super::proposals::InstantOf;
 use super::read_lease::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, numbers};
-use crate::environment::{Environment, PeerLinks, spawn};
+use super::rpc_client::kind;
 use crate::replier::Replier;
-use broker_process::sync::lock;
+use crate::runtime_traits::{Environment, PeerLinks, spawn};
+use broker_process::poison_free_lock::lock;
 
 /// Timeout for wills to reach all brokers. A dead link closes sooner, dropping its frames.
 const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,11 +1,11 @@
 //! Formats audit entries for the admin API and the log output.
 
 use broker_admin_api::AuditLine;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_records::Via;
 use broker_records::audit::AuditEntry;
 
-use broker_process::telemetry::{self, AUDIT_TARGET};
+use broker_process::logging::{self, AUDIT_TARGET};
 
 /// Converts an entry to its admin API form.
 pub fn line_of(entry: &AuditEntry) -> AuditLine {
@@ -20,7 +20,7 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
     };
     AuditLine {
         number: entry.number,
-        time: (date::of(entry.time_millis) / 1_000).cast_signed(),
+        time: (wall_clock::of(entry.time_millis) / 1_000).cast_signed(),
         event: note.event.as_str().to_owned(),
         via: via.to_owned(),
         actor: note.actor.name,
@@ -37,7 +37,7 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
 /// Logs an entry whose time is a date. Number 0 marks an entry that is not in the audit trail.
 pub fn log(entry: &AuditEntry) {
     // A restart replays the Raft log, which must not log erased names again.
-    if telemetry::is_before_start(entry.time_millis) {
+    if logging::is_before_start(entry.time_millis) {
         return;
     }
     let line = line_of(entry);

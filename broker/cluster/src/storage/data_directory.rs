@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use super::{Checkpoint, DiskPath, OpenMode, is_unreadable};
-use crate::health::{Health, Part};
+use crate::storage_health::{Health, Part};
 
 /// The start counter's file name.
 const STARTS: &str = "starts";

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
+use super::log_record_format::{ALIGNMENT, GroupId, LogRecord, RecordKind, frame_at};
 use super::log_segment::segment_path;
-use super::record::{ALIGNMENT, GroupId, LogRecord, RecordKind, frame_at};
 use super::{DiskPath, File, OpenMode};
 
 /// A segment that entries are read from.

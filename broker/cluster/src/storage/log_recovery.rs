@@ -11,12 +11,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::log_index::{EntryIndex, SegmentReader};
+use super::log_record_format::{
+    ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, corrected_frame_at, frame_at,
+};
 use super::log_segment::{
     Header, SEGMENT_HEADER_BYTES, check_header, has_nothing_behind_header, segment_bytes,
     segment_path, segment_sequence,
-};
-use super::record::{
-    ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind, corrected_frame_at, frame_at,
 };
 use super::{DiskPath, File, LogPosition, OpenMode, is_unreadable};
 

@@ -4,11 +4,11 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::checkpoint::{Checkpoint, LogPosition};
+use super::integrity_checkpoint::{Checkpoint, LogPosition};
+use super::log_record_format::{ALIGNMENT, LogRecord, corrected_frame_at, frame_at};
 use super::log_recovery::{Recovery, is_truncated, list_segments, written_bytes};
+use super::log_rotation::{SegmentFile, WriteError};
 use super::log_segment::{Header, SEGMENT_HEADER_BYTES, check_header, segment_bytes, segment_path};
-use super::record::{ALIGNMENT, LogRecord, corrected_frame_at, frame_at};
-use super::segment_file::{SegmentFile, WriteError};
 use super::{DataDirectory, DiskPath, OpenMode, is_unreadable};
 
 /// The replacement while it is being written, and once it is complete.

@@ -12,12 +12,12 @@ use tokio::sync::{Notify, watch};
 
 use super::free_space::{FreeSpace, SpaceWatch};
 use super::log_index::EntryIndex;
+use super::log_record_format::{BODY_BYTES_MAX, GroupId, LogRecord};
 use super::log_recovery::{LogError, RecoveredGroup, RecoveryReport, recover};
-use super::record::{BODY_BYTES_MAX, GroupId, LogRecord};
-use super::segment_file::{SegmentFile, WriteError};
+use super::log_rotation::{SegmentFile, WriteError};
 use super::{Checkpoint, DiskPath, JobHandle, Next};
 use broker_process::latency::Latency;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Maximum queued bytes. Further appends wait.
 const QUEUED_BYTES_MAX: usize = 32 << 20;

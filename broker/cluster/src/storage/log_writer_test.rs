@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::super::File;
+use super::super::log_record_format::{RecordKind, frame_at};
 use super::super::log_segment::SEGMENT_HEADER_BYTES;
-use super::super::record::{RecordKind, frame_at};
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(20);

@@ -11,47 +11,47 @@
 //! - `damaged-<number>/`: quarantined files.
 //! - `rebuilding`, `discard`, `accept-record-loss`: markers.
 //! - `ballast`: space that is released when the disk is completely full.
-//! - `repairs.json`: the recent repairs and losses (see [`crate::health`]).
+//! - `repairs.json`: the recent repairs and losses (see [`crate::storage_health`]).
 //! - `starts`: the process start counter.
 //! - `log/<sequence>.log`: write-ahead log segments; `log/spare`: the preallocated next one.
 //! - `snapshots/<group>.snapshot`: one per group; `….unfinished`: being written or received.
 //! - `segments/<identifier>.segment`: the bodies of queued messages.
 
-mod checkpoint;
-mod copies;
 mod data_directory;
 mod file_system;
 mod free_space;
+mod integrity_checkpoint;
 mod log_index;
+mod log_record_format;
 mod log_recovery;
+mod log_rotation;
 mod log_salvage;
 mod log_segment;
 mod log_writer;
+mod message_segments;
 mod os_file_system;
 mod quarantine;
-mod record;
-mod segment_file;
-mod segments;
+mod single_voter_mirror;
 mod snapshot_content;
 mod snapshot_store;
 mod unused_directory;
 
-pub(crate) use checkpoint::{Checkpoint, Expected, LogPosition};
-pub(crate) use copies::Copies;
 pub(crate) use data_directory::Marker;
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder};
 pub use file_system::{DiskPath, File, FileSystem, Job, JobHandle, Next, OpenMode, Sizes};
 pub use free_space::is_full;
 pub(crate) use free_space::{ballast_bytes, into_io, set_ballast};
+pub(crate) use integrity_checkpoint::{Checkpoint, Expected, LogPosition};
+pub use log_record_format::{GroupId, LogRecord, RecordKind};
 pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
 pub(crate) use log_salvage::{NewLog, Salvaged, salvage, verify_segment};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
-pub use quarantine::count_set_aside;
-pub(crate) use quarantine::is_unreadable;
-pub use record::{GroupId, LogRecord, RecordKind};
-pub(crate) use segments::segment_name;
-pub use segments::{
+pub(crate) use message_segments::segment_name;
+pub use message_segments::{
     Damage, SegmentDamaged, SegmentRef, Segments, SpillStats, SpillStore, Watermark,
 };
+pub use quarantine::count_set_aside;
+pub(crate) use quarantine::is_unreadable;
+pub(crate) use single_voter_mirror::Copies;
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 pub use snapshot_store::SnapshotStore;

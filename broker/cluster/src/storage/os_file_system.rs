@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use broker_process::atomic_file::sync_parent;
-use broker_process::critical;
-use broker_process::sync::lock;
+use broker_process::critical_tasks;
+use broker_process::poison_free_lock::lock;
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::file_system::{File, FileSystem, Job, JobHandle, Next, OpenMode, Sizes};
-use crate::environment::{Environment, Process};
+use crate::runtime_traits::{Environment, Process};
 
 /// Bytes of a removed file that are freed at a time.
 const FREE_BYTES: u64 = 8 << 20;
@@ -92,7 +92,7 @@ impl FileSystem for OsFileSystem {
     fn spawn(&self, name: &'static str, job: Job) -> io::Result<Box<dyn JobHandle>> {
         let signals = Arc::<Signals>::default();
         let own = Arc::clone(&signals);
-        let work = move || critical::thread(name, || run(job, &own));
+        let work = move || critical_tasks::thread(name, || run(job, &own));
         let handle = thread::Builder::new().name(name.to_owned()).spawn(work)?;
         let thread = handle.thread().clone();
         Ok(Box::new(JobThread { signals, thread, handle: Mutex::new(Some(handle)) }))

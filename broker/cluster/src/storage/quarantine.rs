@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use rustix::io::Errno;
 
 use super::{Copies, DataDirectory, DiskPath, OpenMode};

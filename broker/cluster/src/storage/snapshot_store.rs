@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use broker_core::message_store::{FileRange, ReadAt};
 use bytes::{Buf, Bytes};
 
-use super::record::GroupId;
+use super::log_record_format::GroupId;
 use super::snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 use super::{DiskPath, File, OpenMode};
 

@@ -9,7 +9,7 @@ use broker_policy::{Client, Group, GroupMembership, Record, RecordKey};
 use serde_json::{Map, Value};
 
 use super::Draft;
-use super::draft::INVALID_ROLES;
+use super::working_copy::INVALID_ROLES;
 use crate::batch::Command;
 use crate::failure::Failure;
 

@@ -1,11 +1,11 @@
 //! The `$CONTROL/dynamic-security/v1` endpoint: runs commands against the access policy.
 
 mod clients;
-mod draft;
 mod groups;
 mod query;
 mod roles;
 mod settings;
+mod working_copy;
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::failure::Failure;
 use crate::response::{Data, Responses};
 use crate::{DYNAMIC_SECURITY_TOPIC, response_topic};
 
-use draft::Draft;
 pub(crate) use query::{Query, View};
+use working_copy::Draft;
 
 type Change = fn(&mut Draft<'_>, &Command) -> Result<(), Failure>;
 

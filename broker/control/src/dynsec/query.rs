@@ -8,9 +8,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::batch::Command;
+use crate::change_index::State;
 use crate::failure::Failure;
 use crate::response::Connections;
-use crate::state::State;
 
 type Read = fn(&Command) -> Result<Query, Failure>;
 

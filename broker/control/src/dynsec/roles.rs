@@ -1,7 +1,7 @@
 //! Dynamic security commands that modify roles.
 
+use broker_policy::bad_placeholders::PlaceholderError;
 use broker_policy::dynsec_json::fields::{allows, field, flag, objects, priority, text};
-use broker_policy::placeholder::PlaceholderError;
 use broker_policy::{Acl, AclType, Record, RecordKey, Role};
 use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};

@@ -1,21 +1,24 @@
 //! Per-connection state, and the engine's connection table. Pure.
 
 mod auth_exchange;
+mod external_acl_cache;
 mod hook_state;
+mod inbound_alias;
 mod origin;
 mod outbound_alias;
 mod output;
 mod pause;
 mod pending_ack;
 mod rate_limit;
-mod topic_alias;
-mod topic_auth;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub(crate) use auth_exchange::{AuthExchange, ExchangeStep};
+pub(crate) use external_acl_cache::TopicAuthCache;
+pub use external_acl_cache::TopicDecision;
 pub(crate) use hook_state::{HeldDelivery, HookState};
+pub(crate) use inbound_alias::TopicAliases;
 pub use origin::{AuthMethod, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output};
@@ -23,15 +26,12 @@ pub(crate) use pause::{PauseReason, Pauses};
 pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
 pub use rate_limit::RateLimit;
 pub(crate) use rate_limit::least;
-pub(crate) use topic_alias::TopicAliases;
-pub(crate) use topic_auth::TopicAuthCache;
-pub use topic_auth::TopicDecision;
 
 use crate::capture::Taps;
 use crate::codec::ReasonCode;
+use crate::paged_slab::{RollingSums, Slots};
 use crate::router::Message;
 use crate::session::{Session, SessionSlot, Sessions};
-use crate::slots::{RollingSums, Slots};
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
 /// Index of a connection in its engine.

@@ -6,7 +6,7 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::PublishAck;
 use crate::connection::ConnectionSlot;
-use crate::engine::views::{Deliveries, Proposals};
+use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::session::{AckError, InFlight};
 use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};

@@ -3,15 +3,15 @@
 use broker_admin_api::{DisconnectRequest, PersonRequest};
 
 use super::close::WillAction;
-use super::listener::ListenerRules as _;
+use super::listener_restrictions::ListenerRules as _;
 use super::publish::{CONTROL_PREFIX, expiry};
 use super::reason::Fault;
 use super::{AdmissionError, Engine};
 use crate::codec::packet::Publish;
 use crate::feed::EVENTS_PREFIX;
+use crate::incremental_scan::Scan;
 use crate::personal_data::{STEP_WORK, has_topic, is_user};
 use crate::router::Message;
-use crate::scan::Scan;
 use crate::session::{Session, SessionSlot};
 use crate::topic::SYS_PREFIX;
 use crate::types::Millis;

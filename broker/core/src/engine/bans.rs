@@ -7,7 +7,7 @@ use super::close::WillAction;
 use super::reason::Fault;
 use crate::bans::Bans;
 use crate::connection::{Connection, ConnectionSlot, Identity};
-use crate::scan::BATCH_BUDGET;
+use crate::incremental_scan::BATCH_BUDGET;
 use crate::types::{ClientId, ConnectionId, Millis};
 
 impl Engine {

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use broker_admin_api::ClientEventKind;
 
 use super::close::WillAction;
-use super::listener::ListenerRules as _;
+use super::listener_restrictions::ListenerRules as _;
 use super::{Engine, EngineConfig, Profile};
 use crate::codec::packet::{ConnAck, ConnAckProperties, Packet, SITE_PROPERTY};
 use crate::codec::{ReasonCode, Sensitive, UserProperties};
 use crate::connection::{PendingConnect, slot_of};
-use crate::engine::views::Deliveries;
+use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 

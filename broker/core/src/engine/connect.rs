@@ -10,7 +10,7 @@ use broker_policy::{Policy, realm};
 use super::close::WillAction;
 use super::enhanced_auth::check_method;
 use super::events::Attempt;
-use super::listener::ListenerRules as _;
+use super::listener_restrictions::ListenerRules as _;
 use super::publish::CONTROL_PREFIX;
 use super::reason::Fault;
 use super::{

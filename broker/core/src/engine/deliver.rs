@@ -2,16 +2,16 @@
 
 use broker_policy::Action;
 
-use super::frames::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::outgoing::{Outgoing, Sent};
 use super::output::AckPacket;
+use super::publish_frame_cache::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::sys::is_of_broker;
 use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
+use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
-use crate::engine::views::{Deliveries, Outputs};
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, Session, SessionSlot, Sessions, Since};
 use crate::state::DropCause;

@@ -16,7 +16,7 @@ use crate::codec::{ReasonCode, Sensitive};
 use crate::connection::{
     AuthExchange, Connections, ExchangeStep, Identity, PendingConnect, Stage, slot_of,
 };
-use crate::engine::views::Deliveries;
+use crate::engine::split_borrows::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
 /// Checks that the Authentication Method is supported. Extensions may handle any. [MQTT-4.12.0-1]

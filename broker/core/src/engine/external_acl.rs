@@ -16,8 +16,8 @@ use crate::connection::{
 };
 use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::receive::{Handled, Interrupt};
+use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::TracedDrop;
-use crate::engine::views::Deliveries;
 use crate::hooks::HookResult;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::types::{ConnectionId, Millis};

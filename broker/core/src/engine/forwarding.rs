@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::{Destination, Engine};
 use crate::codec::packet::Publish;
-use crate::forward::{Address, Shared, encode_record, push_record};
+use crate::forward_batch_format::{Address, Shared, encode_record, push_record};
 use crate::types::Millis;
 
 /// The size at which a new batch starts: half the maximum peer frame. A single message may be

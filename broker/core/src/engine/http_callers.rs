@@ -12,7 +12,7 @@ use broker_policy::realm::without_attributes;
 use super::connect::recheck;
 use super::{Engine, RateLimit};
 use crate::connection::{ConnectionSlot, PendingConnect, Stage, slot_of};
-use crate::engine::views::Outputs;
+use crate::engine::split_borrows::Outputs;
 use crate::state::IdempotencyKey;
 #[cfg(doc)]
 use crate::types::ClientId;

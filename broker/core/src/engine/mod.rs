@@ -29,13 +29,13 @@
 //! | `topics`, `listener` | apply topic rewrites, automatic subscriptions and listener options |
 
 mod ack;
+mod ack_after_commit;
 mod admin;
 mod assigned_id;
 mod attach;
 mod backpressure;
 mod bans;
 mod close;
-mod commit;
 mod config;
 mod connack;
 mod connect;
@@ -48,16 +48,16 @@ mod enhanced_auth;
 mod events;
 mod external_acl;
 mod forwarding;
-mod frames;
 mod handover;
 mod hooks;
 mod http_callers;
 mod inspector;
-mod listener;
+mod listener_restrictions;
 mod outgoing;
 mod output;
-mod policy;
+mod policy_update;
 mod publish;
+mod publish_frame_cache;
 pub(crate) mod random;
 mod rate_limit;
 mod reason;
@@ -68,7 +68,9 @@ mod redispatch;
 mod rejection_log;
 mod retained;
 mod retained_catch_up;
-mod shared;
+mod rewrite_auto_subscribe;
+mod shared_subscriptions;
+mod split_borrows;
 mod streams;
 mod subscribe;
 mod sys;
@@ -76,10 +78,8 @@ mod take_over;
 mod timeline;
 mod timeout;
 mod timers;
-mod topics;
 mod trace;
 mod validation;
-mod views;
 
 #[cfg(test)]
 mod tests;
@@ -103,17 +103,17 @@ pub use http_callers::{HttpCaller, PublishOptions, REPEATED};
 pub use inspector::{Admission, AdmissionError, Inspector};
 pub use rate_limit::ListenerRates;
 pub use rebalance::RebalanceStep;
+pub use rewrite_auto_subscribe::AutoSubscription;
 pub use sys::SysValue;
 pub use timeline::RejectedClient;
-pub use topics::AutoSubscription;
 
 use crate::connection::Connections;
 pub use crate::connection::{AuthMethod, ConnectionOrigin, RateLimit, TopicDecision};
+use crate::incremental_scan::Scan;
 use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
 use crate::router::{DurabilityRules, MemberHolder, Router};
-use crate::scan::Scan;
 use crate::session::Sessions;
 use crate::types::{Claim, ClientId, ConnectionId, Millis, ProposalId};
 
@@ -129,7 +129,7 @@ pub struct Engine {
     gating: validation::ValidationState,
     timers: timers::Timers,
     searches: retained::Searches,
-    frames: frames::Frames,
+    frames: publish_frame_cache::Frames,
     forwards: forwarding::Forwards,
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
@@ -148,11 +148,11 @@ pub struct Engine {
     listener_limits: Vec<Option<Box<RateLimit>>>,
     pressure: backpressure::PressureState,
     /// Sessions that still need a check against the latest policy.
-    unchecked: policy::Unchecked,
+    unchecked: policy_update::Unchecked,
     bans: crate::bans::Bans,
     /// Checks the connections against the latest bans.
     ban_scan: Scan,
-    timeline: crate::timeline::Timeline,
+    timeline: crate::connection_history::Timeline,
     /// The connection that awaits a command response, and whether to disconnect it afterwards.
     spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
@@ -187,10 +187,10 @@ impl Engine {
             random: random::Random::new(config.seed),
             listener_limits: rate_limit::listener_limits(&config.listener_rates),
             pressure: backpressure::PressureState::default(),
-            unchecked: policy::Unchecked::new(),
+            unchecked: policy_update::Unchecked::new(),
             bans: crate::bans::Bans::of(&policy),
             ban_scan: Scan::default(),
-            timeline: crate::timeline::Timeline::new(config.seed, config.worker),
+            timeline: crate::connection_history::Timeline::new(config.seed, config.worker),
             spared: None,
             drain_reference: None,
             move_scan: Scan::default(),
@@ -206,7 +206,7 @@ impl Engine {
             gating: validation::ValidationState::default(),
             timers: timers::Timers::default(),
             searches: retained::Searches::default(),
-            frames: frames::Frames::default(),
+            frames: publish_frame_cache::Frames::default(),
             forwards: forwarding::Forwards::default(),
             delayed: delayed::Delayed::default(),
             waiting: BTreeMap::new(),

@@ -4,7 +4,7 @@ use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
 use crate::codec::{ReasonCode, encode};
 use crate::connection::{ConnectionSlot, Connections, Outlet};
-use crate::engine::views::Outputs;
+use crate::engine::split_borrows::Outputs;
 use crate::types::{ConnectionId, Millis, PacketId, ProtocolVersion};
 
 /// Input is paused when output exceeds its soft limit by this factor, because responses to the

@@ -12,7 +12,7 @@ use super::{EngineConfig, Profile};
 use crate::codec::packet::{Packet, SubAck, UnsubAck};
 use crate::codec::{DecodeError, PacketType, ReasonCode};
 use crate::connection::ConnectionSlot;
-use crate::engine::views::Outputs;
+use crate::engine::split_borrows::Outputs;
 
 /// Why the broker closes a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

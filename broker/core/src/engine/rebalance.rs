@@ -3,7 +3,7 @@
 use super::Engine;
 use super::reason::Fault;
 use crate::connection::Connection;
-use crate::scan::BATCH_BUDGET;
+use crate::incremental_scan::BATCH_BUDGET;
 use crate::session::Session;
 use crate::types::{Millis, QoS};
 

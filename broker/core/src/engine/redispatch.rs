@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::outgoing::Outgoing;
 use super::{DropReason, Engine};
+use crate::engine::split_borrows::{Deliveries, Registry};
 use crate::engine::trace::TracedDrop;
-use crate::engine::views::{Deliveries, Registry};
 use crate::session::{Delivery, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::Millis;

@@ -7,7 +7,7 @@ use broker_policy::Action;
 use super::Effect;
 use super::reason::Fault;
 use crate::codec::PacketType;
-use crate::engine::views::Deliveries;
+use crate::engine::split_borrows::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::{ClientId, ConnectionId};
 

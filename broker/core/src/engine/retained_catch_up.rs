@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::outgoing::Outgoing;
+use super::split_borrows::Deliveries;
 use super::subscribe::Added;
-use super::views::Deliveries;
 use crate::codec::packet::{Publish, PublishProperties, RetainHandling};
 use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
 use crate::router::{OwnMessages, Target};

@@ -6,7 +6,7 @@ use broker_policy::Action;
 
 use super::events::Event;
 use super::hooks::{ruled_filter, ruled_subscriptions};
-use super::listener::ListenerRules as _;
+use super::listener_restrictions::ListenerRules as _;
 use super::{Claim, Effect, Engine, InterestSeq};
 use crate::codec::packet::{
     Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
@@ -15,7 +15,7 @@ use crate::codec::packet::{
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
 use crate::engine::receive::Handled;
-use crate::engine::views::{Deliveries, Outputs, Registry};
+use crate::engine::split_borrows::{Deliveries, Outputs, Registry};
 use crate::hooks::HookEvent;
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};

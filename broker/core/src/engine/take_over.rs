@@ -3,7 +3,7 @@
 use super::close::WillAction;
 use super::{Engine, Profile};
 use crate::codec::ReasonCode;
-use crate::engine::views::Registry;
+use crate::engine::split_borrows::Registry;
 use crate::session::{Delivery, Session, SessionSlot, SessionState, SubscriptionState};
 use crate::types::{ClientId, Millis};
 

@@ -10,7 +10,7 @@ use broker_policy::realm::name_of;
 use super::Engine;
 use super::reason::Fault;
 use crate::codec::{PacketType, ReasonCode};
-use crate::timeline::{Entry, cut, shared};
+use crate::connection_history::{Entry, cut, shared};
 use crate::types::{ConnectionId, Millis};
 
 /// The known details of a rejected client.

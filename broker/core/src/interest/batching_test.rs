@@ -1,7 +1,7 @@
 //! Tests for filter sets that span many batches.
 
 use super::*;
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 use crate::types::{Millis, NodeId};
 
 const A: NodeId = NodeId(1);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::types::{Millis, NodeId, QoS};
 

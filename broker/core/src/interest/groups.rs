@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 use crate::interest::SharedMembers;
 use crate::types::QoS;
 

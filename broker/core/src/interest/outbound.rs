@@ -8,7 +8,7 @@ use super::groups::NodeGroups;
 use super::message::InterestMessage;
 use super::snapshot_sender::{Set, SnapshotSender};
 use super::{MESSAGE_BYTES_SOFT_MAX, SLICE_FILTERS_MAX};
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 use crate::interest::{InterestChange, SharedMembers};
 use crate::types::NodeId;
 

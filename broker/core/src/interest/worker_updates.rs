@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 
 /// Updates sent to workers and not known to be applied. Each worker applies its own in order.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::damage::Fault;
 use super::file_range::ReadAt;
-use super::record::MessageHead;
+use super::message_format::MessageHead;
 use super::slots::Slots;
 use crate::router::Message;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::block::{Block, Bodies, Content, InFile};
-use super::record::{MessageHead, salt_at, verify};
+use super::message_format::{MessageHead, salt_at, verify};
 use super::slots::Slots;
 use super::{StoredMessage, is_damage};
 use crate::router::Message;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::block::{Block, Bodies, Content};
-use super::record::{MESSAGE_HEADER_BYTES, MessageHead, append};
+use super::message_format::{MESSAGE_HEADER_BYTES, MessageHead, append};
 use super::slots::HOLDERS_MAX;
 use crate::router::Message;
 use crate::types::{Millis, QoS};

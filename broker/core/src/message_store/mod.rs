@@ -6,12 +6,12 @@
 //! to a block and a slot. A block can move to disk, or between files, without changing any queue.
 
 mod block;
+mod block_format;
 mod cache;
 mod damage;
-mod extent;
 mod file_range;
 mod message;
-mod record;
+mod message_format;
 mod slots;
 mod snapshot_sink;
 mod snapshot_source;
@@ -19,13 +19,13 @@ mod snapshot_source;
 use std::sync::Arc;
 
 pub use block::Block;
+pub use block_format::{BlockTable, Extent, Placement};
 pub use cache::Cache;
 pub use damage::{AwaitRepair, Health, READ_TRIES_MAX, is_process_error};
-pub use extent::{BlockTable, Extent, Placement};
 pub use file_range::{FileRange, RangeReader, ReadAt};
 pub(crate) use message::MessageKey;
 pub use message::{MessageLost, StoredMessage, is_damage};
-pub use record::check_records;
+pub use message_format::check_records;
 pub(crate) use snapshot_sink::{Link, Sink};
 pub(crate) use snapshot_source::Source;
 

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::record::{MESSAGE_HEADER_BYTES, MessageHead};
+use super::message_format::{MESSAGE_HEADER_BYTES, MessageHead};
 use crate::types::{Millis, QoS};
 
 const NUMBER_BITS: u32 = 10;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
-use super::record::append_placeholder;
+use super::message_format::append_placeholder;
 use super::{AwaitRepair, Block, Health, MessageLost, StoredMessage};
 use crate::router::Message;
 use crate::state::streams::ChunkOutput;
@@ -162,7 +162,7 @@ impl<'a> Sink<'a> {
     /// The same for a message in memory.
     pub(crate) fn put_loaded(&mut self, message: &Message) -> io::Result<()> {
         self.scratch.clear();
-        super::record::append(message, &mut self.scratch);
+        super::message_format::append(message, &mut self.scratch);
         self.out.write_all(&self.scratch)
     }
 

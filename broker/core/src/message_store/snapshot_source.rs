@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::block::{Bodies, InFile};
 use super::damage::Fault;
-use super::record::take_record;
+use super::message_format::take_record;
 use super::slots::{BLOCK_BYTES, Slots};
 use super::{Block, Link, RangeReader, StoredMessage};
 

@@ -3,8 +3,8 @@
 //! A trie of this engine's filters yields its sessions, and the broker's [`FilterTable`] yields
 //! other workers and nodes. Routes are cached until a subscription or an ACL changes.
 
-mod changes;
-mod durability;
+mod cache_invalidation;
+mod early_ack_rules;
 mod entry;
 mod message;
 mod recipients;
@@ -20,8 +20,8 @@ mod shared_test;
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
-pub(crate) use durability::DurabilityRules;
-pub use durability::{AcknowledgeWhen, DurabilityRule};
+pub(crate) use early_ack_rules::DurabilityRules;
+pub use early_ack_rules::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
 pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
@@ -30,7 +30,7 @@ pub(crate) use route_cache::hash_topic;
 pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, PickState};
 pub(crate) use shared_route::{Presence, SharedRoute};
 
-use changes::Changes;
+use cache_invalidation::Changes;
 use entry::{FilterEntry, Wanted};
 use route_cache::RouteCache;
 use shared::{Groups, RemoteMembers};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Since;
-use super::state::DeliveryState;
+use super::serialised_state::DeliveryState;
 use crate::router::Message;
 use crate::types::{QoS, SubscriptionId};
 

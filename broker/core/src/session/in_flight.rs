@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use super::delivery::Delivery;
 use super::lazy_box::Unwritten;
-use super::state::InFlightState;
+use super::serialised_state::InFlightState;
 use super::{ReaderTag, Since};
 use crate::types::{PacketId, QoS};
 

@@ -9,13 +9,13 @@ mod delivery;
 mod durable_view;
 mod handover;
 mod in_flight;
-mod inbound;
+mod inbound_qos2;
 pub(crate) mod inspect;
 mod lazy_box;
 mod new_subscriptions;
 mod queue;
 mod reader_tag;
-mod state;
+mod serialised_state;
 mod subscriptions;
 mod table;
 
@@ -33,13 +33,13 @@ pub(crate) use delivery::Delivery;
 pub(crate) use durable_view::DurableView;
 pub(crate) use handover::Handover;
 pub(crate) use in_flight::{AckError, InFlight, Resend};
-pub(crate) use inbound::InboundQoS2;
+pub(crate) use inbound_qos2::InboundQoS2;
 pub(crate) use inspect::Since;
 pub(crate) use lazy_box::LazyBox;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use queue::{Queue, QueueLimits};
 pub(crate) use reader_tag::ReaderTag;
-pub use state::{
+pub use serialised_state::{
     DeliveryState, HandoverItem, InFlightState, RetainedProgress, SessionState, SubscriptionState,
 };
 pub(crate) use subscriptions::Subscriptions;

@@ -4,7 +4,7 @@ use std::collections::{HashSet, VecDeque};
 
 use super::delivery::Delivery;
 use super::lazy_box::Unwritten;
-use super::state::DeliveryState;
+use super::serialised_state::DeliveryState;
 
 /// A session's waiting messages, oldest first. Overflow: the newest is refused.
 #[derive(Debug, Default)]

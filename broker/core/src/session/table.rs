@@ -6,7 +6,7 @@ use broker_policy::Reauthorization;
 
 use super::by_client_id::ByClientId;
 use super::{ByUser, Session, SessionSlot, UserHash};
-use crate::slots::Slots;
+use crate::paged_slab::Slots;
 
 /// All sessions of an engine.
 #[derive(Debug, Default)]

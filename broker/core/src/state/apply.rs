@@ -6,9 +6,9 @@ use super::apply_cost::MESSAGE;
 use super::bookkeeping::{Bookkeeping, Proposer};
 use super::publish::Receivers;
 use super::sessions::detach::DisconnectOptions;
-use super::sessions::index::Place;
 use super::sessions::is_membership;
 use super::sessions::record::SessionRecord;
+use super::sessions::subscription_index::Place;
 use super::{
     ALL_SHARDS, ApplyContext, BatchOrigin, GroupForm, Operation, OperationOutcome, Pick, Ready,
     ReplicatedState, SessionBatch, SessionBatchResult, SessionLimits, SessionRef, shard_of,

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::apply_cost::{Garbage, Meter};
 use super::delayed::Delayed;
-use super::sessions::broadcast::Broadcasts;
+use super::sessions::batched_fan_out::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
-use super::sessions::index::IndexEntry;
 use super::sessions::record::SessionRecord;
+use super::sessions::subscription_index::IndexEntry;
 use super::{OperationOutcome, SessionHolder};
 use crate::topic::is_shared;
 use crate::types::NodeId;

@@ -20,7 +20,7 @@ mod batch;
 mod bookkeeping;
 mod consumer_groups;
 mod delayed;
-mod expire;
+mod dropped_deliveries;
 pub mod feeds;
 mod idempotency;
 mod message_format;
@@ -32,7 +32,7 @@ mod sessions;
 mod snapshot;
 mod store;
 pub mod streams;
-mod undelivered;
+mod timed_work;
 mod wills;
 
 #[cfg(test)]
@@ -51,6 +51,7 @@ pub use consumer_groups::{
 };
 pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
 pub use delayed::validation::Unvalidated;
+pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use message_format::{MessageForm, WillForm};
 pub use operation::{
@@ -60,11 +61,11 @@ pub use operation::{
 pub use orphans::OrphanOperation;
 pub use personal_data::QueueSearch;
 pub use sessions::admin_scan::ShardTotals;
-pub use sessions::broadcast::SESSIONS_AT_ONCE;
-pub use sessions::index::{DurableGroup, DurableRoute};
+pub use sessions::batched_fan_out::SESSIONS_AT_ONCE;
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::queue_age::{OldestQueued, QueueAges};
 pub use sessions::record::Outbound;
+pub use sessions::subscription_index::{DurableGroup, DurableRoute};
 pub use sessions::{SessionStore, SessionView};
 pub(crate) use snapshot::PreparedSnapshot;
 pub use snapshot::{
@@ -72,7 +73,6 @@ pub use snapshot::{
 };
 pub use store::ReplicatedState;
 pub(crate) use store::lock;
-pub use undelivered::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub use wills::{KeepForm, WillOperation, WillStorage, WillStore};
 
 use crate::types::ClientId;

@@ -7,10 +7,10 @@ use broker_policy::Action;
 use super::apply::{Applier, next_of};
 use super::apply_cost::MESSAGE;
 use super::delayed::DelayedEntry;
-use super::sessions::entry::Entry;
-use super::sessions::group::{MEMBERS_ASKED_MAX, Member};
+use super::sessions::queue_entry::Entry;
 use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
+use super::sessions::shared_subscription::{MEMBERS_ASKED_MAX, Member};
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveMessage, MessageForm, OperationOutcome,
     PublisherForm, SessionKey, SessionRef, StampedForm,

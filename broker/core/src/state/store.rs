@@ -9,8 +9,8 @@ use super::consumer_groups::ConsumerStore;
 use super::delayed::validated_topics::ValidatedTopics;
 use super::feeds::FeedStore;
 use super::orphans::Orphans;
-use super::sessions::index::Place;
 use super::sessions::record::SessionRecord;
+use super::sessions::subscription_index::Place;
 use super::streams::StreamStore;
 use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
 use crate::cluster_state::Feature;
@@ -60,7 +60,7 @@ impl ReplicatedState {
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self {
             seed,
-            at_once: super::sessions::broadcast::SESSIONS_AT_ONCE,
+            at_once: super::sessions::batched_fan_out::SESSIONS_AT_ONCE,
             sessions: SessionStore::new(seed),
             queued_messages: AtomicU64::default(),
             queued_bytes: AtomicU64::default(),

@@ -7,7 +7,7 @@
 mod agreement;
 #[cfg(test)]
 mod agreement_test;
-mod calendar;
+mod replicated_offsets;
 
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
@@ -16,7 +16,7 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use broker_config::stream_address::{AddressError, Start};
 
 pub use agreement::{Adjustment, Interval, Reading, Round};
-pub use calendar::{Calendar, TimeMark, Uptime};
+pub use replicated_offsets::{Calendar, TimeMark, Uptime};
 
 use crate::state::feeds::NUMBERS_PER_MILLI;
 use crate::types::Millis;

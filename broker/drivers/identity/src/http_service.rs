@@ -16,9 +16,9 @@ use crate::driver::{ProviderClient, text_password};
 use crate::restrictions::narrow;
 use crate::user_entry::{self, Entry, READ, SUBSCRIBE, WRITE};
 use broker_remote::failure::{Failure, Result};
-use broker_remote::files;
 use broker_remote::http_client::{Endpoint, unexpected};
 use broker_remote::pool::Pool;
+use broker_remote::secret_files;
 
 const DENIED: ProviderResponse = ProviderResponse::Refused(Refusal::Denied);
 
@@ -146,12 +146,16 @@ impl Service {
         };
         let mut request =
             Request::post("/").header(CONTENT_TYPE, content_type).body(body.into())?;
-        if let Some(token) = files::optional_secret(self.config.bearer_token.as_ref()).await? {
+        if let Some(token) =
+            secret_files::optional_secret(self.config.bearer_token.as_ref()).await?
+        {
             request.headers_mut().insert(AUTHORIZATION, format!("Bearer {}", *token).parse()?);
         }
         for (name, value) in &self.config.headers {
-            let value =
-                files::secret(value).await?.parse().map_err(|e| Failure::from(e).at(name))?;
+            let value = secret_files::secret(value)
+                .await?
+                .parse()
+                .map_err(|e| Failure::from(e).at(name))?;
             request.headers_mut().insert(name.parse::<HeaderName>()?, value);
         }
         Ok(request)

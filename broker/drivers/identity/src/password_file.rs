@@ -12,7 +12,7 @@ use crate::driver::ProviderClient;
 use crate::http_service::{Service, Subject};
 use crate::user_entry::hash_answer;
 use broker_remote::failure::{Failure, Result};
-use broker_remote::files;
+use broker_remote::secret_files;
 
 pub(crate) struct PasswordFile {
     config: FileSource,
@@ -40,7 +40,7 @@ impl PasswordFile {
         let version = Some((file.modified()?, file.len()));
         let mut loaded = self.loaded.lock().await;
         if loaded.version != version {
-            *loaded = Loaded { version, hashes: parse(&files::text(path).await?) };
+            *loaded = Loaded { version, hashes: parse(&secret_files::text(path).await?) };
         }
         Ok(loaded.hashes.get(username).cloned())
     }

@@ -1,7 +1,6 @@
 //! Shared client code for external systems: secrets, TLS, HTTP, databases and connection pools.
 
 pub mod failure;
-pub mod files;
 pub mod http_client;
 #[cfg(feature = "mysql")]
 pub mod mysql;
@@ -11,11 +10,12 @@ pub mod pool;
 pub mod postgresql;
 #[cfg(feature = "redis")]
 pub mod redis_servers;
+pub mod secret_files;
 pub mod tls;
 
 pub use failure::Failure;
-pub use files::{optional_secret, secret};
 pub use http_client::Endpoint;
 pub use net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};
 pub use pool::{Pool, Protocol};
+pub use secret_files::{optional_secret, secret};
 pub use tls::{client_config, client_config_with};

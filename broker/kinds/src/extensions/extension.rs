@@ -10,8 +10,8 @@ use broker_core::types::Millis;
 use broker_extension::{
     CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, Setup, SideEffect, Step,
 };
-use broker_process::critical::panic_message;
-use broker_process::sync::lock;
+use broker_process::critical_tasks::panic_message;
+use broker_process::poison_free_lock::lock;
 use broker_redact::Sensitive;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;

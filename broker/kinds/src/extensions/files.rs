@@ -7,7 +7,7 @@ use std::path::Path;
 
 use broker_config::{EntryError, ExtensionSpec, KeyError, ModuleFile};
 use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleMetadata, run_dry};
-use broker_process::date;
+use broker_process::wall_clock;
 
 /// The largest secret. Kubernetes has the same limit.
 const SECRET_BYTES_MAX: usize = 1 << 20;
@@ -61,6 +61,6 @@ fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
     let facts = ModuleMetadata { hooks: hooks.clone(), ..ModuleMetadata::default() };
     ExtensionRecord::new(spec, facts).check_hooks()?;
     let secrets = secrets(spec).map_err(|why| KeyError::new("secrets", why))?;
-    run_dry(&*program, spec, secrets, date::millis()).map_err(named)?;
+    run_dry(&*program, spec, secrets, wall_clock::millis()).map_err(named)?;
     Ok(ModuleFile { bytes: bytes.into(), hooks })
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use broker_config::{ExtensionSpec, RemoteTls};
 use broker_extension::{BODY_BYTES_MAX, Request, Response, Server};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_remote::failure::Result;
 use broker_remote::http_client::{Connection, speak};
 use broker_remote::{Failure, Pool, Protocol, connect};

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::chain::Chain;
 use super::extension::Extension;
 use super::shared_runtime::{Platform, instances};
-use super::{ActiveExtensions, ExtensionEnv, background, files};
+use super::{ActiveExtensions, ExtensionEnv, files, timer_event_hooks};
 
 /// The interval for rereading secrets, and the initial backoff after a load failure.
 const TICK: Duration = Duration::from_secs(1);
@@ -277,7 +277,10 @@ impl Loader {
 
 fn running(extension: Arc<Extension>) -> Running {
     // If it failed to load, its events stay queued or go to another broker.
-    let background =
-        extension.program.as_ref().map(|_| background::start(&extension)).unwrap_or_default();
+    let background = extension
+        .program
+        .as_ref()
+        .map(|_| timer_event_hooks::start(&extension))
+        .unwrap_or_default();
     Running { extension, _background: Arc::new(background) }
 }

@@ -4,7 +4,6 @@
 //! which start with the first extension (ADR 19). A worker confirms a policy only once it has that
 //! policy's extensions.
 
-mod background;
 mod chain;
 mod dry_run;
 mod extension;
@@ -16,6 +15,7 @@ mod loader;
 mod publisher;
 mod shared_runtime;
 mod status;
+mod timer_event_hooks;
 
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_cluster::feeds::Feeds;
+use broker_cluster::inter_thread::{Clock, Gate};
 use broker_cluster::raft::RaftGroup;
-use broker_cluster::threads::{Clock, Gate};
 use broker_config::{Config, ExtensionLimits};
 use broker_core::cluster_state::RetainedStore;
 use broker_core::codec::DecodeLimits;

@@ -9,7 +9,7 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,8 @@ impl DeadLetterWriter {
     }
 
     fn announce(&self, stamp: &Stamp, original: Publish<'_>, cause: &Cause) -> Option<Publication> {
-        let (id, timestamp) = (stamp.id.to_string(), date::of(stamp.received_at.0).to_string());
+        let (id, timestamp) =
+            (stamp.id.to_string(), wall_clock::of(stamp.received_at.0).to_string());
         let action = cause.action.map(|action| action.to_string());
         let mut pairs = vec![
             ("reason", cause.reason.as_str()),

@@ -8,7 +8,7 @@ use broker_admin_api::{IntegrationCounts, IntegrationError, IntegrationState, In
 use broker_bridge::Status;
 
 use super::plan::Key;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// The minimum interval between log lines for errors with the same effect.
 const LOG_INTERVAL_SECONDS: i64 = 10;
@@ -81,7 +81,7 @@ impl Health {
 
     /// Notes the last error. `effect` is the message of its log line.
     pub(super) fn error(&self, error: &str, effect: &'static str) {
-        let at = broker_process::date::seconds();
+        let at = broker_process::wall_clock::seconds();
         let mut history = lock(&self.history);
         history.last_error = Some(IntegrationError { message: error.to_owned(), at });
         let logged_at = history.logged_at.entry(effect).or_default();

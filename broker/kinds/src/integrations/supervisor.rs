@@ -16,12 +16,12 @@ use super::bridge::BridgeWork;
 use super::deferred_reload::{Connected, Deferred};
 use super::health::Health;
 use super::plan::{Definition, Key, Plan, Planned};
+use super::queue_warnings::Warnings;
 use super::rule::RuleWork;
 use super::sink::{SinkHandle, SinkWork};
 use super::thread::Thread;
-use super::warnings::Warnings;
 use super::{Entry, FileChange, IntegrationEnv, Integrations};
-use broker_cluster::threads::Gate;
+use broker_cluster::inter_thread::Gate;
 
 /// The retry interval for failed declarations and thread starts.
 const TICK: Duration = Duration::from_secs(1);

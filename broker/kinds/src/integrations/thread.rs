@@ -15,7 +15,7 @@ use super::IntegrationEnv;
 use super::health::Health;
 use crate::STACK_BYTES;
 use broker_cluster::feeds::Member;
-use broker_process::critical::panic_message;
+use broker_process::critical_tasks::panic_message;
 
 /// The grace period for work in progress after a stop request.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_config::SchemaSpec;
 use broker_core::validation::Gate;
 use broker_policy::{Policy, Record};
-use broker_process::critical::panic_message;
+use broker_process::critical_tasks::panic_message;
 use broker_records::{Digest, Opaque, RecordKey};
 use broker_schema::{Schema, SchemaRecord, Schemas};
 use broker_sql::sparkplug::Births;

@@ -14,8 +14,8 @@ use super::aggregate::{Refused, Tally};
 use broker_cluster::raft::RaftGroup;
 use broker_cluster::records::log;
 use broker_cluster::records::{Records, RecordsError};
-use broker_process::date;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
+use broker_process::wall_clock;
 
 /// Shortest time between two commits of either job.
 const TICK: Duration = Duration::from_secs(1);
@@ -145,7 +145,7 @@ pub fn log_unnumbered(notes: Vec<AuditNote>) {
     for note in notes {
         log(&AuditEntry {
             number: 0,
-            time_millis: date::millis(),
+            time_millis: wall_clock::millis(),
             note,
             erasures: BTreeMap::new(),
         });

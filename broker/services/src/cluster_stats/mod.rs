@@ -14,9 +14,9 @@ use broker_core::types::NodeId;
 use bytes::Bytes;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use broker_cluster::threads::WorkerHandle;
+use broker_cluster::inter_thread::WorkerHandle;
 use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 pub use wire::NodeTotals;
 

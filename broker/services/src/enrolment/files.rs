@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::ca::EnrolmentCa;
 use super::tokens::Tokens;
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 use broker_process::text_file::read_text;
 use broker_tls::enrolment::{Anchors, Mark, note_dates, read_pair};
 use broker_tls::{TlsError, TlsStore};

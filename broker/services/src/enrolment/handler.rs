@@ -19,9 +19,9 @@ use super::report;
 use super::request::Request;
 use super::single_use::TokenUse;
 use super::tokens::Tokens;
+use broker_cluster::inter_thread::Gate;
 use broker_cluster::records::Records;
-use broker_cluster::threads::Gate;
-use broker_process::telemetry::LogRateLimit;
+use broker_process::logging::LogRateLimit;
 use broker_tls::enrolment::{Anchors, out_of_date};
 use broker_tls::{TlsStore, client_name};
 

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::handler::{Handler, Peer, note_refusal};
 use super::refusal::Refusal;
 use super::registrar::Operation;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Maximum body size. A request for an 8,192-bit RSA key is 3 KiB.
 const BODY_BYTES_MAX: usize = 16 * 1024;

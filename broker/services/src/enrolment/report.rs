@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use broker_admin_api::{EnrolmentCas, ReloadError};
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 static REPORT: Mutex<Option<Report>> = Mutex::new(None);
 

@@ -20,10 +20,10 @@ use super::files::{EnrolmentFileError, Files};
 use super::handler::{Handler, Peer};
 use super::http::answer;
 use crate::http::{ConnectionError, RequestPermit, serve};
-use crate::side_thread;
+use crate::server_thread;
+use broker_cluster::inter_thread::Gate;
 use broker_cluster::records::Records;
-use broker_cluster::threads::Gate;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_tls::enrolment::server_config;
 use broker_tls::{TlsStore, WATCH_INTERVAL};
 
@@ -61,7 +61,7 @@ impl Endpoint {
         let Some(config) = broker.enrolment.clone() else { return Ok(None) };
         let files =
             Files::load(&config, broker.cluster.is_none(), tls).map_err(EndpointError::Files)?;
-        let socket = side_thread::listen(config.listen)
+        let socket = server_thread::listen(config.listen)
             .map_err(|error| EndpointError::Bind(config.listen, error))?;
         let is_tls13_only = broker.tls.as_ref().is_some_and(|tls| tls.tls13_only);
         Ok(Some(Self { config, is_tls13_only, files, socket }))
@@ -90,7 +90,7 @@ impl Endpoint {
                 () = watch(&shared.handler) => {}
             }
         };
-        let address = side_thread::start(tasks, "enrolment", self.socket, serve)?;
+        let address = server_thread::start(tasks, "enrolment", self.socket, serve)?;
         tracing::info!(%address, "serving enrolment");
         Ok(address)
     }

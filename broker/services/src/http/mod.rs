@@ -1,6 +1,6 @@
 //! The bounded HTTP server behind the admin API, the console, metrics and enrolment.
 
-mod permits;
+mod pre_auth_limit;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-pub use permits::{RequestPermit, RequestPermits};
+pub use pre_auth_limit::{RequestPermit, RequestPermits};
 
 /// The TLS handshake timeout.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@
 mod hash_limiter;
 mod password;
 mod provider;
-mod remote;
+mod provider_requests;
 mod revalidation;
 mod start;
 mod topic_acl;
@@ -21,10 +21,10 @@ use broker_core::cluster_state::Feature;
 use broker_logins::{Chain, Identity, ProviderRequest, Reply, User};
 use broker_policy::RefusalReason;
 use broker_policy::external_user::ExternalUser;
-use broker_process::telemetry::LogRateLimit;
+use broker_process::logging::LogRateLimit;
 use tokio::sync::watch;
 
-use broker_cluster::threads::ListenerId;
+use broker_cluster::inter_thread::ListenerId;
 use broker_tls::ExternalCertificate;
 
 pub use password::{PasswordPool, PasswordPoolError, VERIFICATIONS_MAX};
@@ -197,5 +197,5 @@ impl Logins {
 
 /// Expiry follows the date, which may be corrected after the broker has started.
 fn unix_time() -> Duration {
-    broker_process::date::now()
+    broker_process::wall_clock::now()
 }

@@ -15,7 +15,7 @@ use ring::rand::SystemRandom;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Maximum queued verifications. At about 50 ms each, this bounds a client's wait.
 pub const VERIFICATIONS_MAX: usize = 256;

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use broker_logins::{LoginResult, SchedulerStats};
 use broker_policy::realm::name_of;
 
-use super::remote::Remote;
-use broker_cluster::threads::{Clock, ListenerId};
-use broker_process::sync::lock;
+use super::provider_requests::Remote;
+use broker_cluster::inter_thread::{Clock, ListenerId};
+use broker_process::poison_free_lock::lock;
 
 /// The statistics of one identity provider.
 #[derive(Debug, Clone, Copy, Default)]

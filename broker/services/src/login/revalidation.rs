@@ -10,7 +10,7 @@ use broker_policy::realm::name_of;
 use tokio::time::{sleep_until, timeout};
 
 use super::provider::Provider;
-use super::remote::Remote;
+use super::provider_requests::Remote;
 use super::topic_acl::TopicChecks;
 use super::unix_time;
 use broker_tls::ExternalCertificate;

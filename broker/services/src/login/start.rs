@@ -11,9 +11,9 @@ use tokio::sync::watch;
 
 use super::hash_limiter::HashLimiter;
 use super::provider::Provider;
-use super::remote::{Remote, Shared};
+use super::provider_requests::{Remote, Shared};
 use super::{Logins, PasswordPool};
-use broker_cluster::threads::Clock;
+use broker_cluster::inter_thread::Clock;
 
 /// Why the identity providers cannot be started.
 #[derive(Debug, thiserror::Error)]

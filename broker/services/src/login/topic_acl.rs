@@ -11,7 +11,7 @@ use broker_policy::{Action, RefusalReason};
 use tokio::time::{sleep, sleep_until, timeout};
 
 use super::provider::Provider;
-use super::remote::Remote;
+use super::provider_requests::Remote;
 
 /// How long a client waits for a decision, as a multiple of the provider's timeout.
 const TIMEOUTS_MAX: u32 = 3;

@@ -1,7 +1,7 @@
 //! Trust stores and certificate chain verification.
 //!
 //! webpki verifies first. Unlike OpenSSL, it supports neither X.509 version 1 nor critical
-//! certificatePolicies, and only one RSA-PSS salt length. Such chains fall back to [`crate::path`].
+//! certificatePolicies, and only one RSA-PSS salt length. Such chains fall back to [`crate::fallback_verifier`].
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{DistinguishedName, RootCertStore};
 
 use crate::chain_error::ChainError;
+use crate::fallback_verifier::PathBuilder;
 use crate::hosts::check_host;
 use crate::name::printable_der;
 use crate::parsed::{CertificateFields, Purpose};
-use crate::path::PathBuilder;
 use crate::signature::{PROVIDER, provider};
 
 /// A trust store built from a certificate file. The default is empty.

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::outbound_connection::{RemoteTls, Secret};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, Secret};
-use crate::validate_table::{KeyError, Table};
+use crate::validate_helpers::{KeyError, Table};
 
 /// `[console.oidc]`. Requires `console.external_url`. Register that URL followed by
 /// `/v1/oidc/callback` as a redirect URI with the provider.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::outbound_connection::{RemoteTls, host_and_port};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, host_and_port};
-use crate::validate_table::{Checked, EntryError, Table};
+use crate::validate_helpers::{Checked, EntryError, Table};
 
 /// Maximum entries per list or map.
 const ENTRIES_MAX: usize = 64;

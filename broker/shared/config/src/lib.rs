@@ -17,7 +17,6 @@ mod discovery;
 mod enrolment;
 mod error;
 mod extension;
-mod features;
 mod file_paths;
 mod go_auth;
 mod integrations;
@@ -30,23 +29,24 @@ mod log;
 mod mqtt;
 mod name;
 mod named_certificate;
+mod outbound_connection;
 mod parse;
 mod raw;
 mod raw_discovery;
 mod raw_listener;
-mod remote;
 mod revocation_checks;
 mod schema;
 mod stream;
 pub mod stream_address;
-pub mod text;
+mod sys_redirect_delayed;
+pub mod text_decoding;
 mod topic_rules;
 mod validate;
 mod validate_cluster;
 mod validate_discovery;
+mod validate_helpers;
 mod validate_listener;
 mod validate_schema;
-mod validate_table;
 
 #[cfg(test)]
 mod console_test;
@@ -81,7 +81,6 @@ pub use error::{ConfigError, ParseError};
 pub use extension::{
     ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, http_server,
 };
-pub use features::{Delayed, Redirect, Sys};
 pub use file_paths::{PolicyPaths, TlsPaths};
 pub use go_auth::GoAuthPolicy;
 pub use integrations::{
@@ -103,12 +102,12 @@ pub use log::{Log, LogFormat, LogLevel};
 pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
 pub use named_certificate::{NamedCertificate, ServerNameError};
+pub use outbound_connection::{RemoteTls, Secret, TlsMode, host_and_port};
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
 pub use raw_discovery::{
     RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, SrvPeers, StaticPeer,
 };
 pub use raw_listener::RawListener;
-pub use remote::{RemoteTls, Secret, TlsMode, host_and_port};
 pub use revocation_checks::{
     ClientOcsp, OcspStapling, RevocationChecks, WhenStale, is_revocation_url,
 };
@@ -117,7 +116,8 @@ pub use schema::{
     SchemaVersion, SparkplugSchema,
 };
 pub use stream::{RuleStream, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
+pub use sys_redirect_delayed::{Delayed, Redirect, Sys};
 pub use topic_rules::{AutoSubscription, DurabilityRule, Rewrite, RewriteAction};
 pub use validate_discovery::DiscoveryError;
+pub use validate_helpers::{EntryError, KeyError, KeyErrorCause};
 pub use validate_listener::is_origin;
-pub use validate_table::{EntryError, KeyError, KeyErrorCause};

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::remote::scheme_and_host;
-use crate::validate_table::{Checked, Table};
+use crate::outbound_connection::scheme_and_host;
+use crate::validate_helpers::{Checked, Table};
 use crate::{KeyPath, TlsPaths};
 
 /// Maximum CRL URLs per table.

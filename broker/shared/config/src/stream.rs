@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 use crate::stream_address::{NAME_BYTES_MAX, Start, is_name};
-use crate::validate_table::{Checked, EntryError, KeyError, Table};
+use crate::validate_helpers::{Checked, EntryError, KeyError, Table};
 
 const GROUPS_MAX: usize = 64;
 const BYTES_MIN: u64 = 64 << 10;

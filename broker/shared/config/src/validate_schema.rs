@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::schema::{
     Behaviour, FailureAction, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion,
 };
-use crate::validate_table::{Checked, EntryError, Table};
+use crate::validate_helpers::{Checked, EntryError, Table};
 
 const VERSIONS_MAX: usize = 32;
 

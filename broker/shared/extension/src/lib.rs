@@ -14,6 +14,7 @@ mod event;
 mod guest;
 mod hook_output;
 mod host;
+mod key_value_store;
 mod outbound_http;
 mod record;
 #[cfg(test)]
@@ -21,7 +22,6 @@ mod reference_test;
 mod services;
 mod setup;
 mod shared_state;
-mod store;
 mod wasi;
 
 pub use abi::{Field, Hook, Hooks, Number};

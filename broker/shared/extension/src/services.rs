@@ -7,11 +7,11 @@ use crate::abi::{Field, Hook, Import, Number};
 use crate::event::{Event, utf8};
 use crate::hook_output::{SideEffect, check_message, shown};
 use crate::host::{Arguments, Halt, Host, Memory};
+use crate::key_value_store::end_after;
 use crate::one_line;
 use crate::outbound_http::Request;
 use crate::setup::any_matches;
 use crate::shared_state::{LINE_BYTES_MAX, lock};
-use crate::store::end_after;
 
 /// Size limit of a connection's attributes, counting 64 bytes of overhead for each.
 const ATTRIBUTE_BYTES_MAX: usize = 4 << 10;

@@ -11,8 +11,8 @@ use broker_redact::Sensitive;
 use crate::abi::Hook;
 use crate::circuit_breaker::{CircuitBreaker, cause};
 use crate::event::Event;
+use crate::key_value_store::Store;
 use crate::one_line;
-use crate::store::Store;
 
 pub(crate) const LINE_BYTES_MAX: usize = 1_024;
 /// Maximum log lines per window. Further lines are counted and dropped.

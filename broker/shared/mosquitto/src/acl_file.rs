@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_policy::Substitution;
-use broker_policy::placeholder::{self, PlaceholderError};
+use broker_policy::bad_placeholders::{self, PlaceholderError};
 use mqtt_protocol::topic::validate_filter;
 
 use crate::conf::{LINE_BYTES_MAX, Position};
 use crate::error::{ConfError, ConfErrors};
 use crate::translate::Warning;
-use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// The access type of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl AclRule {
         let names = if is_pattern { Substitution::Anywhere } else { Substitution::Nowhere };
         let mistake = PlaceholderError::in_topic(&self.topic, self.access != Access::Deny, names)?;
         if self.access == Access::Deny {
-            self.topic = placeholder::widened(&self.topic);
+            self.topic = bad_placeholders::widened(&self.topic);
         }
         Some(mistake)
     }

@@ -1,7 +1,7 @@
 //! Converts a dynamic-security file to records that reproduce the plugin's behaviour. Pure.
 
 use broker_policy::dynsec_json::{DocumentError, import, line_of};
-use broker_policy::{Acl, AclType, Group, Record, placeholder};
+use broker_policy::{Acl, AclType, Group, Record, bad_placeholders};
 
 use crate::conf::Position;
 use crate::error::{ConfError, ConfErrors};
@@ -58,7 +58,7 @@ pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool, names_u
     for record in records.iter_mut() {
         match record {
             Record::Role(role) => {
-                role.acls.iter_mut().for_each(placeholder::widen_denial);
+                role.acls.iter_mut().for_each(bad_placeholders::widen_denial);
                 role.extends_to_shared = role.acls.iter().any(allows_every_subscription);
                 add_dollar_topics(&mut role.acls);
             }

@@ -10,7 +10,7 @@ use broker_policy::{PasswordError, PasswordHash, ScramCredential, scram};
 
 use crate::conf::{LINE_BYTES_MAX, Position};
 use crate::translate::Warning;
-use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// A user of a password file.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,14 +11,14 @@
 
 pub mod authentication;
 pub mod authorizer;
-mod catalogue;
+pub mod bad_placeholders;
+mod catalogue_indexes;
 pub mod digest;
 pub mod dynsec_json;
 pub mod external_user;
 pub mod login_acl;
 pub mod password;
 mod permissions;
-pub mod placeholder;
 pub mod realm;
 pub mod reauthorization;
 pub mod record;

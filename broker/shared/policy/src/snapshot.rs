@@ -7,7 +7,7 @@ use broker_records::{BucketIndex, BucketKeys, Digests, Kind, Owner, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::authorizer::RuleSetCache;
-use crate::catalogue::Indexes;
+use crate::catalogue_indexes::Indexes;
 use crate::record::{Client, Group, InvalidRecord, Record, RecordKey, RecordKind, Role, Settings};
 use crate::record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, RecordSet};
 use crate::scram::ScramCost;

@@ -1,8 +1,8 @@
 //! Derives cluster problems from broker statuses, for the console and the kubectl plugin. Pure.
 
-mod host;
-mod recovery;
-mod resources;
+mod capacity_certificates;
+mod disk_and_clock;
+mod quorum_recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,9 @@ use broker_admin_api::{
 };
 
 use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
-pub use host::{HostFault, HostReport};
+pub use disk_and_clock::{HostFault, HostReport};
 
-pub use recovery::plan_recovery;
+pub use quorum_recovery::plan_recovery;
 
 /// The maximum number of problems reported at once.
 const PROBLEMS_MAX: usize = 100;

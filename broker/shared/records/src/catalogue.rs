@@ -7,12 +7,12 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use crate::change::{Change, ChangeError};
-use crate::content::{Content, Entry, entries_of, json_bytes};
 use crate::edit::{Edit, EditError};
 use crate::journal::Journal;
 use crate::key::{RecordKey, RecordKind};
 use crate::owner::{Owner, Ownership};
 use crate::record_set::RecordSet;
+use crate::record_trait::{Content, Entry, entries_of, json_bytes};
 
 /// Maximum length of an origin, in bytes. Longer ones are truncated.
 const ORIGIN_BYTES_MAX: usize = 512;

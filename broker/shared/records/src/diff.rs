@@ -9,10 +9,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::change::Change;
-use crate::content::{Content, json_bytes};
 use crate::digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 use crate::key::RecordKey;
 use crate::record_set::RecordSet;
+use crate::record_trait::{Content, json_bytes};
 
 /// A policy's revision and its bucket digests, in order. The response to `GET /v1/policy/digests`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -12,7 +12,6 @@ mod actor;
 pub mod audit;
 mod catalogue;
 mod change;
-mod content;
 mod diff;
 mod digest;
 mod edit;
@@ -21,11 +20,11 @@ mod key;
 mod kind;
 mod owner;
 mod record_set;
+mod record_trait;
 
 pub use actor::{Actor, Via};
 pub use catalogue::{Catalogue, Label};
 pub use change::{Change, ChangeError, Provenance};
-pub use content::{Content, Entry, json_bytes};
 pub use diff::{BucketKeys, CHANGE_BYTES_MAX, DiffError, Digests};
 pub use digest::{
     BUCKET_COUNT, BucketIndex, Digest, InvalidDigest, REVISION_DIGITS_SHOWN, Revision, bucket_of,
@@ -35,3 +34,4 @@ pub use key::{CONTENT_KIND, InvalidKey, RecordKey, RecordKind};
 pub use kind::{InvalidOpaque, Kind, Opaque};
 pub use owner::{Owner, Ownership};
 pub use record_set::RecordSet;
+pub use record_trait::{Content, Entry, json_bytes};

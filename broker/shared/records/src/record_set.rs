@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::change::{Change, ChangeError};
-use crate::content::{Content, Entry, entries_of};
 use crate::diff::{BucketKeys, Digests};
 use crate::digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 use crate::key::RecordKey;
+use crate::record_trait::{Content, Entry, entries_of};
 
 /// The records whose keys share a hash byte, sorted by key.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_admin_api::{Inferred, SchemaDefinition, SchemaFormat};
-use broker_config::text;
+use broker_config::text_decoding;
 use broker_sql::Meter;
 use jsonschema::Validator;
 use serde_json::{Map, Value, json};
@@ -109,7 +109,7 @@ impl Learner {
 
     /// A key that was skipped once stays undeclared, since its earlier values are lost.
     fn declare(&mut self, shape: &mut Shape, name: &str) {
-        let is_plain = name.len() <= NAME_BYTES_MAX && !name.contains(text::UNREADABLE);
+        let is_plain = name.len() <= NAME_BYTES_MAX && !name.contains(text_decoding::UNREADABLE);
         if shape.fields.len() == FIELDS_MAX {
             shape.is_map = true;
             shape.fields.clear();

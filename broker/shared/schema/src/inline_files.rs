@@ -4,7 +4,7 @@ use std::path::{Component, Path};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_config::text::decode;
+use broker_config::text_decoding::decode;
 use broker_config::{ProtobufSchema, SchemaVersion};
 
 type Read<'a> = &'a mut dyn FnMut(&Path) -> Result<Vec<u8>, String>;

@@ -5,9 +5,9 @@
 
 mod asyncapi;
 mod avro;
-mod behaviour;
-mod binary;
+mod avro_protobuf_helpers;
 mod checks;
+mod client_behaviour;
 mod codecs;
 mod compatibility;
 mod divert;
@@ -25,8 +25,8 @@ mod schemas;
 mod sparkplug;
 
 pub use asyncapi::asyncapi;
-pub use behaviour::PublishHistory;
 pub use checks::{CheckInput, CheckResults, Checks};
+pub use client_behaviour::PublishHistory;
 pub use codecs::DecodedPayload;
 pub use format::{CompileError, ValidationError};
 pub use infer::infer;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
-use broker_cluster::threads::MemorySocket;
+use broker_cluster::inter_thread::MemorySocket;
 use mqtt_protocol::codec::packet_bytes;
 use tokio::io::ReadBuf;
 use tokio::sync::{Semaphore, mpsc};

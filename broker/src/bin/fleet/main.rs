@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use broker::args::{Args, Command, RunArgs};
 use broker::listener::{Clients, MemoryListener};
-use broker_process::telemetry;
+use broker_process::logging;
 use clap::Parser as _;
 use tokio::sync::{Mutex, Semaphore, mpsc};
 
@@ -50,7 +50,7 @@ fn main() -> anyhow::Result<()> {
     }
     let clients: Clients = Box::new(|entrance| Box::pin(connect_all(plans, entrance)));
     let result = broker::run::run_with_clients(&args, env!("CARGO_PKG_VERSION"), Some(clients));
-    telemetry::finish();
+    logging::finish();
     Ok(result?)
 }
 

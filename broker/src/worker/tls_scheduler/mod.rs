@@ -25,9 +25,9 @@ use std::time::Duration;
 
 pub(super) use self::connect_timeout::ConnectTimer;
 use self::queue::{Place, Queue, SourcePrefix};
-use super::signal::Signal;
 use super::state::Worker;
-use broker_cluster::threads::Admission;
+use super::wake_flag::Signal;
+use broker_cluster::inter_thread::Admission;
 
 /// Handshake steps per batch, which bounds the delay for connected clients.
 const STEPS_PER_TURN: u32 = 4;

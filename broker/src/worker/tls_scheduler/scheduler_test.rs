@@ -6,7 +6,7 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use broker_cluster::threads::AdmissionLimits;
+use broker_cluster::inter_thread::AdmissionLimits;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -3,19 +3,19 @@
 //! Layer: below the worker's sockets. IO, independent of MQTT. Nothing here blocks: the socket
 //! supplies input, and writes may be partial.
 
+mod handshake_socket;
 mod raw_socket;
-mod stream;
 mod tls;
 mod tls_handshake;
 mod websocket;
 
 use std::io;
 
-use broker_cluster::threads::ClientSocket;
+use broker_cluster::inter_thread::ClientSocket;
 use rustls::pki_types::CertificateDer;
 
+pub(super) use handshake_socket::Stream;
 pub(super) use raw_socket::RawSocket;
-pub(super) use stream::Stream;
 pub(super) use tls::Tls;
 pub(super) use tls_handshake::TlsStream;
 pub(super) use websocket::WebSocket;

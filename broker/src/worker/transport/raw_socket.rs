@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::io::ReadBuf;
 
 use super::{Sink, Stream};
-use broker_cluster::threads::{ClientSocket, MemorySocket};
+use broker_cluster::inter_thread::{ClientSocket, MemorySocket};
 
 /// A non-blocking stream socket.
 pub(in crate::worker) enum RawSocket {

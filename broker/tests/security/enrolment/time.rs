@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker_cluster::threads::{GateHandle, GateState};
+use broker_cluster::inter_thread::{GateHandle, GateState};
 use broker_config::Config;
 use broker_services::enrolment::Endpoint;
 use broker_tls::{TlsFiles, TlsStore};

@@ -16,8 +16,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DistinguishedName, Error};
 
-use super::external_ca::ExternalCa;
 use super::handshake_failure::remember;
+use super::identity_provider_cas::ExternalCa;
 use super::revocation_checks::RevocationChecker;
 
 /// Maximum bytes of CA names sent as certificate selection hints. Above it none are sent and the

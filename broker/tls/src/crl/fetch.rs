@@ -14,7 +14,7 @@ use crate::ca_reload::TrustDefects;
 use crate::clock::TlsClock;
 use crate::revocation_checks::{RevocationChecker, after_failure, after_success, fetch, shown};
 use broker_process::atomic_file::write_file_atomically;
-use broker_process::telemetry::ErrorChain;
+use broker_process::logging::ErrorChain;
 
 /// Download timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);

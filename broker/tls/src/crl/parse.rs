@@ -13,7 +13,7 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::RelativeDistinguishedName;
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 const BROKEN: &str = "a CRL is truncated or damaged: publish the complete CRL";
 /// Maximum cached non-signer keys per CRL. Only CAs with the issuer's name are tried.

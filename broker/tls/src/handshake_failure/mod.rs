@@ -1,6 +1,6 @@
 //! Logs failed client handshakes with their cause and remedy. IO: logging.
 
-mod reason;
+mod explain;
 
 use std::cell::RefCell;
 use std::io;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 use broker_certificates::name::{client_name, name_of};
 use rustls::pki_types::CertificateDer;
 
-use self::reason::reason;
-use broker_process::telemetry::LogRateLimit;
+use self::explain::reason;
+use broker_process::logging::LogRateLimit;
 
 /// The process-wide log rate limit.
 static LIMIT: LogRateLimit = LogRateLimit::new("more client handshakes failed");
@@ -54,7 +54,7 @@ pub fn tell(
         tracing::debug!(?address, listener, "a client disconnected without sending data");
         return None;
     }
-    let certificate = refused.as_ref().filter(|_| reason::is_about_certificate(error));
+    let certificate = refused.as_ref().filter(|_| explain::is_about_certificate(error));
     let reason = reason(error, certificate);
     if LIMIT.allows_one() {
         tracing::warn!(

@@ -12,7 +12,7 @@ use super::cache::{Cache, StatusQuery};
 use super::message::Responder;
 use crate::clock::TlsClock;
 use crate::revocation_checks::shown;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 const REFRESH_SECONDS: u32 = 86_400;
 const REQUESTS_PER_SECOND: u32 = 20;

@@ -14,7 +14,7 @@ use rustls::sign::CertifiedKey;
 use super::message::{Responder, Status, VerifiedResponse};
 use crate::clock::TlsClock;
 use crate::revocation_checks::{after_failure, after_success};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Maximum refresh interval.
 const REFRESH_SECONDS: u32 = 86_400;

@@ -27,7 +27,7 @@ use super::ca_reload::TrustDefects;
 use super::crl::{Crl, CrlStore};
 use super::error::TlsError;
 use super::ocsp::{OcspClient, OcspCounts, Stapler};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// Maximum client-sent certificates that share the issuer's name.
 const NAMESAKES_MAX: usize = 8;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 pub use broker_revocation::{CertificateId, IssuerId};
 pub use snapshot::{RevokedSet, RevokedSnapshot};
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 /// The registry, available from [`TlsStore::revoked`](super::TlsStore::revoked).
 #[derive(Debug, Default)]

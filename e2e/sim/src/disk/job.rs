@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use broker_cluster::storage::{Job, JobHandle, Next};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::Notify;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker_cluster::storage::{DiskPath, Sizes};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 use crate::process_state::ProcessState;
 use crate::random::Random;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use broker_cluster::storage::{File, FileSystem, Job, JobHandle, OpenMode, Sizes};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 use super::inode::{Inode, eio};
 use super::{Disk, Failure, Names, SIZES, Volume};

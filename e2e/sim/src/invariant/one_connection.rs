@@ -1,5 +1,5 @@
 //! Invariant: one live connection per client ID. An older connection outlives a newer grant only
-//! while its broker is unreachable. Source: `broker_core::claim`.
+//! while its broker is unreachable. Source: `broker_core::client_id_claims`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_cluster::threads::{ToHub, ToWorker, WorkerId};
+use broker_cluster::inter_thread::{ToHub, ToWorker, WorkerId};
 use broker_core::codec::ReasonCode;
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Effect};
 use broker_core::interest::Destination;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_cluster::WallClock;
-use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
+use broker_cluster::inter_thread::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
 use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, ReadState};
 use broker_core::retained::RetainedSource;
 use broker_core::state::{DelayLimits, ReplicatedState};

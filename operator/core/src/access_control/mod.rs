@@ -10,15 +10,15 @@
 //! 4. [`Driver::report`] returns the statuses to write.
 
 mod broker_statuses;
-mod driver;
-#[cfg(test)]
-mod driver_test;
-mod report;
+mod object_statuses;
 mod retry;
 mod revoked;
+mod sync_state_machine;
+#[cfg(test)]
+mod sync_state_machine_test;
 
 pub use broker_statuses::{BrokerStatuses, Coverage, is_serving};
-pub use driver::{Driver, Obstacle, SyncState};
-pub use report::Report;
+pub use object_statuses::Report;
 pub use retry::{FailureKind, PushFailure, RetrySchedule};
 pub use revoked::ListSource;
+pub use sync_state_machine::{Driver, Obstacle, SyncState};

@@ -64,10 +64,10 @@ impl Reason {
 }
 
 impl Failure {
-    /// The failure of an MqttBackup whose spec is [unreadable](crate::decode).
+    /// The failure of an MqttBackup whose spec is [unreadable](crate::lenient_decode).
     #[must_use]
     pub fn unreadable(backup: &MqttBackup) -> Option<Self> {
-        Some(Reason::Unreadable.because(crate::decode::unreadable(&backup.metadata)?))
+        Some(Reason::Unreadable.because(crate::lenient_decode::unreadable(&backup.metadata)?))
     }
 
     /// The `Ready` condition that reports it.

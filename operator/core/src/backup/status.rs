@@ -12,8 +12,8 @@ use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::{Failure, IdentityImport, Reason};
 use crate::condition::{Finding, set_conditions, stall, whole_seconds};
+use crate::cron_schedule::Schedule;
 use crate::policy::Problem;
-use crate::schedule::Schedule;
 
 /// The initial backoff. It doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(15);

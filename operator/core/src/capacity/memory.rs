@@ -7,7 +7,7 @@ use super::costs::{Cost, MeasuredCosts};
 use super::fleet::Fleet;
 use super::queue_limits::MESSAGE_MEMORY_BYTES;
 
-/// The most workers of a broker. Source: `broker_cluster::threads`.
+/// The most workers of a broker. Source: `broker_cluster::inter_thread`.
 const WORKERS_MAX: f64 = 32.0;
 /// An estimate: a chunk of 256 KiB has an entry of 300 bytes in a stream's index.
 const STREAM_BYTES_PER_INDEX_BYTE: u64 = (256 << 10) / 300;

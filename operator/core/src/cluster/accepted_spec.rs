@@ -32,7 +32,7 @@ pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClust
     let mut cluster = cluster.clone();
     cluster.metadata.generation = accepted.generation;
     cluster.spec = accepted.spec;
-    crate::decode::mark_readable(&mut cluster.metadata);
+    crate::lenient_decode::mark_readable(&mut cluster.metadata);
     Some(cluster)
 }
 

@@ -11,8 +11,8 @@ use operator_api::{SecretName, measure};
 
 use super::secret_files::{Content, SecretFiles};
 use super::{Problem, ProblemReason, ValidatedCluster};
+use crate::enum_conversion::ToConfig;
 use crate::policy::check_outside_group;
-use crate::to_config::ToConfig;
 
 pub(crate) const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
 

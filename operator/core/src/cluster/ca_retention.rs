@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use operator_api::cluster::WhenDeleted;
 
 use super::ValidatedCluster;
-use super::volumes::{
+use super::pvc_ownership::{
     AUTHORITY_ANNOTATION, CLUSTER_ID_ANNOTATION, Claim, ENROLMENT_CA_ANNOTATION,
     NEXT_AUTHORITY_ANNOTATION, VolumeOwnership,
 };

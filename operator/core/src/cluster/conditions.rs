@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Role};
 
+use super::disk_clock_conditions::{self, DISK_SPACE_AVAILABLE};
 use super::failure_status::certificates_invalid;
-use super::host_conditions::{self, DISK_SPACE_AVAILABLE};
 use super::status::{SOURCES_ANSWER, StatusInput, short_revision};
 use crate::condition::{ConditionStatus, Finding};
 use crate::membership::{RECOVERY_ADVICE, RefuseReason, Step, majority, newest_member};
@@ -101,7 +101,8 @@ impl<'a> ConditionBuilder<'a> {
             self.certificates_valid(),
         ];
         let upgrading = self.upgrading();
-        let hosts = host_conditions::findings(&self.input.before.conditions, self.input.brokers);
+        let hosts =
+            disk_clock_conditions::findings(&self.input.before.conditions, self.input.brokers);
         let disks = hosts.iter().find(|finding| finding.type_ == DISK_SPACE_AVAILABLE);
         let mut findings = vec![self.ready(disks, &others, &upgrading)];
         findings.extend(others);
@@ -125,8 +126,11 @@ impl<'a> ConditionBuilder<'a> {
         }
         // Full disks and a lost quorum come first, because they cause the other failures.
         let lost = others.iter().find(|finding| finding.reason == "QuorumLost");
-        let mut failing =
-            disks.into_iter().chain(lost).chain(others).filter(|finding| finding.verdict != true.into());
+        let mut failing = disks
+            .into_iter()
+            .chain(lost)
+            .chain(others)
+            .filter(|finding| finding.verdict != true.into());
         // An unreachable broker is reported as not serving, unless it is being removed.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
             return because(failing);

@@ -17,7 +17,7 @@ use super::build::TOKEN_DIR;
 use super::config_overlay::{merged, refused};
 use super::names::{ADMIN_PORT, PEER_PORT};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
-use crate::to_config::ToConfig;
+use crate::enum_conversion::ToConfig;
 
 /// The platform-specific file paths and bind addresses of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,21 +12,21 @@ mod conditions;
 mod config_overlay;
 pub mod configuration;
 mod console;
+pub mod disk_clock_conditions;
 mod enrolment;
 pub mod failure_status;
-mod feature_gates;
-pub mod host_conditions;
 #[cfg(test)]
 mod http_test;
 pub mod names;
-mod problem;
+pub mod pvc_ownership;
 mod revocation_checks;
 pub(crate) mod secret_files;
 mod server_certificates;
+mod spec_error;
 pub mod status;
-pub mod transient;
+pub mod transient_conditions;
 pub mod validate;
-pub mod volumes;
+mod version_gated_fields;
 pub mod workload_faults;
 
 #[cfg(test)]
@@ -36,20 +36,20 @@ mod device_tls_test;
 #[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
+mod pvc_ownership_test;
+#[cfg(test)]
 mod revocation_checks_test;
 #[cfg(test)]
 mod status_test;
-#[cfg(test)]
-mod volumes_test;
 
 pub use cluster_id::new_cluster_id;
 pub(crate) use conditions::BROKER_CANNOT_START;
 pub use console::has_console;
 pub use enrolment::ENROLMENT;
-pub(crate) use feature_gates::REMOVE_CAP;
 pub use names::ClusterNames;
-pub use problem::{Problem, ProblemReason};
 pub use revocation_checks::RequiredCrl;
 pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
+pub use spec_error::{Problem, ProblemReason};
 pub use validate::{ClusterFacts, Platform, ValidatedCluster, for_access_control, validate};
+pub(crate) use version_gated_fields::REMOVE_CAP;

@@ -10,10 +10,10 @@ use super::authentication::seconds;
 use super::secret_files::{Content, SecretFiles};
 use super::status::REVOCATION_CURRENT;
 use super::{Problem, ProblemReason, ValidatedCluster};
+use crate::certificate_expiry::Place;
 use crate::condition::Finding;
-use crate::expiry::Place;
+use crate::enum_conversion::ToConfig;
 use crate::rollout::History;
-use crate::to_config::ToConfig;
 
 /// The feature level required for these settings.
 const LEVEL: u32 = 5;

@@ -371,7 +371,8 @@ impl Case {
         let after = self.status();
         let before = std::mem::replace(&mut self.before, after);
         let events = self.before.conditions.iter().flat_map(|it| {
-            let entries = super::host_conditions::new_entries(&before.conditions, it).into_iter();
+            let entries =
+                super::disk_clock_conditions::new_entries(&before.conditions, it).into_iter();
             entries.map(move |entry| format!("{} {} {}: {entry}", it.type_, it.status, it.reason))
         });
         events.collect()

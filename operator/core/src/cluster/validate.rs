@@ -19,7 +19,7 @@ use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
 use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
-use crate::decode::is_dropped;
+use crate::lenient_decode::is_dropped;
 use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
 

@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::Event;
 
 use super::ValidatedCluster;
-use super::volumes::{Claim, VolumeOwnership};
+use super::pvc_ownership::{Claim, VolumeOwnership};
 use crate::condition::Finding;
 
 /// Condition reason: a broker's PVC is being deleted.

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::objects::certificate;
 use super::{Area, BrokerEvidence, Evidence, PodEvidence, Symptom};
-use crate::cluster::host_conditions::entry;
+use crate::cluster::disk_clock_conditions::entry;
 
 /// A crash is mentioned for this long.
 const CRASH_REMEMBERED: SignedDuration = SignedDuration::from_hours(1);

@@ -6,7 +6,7 @@ use operator_api::cluster::FoundedFrom;
 use super::{Area, Evidence, Symptom};
 use crate::backup;
 use crate::cluster::BROKER_CANNOT_START;
-use crate::cluster::host_conditions::{CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE};
+use crate::cluster::disk_clock_conditions::{CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE};
 use crate::cluster::workload_faults::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
@@ -27,7 +27,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
         symptoms.push(Symptom::problem(Area::Operator, &object, UNSEEN, CHECK_OPERATOR));
     }
     // The plugin may be older than the operator.
-    let unreadable = crate::decode::unreadable(&evidence.cluster.metadata);
+    let unreadable = crate::lenient_decode::unreadable(&evidence.cluster.metadata);
     if let Some(message) = unreadable.filter(|_| ready.is_none_or(|it| it.reason != "Unreadable")) {
         let advice = "use the plugin of the operator's version";
         symptoms.push(Symptom::problem(Area::Spec, &object, message, advice).into_warning());

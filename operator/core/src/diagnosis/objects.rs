@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::conditions::{CHECK_OPERATOR, UNSEEN, of_condition};
 use super::{Area, Symptom};
-use crate::decode::decode;
 use crate::kinds::{self, QUEUES_FIT};
+use crate::lenient_decode::decode;
 
 /// An object with a `clusterRef`.
 #[derive(Clone, Debug)]

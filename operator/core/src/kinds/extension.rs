@@ -17,8 +17,8 @@ use crate::cluster::SecretFiles;
 use crate::cluster::authentication::tls;
 use crate::cluster::names::WATCH_LABEL;
 use crate::cluster::secret_files::Content;
+use crate::enum_conversion::ToConfig;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
-use crate::to_config::ToConfig;
 use crate::user::SecretData;
 
 /// The module is being fetched or validated.

@@ -10,7 +10,7 @@ use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
 
 use super::schema::need_schemas;
 use super::status::{last_error, time};
-use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits, spec};
+use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits, integration_config};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 
@@ -30,7 +30,7 @@ impl Declared for MqttSink {
     }
 
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<SinkRecord, Problem> {
-        Ok(SinkRecord(spec::sink(self, files, find.secret)))
+        Ok(SinkRecord(integration_config::sink(self, files, find.secret)))
     }
 
     fn check(record: &SinkRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
@@ -51,7 +51,7 @@ impl Declared for MqttBridge {
     }
 
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<BridgeRecord, Problem> {
-        Ok(BridgeRecord(spec::bridge(self, files, find.secret)))
+        Ok(BridgeRecord(integration_config::bridge(self, files, find.secret)))
     }
 
     fn check(record: &BridgeRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
@@ -76,7 +76,7 @@ impl Declared for MqttRule {
     }
 
     fn compile(&self, _: &mut SecretFiles, _: Find<'_>) -> Result<RuleRecord, Problem> {
-        Ok(RuleRecord(spec::rule_spec(self)))
+        Ok(RuleRecord(integration_config::rule_spec(self)))
     }
 
     fn check(

@@ -13,30 +13,32 @@ mod desired;
 pub mod extension;
 #[cfg(test)]
 mod extension_test;
+mod integration_config;
 mod integrations;
+mod kind_registry;
 mod oci_image;
 mod schema;
 mod schema_spec;
 #[cfg(test)]
 mod schema_spec_test;
 mod secret_copies;
-mod spec;
 mod status;
 mod stream;
-mod table;
 mod wasm_module;
 
 pub use capacity::StorageDemand;
 pub(crate) use compile::Compiler;
 pub use compile::{Facts, OtherObjects};
 pub use desired::DesiredRecords;
+pub use integration_config::{rule_spec, sink_spec};
+pub use kind_registry::{
+    AnyObject, DECLARED, Declared, Find, Inputs, Kind, Object, Traits, Unchecked,
+};
 pub use oci_image::{Image, Next};
 pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec};
 pub use secret_copies::Copies;
-pub use spec::{rule_spec, sink_spec};
 pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};
 pub use status::{Status, details_every, is_urgent, refused};
-pub use table::{AnyObject, DECLARED, Declared, Find, Inputs, Kind, Object, Traits, Unchecked};
 pub use wasm_module::{
     Access, FindModule, Module, ModuleCache, ModuleRequest, Source, is_of_module,
 };

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_config::{self as config, text};
+use broker_config::{self as config, text_decoding};
 use k8s_openapi::api::core::v1::ConfigMap;
 use operator_api::kinds::schema::{Protobuf, Version};
 use operator_api::{ConfigMapKeyRef, MqttSchema};
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::enum_conversion::ToConfig;
 use crate::policy::{Problem, ProblemReason};
-use crate::to_config::ToConfig;
 
 /// The entries of a ConfigMap, from `data` and `binaryData`.
 pub type ConfigMapData = BTreeMap<String, Vec<u8>>;
@@ -93,7 +93,7 @@ fn definition(value: &Value, find: FindConfigMap<'_>) -> Result<config::SchemaTe
         (_, [(key, at)]) if *key == "configMapRef" => {
             let at = ConfigMapKeyRef::deserialize(*at)
                 .map_err(|_| invalid("write the reference as configMapRef: {name, key}"))?;
-            text::decode(entry(&at, &config_map(&at, find)?)?)
+            text_decoding::decode(entry(&at, &config_map(&at, find)?)?)
         }
         _ if fields.iter().any(|(key, _)| is_reference(key)) => {
             return Err(invalid("write the definition itself, or only configMapRef: {name, key}"));
@@ -123,7 +123,7 @@ fn protobuf(spec: &Protobuf, find: FindConfigMap<'_>) -> Result<config::Protobuf
     let data = config_map(at, find)?;
     if spec.source.is_none() {
         let content = entry(at, &data)?;
-        let source = text::decode(content.clone());
+        let source = text_decoding::decode(content.clone());
         // The tags of a descriptor set are control characters.
         if source.contains(|it: char| it.is_ascii_control() && !it.is_whitespace()) {
             made.descriptor_set = STANDARD.encode(content);
@@ -149,7 +149,7 @@ fn add_imports(schema: &mut config::ProtobufSchema, data: &ConfigMapData) {
                 && !schema.imports.contains_key(path)
                 && schema.imports.len() < IMPORTS_MAX
             {
-                let text = text::decode(content.clone());
+                let text = text_decoding::decode(content.clone());
                 schema.imports.insert(path.to_owned(), text.clone());
                 unread.push(text);
             }

@@ -12,12 +12,12 @@ use operator_api::{MqttStream, MqttStreamStatus, measure};
 use super::integrations::invalid;
 use super::status::{QUEUE_HAS_ROOM, time};
 use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits};
-use crate::backup::catalogue::{ARCHIVE_BYTES_MAX, STREAM_BYTES_MAX};
+use crate::backup::pack_retention::{ARCHIVE_BYTES_MAX, STREAM_BYTES_MAX};
 use crate::capacity::Bytes;
 use crate::cluster::SecretFiles;
 use crate::condition::Finding;
+use crate::enum_conversion::ToConfig;
 use crate::policy::Problem;
-use crate::to_config::ToConfig;
 
 /// The maximum number of consumer groups in a status. Clients can create more.
 const GROUPS_MAX: usize = 64;

@@ -14,8 +14,8 @@ use broker_policy::{Acl, AclType};
 use mqtt_protocol::topic::{covers, has_wildcard};
 use operator_api::acl::{RuleAction, TopicMatch};
 
-use super::check::has_name_level;
 use super::rule::ValidRule;
+use super::validate_names_topics::has_name_level;
 
 /// A Deny ranks just above an Allow of the same priority; both stay within dynsec's limits.
 fn entry_priority(rule: &ValidRule<'_>) -> i32 {

@@ -10,15 +10,15 @@ use operator_api::MqttAcl;
 use operator_api::cluster::{Access, PolicySettings};
 
 use super::acl_entries::acl_entries;
-use super::check::check_group;
-use super::conflict::{Contribution, find_conflicts};
 use super::problem::{Problem, ProblemReason};
 use super::rule::{check_rules, hold_back_replay, prefix_notes};
+use super::shadowed_rules::{Contribution, find_conflicts};
 use super::subjects::{Directory, Subjects};
 use super::users::{CompiledUser, compile_users};
+use super::validate_names_topics::check_group;
 use super::{
     ANONYMOUS_DENIED, ANONYMOUS_GROUP, AclFacts, CompiledPolicy, Editor, PolicyInput,
-    administrators, role_name, unreadable,
+    dynsec_admin_role, role_name, undecodable_objects,
 };
 
 /// Compiles one cluster's policy incrementally. Unchanged records skip validation and hashing,
@@ -54,11 +54,11 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
     let mut users = compile_users(input);
-    unreadable::keep_users(&before.records, &mut users);
+    undecodable_objects::keep_users(&before.records, &mut users);
     let has_external_users = before.has_sources || input.settings.has_dynamic_security();
     let directory = Directory::new(&users.users, anonymous_group, has_external_users);
     let (contributions, mut acl_facts) = contributions(input, &directory, before.holds_back_replay);
-    let administrators = administrators::subjects(input.settings, &directory, &mut problems);
+    let administrators = dynsec_admin_role::subjects(input.settings, &directory, &mut problems);
     let mut groups: Groups =
         directory.groups().into_keys().map(|name| (name.to_owned(), Vec::new())).collect();
     for (contribution, conflicts) in contributions.iter().zip(find_conflicts(&contributions)) {
@@ -72,7 +72,7 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut records = vec![settings_record(input.settings, anonymous_group.is_some())];
     for (contribution, acl) in contributions.iter().zip(input_order(input)) {
         let role = role_name(input.namespace, contribution.name);
-        if let Some(last) = unreadable::LastRole::of(acl, &role, &before.records) {
+        if let Some(last) = undecodable_objects::LastRole::of(acl, &role, &before.records) {
             records.extend(last.keep(&contribution.subjects, &mut users.users, &mut groups));
             continue;
         }
@@ -80,9 +80,9 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
         records.push(role_record(input.namespace, contribution));
     }
     if let Some(subjects) = &administrators {
-        let (role, priority) = (administrators::ROLE, administrators::PRIORITY);
+        let (role, priority) = (dynsec_admin_role::ROLE, dynsec_admin_role::PRIORITY);
         assign(role, subjects, priority, &mut users.users, &mut groups);
-        records.push(administrators::role());
+        records.push(dynsec_admin_role::role());
     }
     records.extend(users.users.into_iter().map(|user| Record::Client(user.client)));
     records.extend(

@@ -5,7 +5,7 @@ use broker_policy::records::Owner;
 
 use super::enforcement_progress::assignments;
 use super::test_support::{Objects, facts};
-use super::{ANONYMOUS_GROUP, Compiler, OwningCluster, Provenances, administrators};
+use super::{ANONYMOUS_GROUP, Compiler, OwningCluster, Provenances, dynsec_admin_role};
 
 const FLEET: &str = "
 kind: MqttUser
@@ -50,8 +50,9 @@ fn administrators_get_their_role_while_the_api_is_on_but_anonymous_clients_never
     for is_on in [true, false] {
         objects.settings.dynamic_security_api = is_on;
         let records = objects.compile().records;
-        let holds =
-            |key| assignments(&records, key).iter().any(|role| role.name == administrators::ROLE);
+        let holds = |key| {
+            assignments(&records, key).iter().any(|role| role.name == dynsec_admin_role::ROLE)
+        };
         assert_eq!(keys.each_ref().map(holds), [is_on, is_on, false]);
     }
 }

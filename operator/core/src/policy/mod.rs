@@ -18,15 +18,13 @@
 //!   has no record;
 //! - if several MqttUsers share a username, only the oldest has a record.
 //!
-//! An [unreadable](crate::decode) object is the exception: it keeps its last records.
+//! An [unreadable](crate::lenient_decode) object is the exception: it keeps its last records.
 
 mod acl_entries;
-mod administrators;
 mod change_detection;
-mod check;
 mod compile;
-mod conflict;
 mod credential;
+mod dynsec_admin_role;
 mod enforcement_progress;
 #[cfg(test)]
 mod enforcement_progress_test;
@@ -37,9 +35,11 @@ mod problem;
 mod provenance;
 mod rule;
 mod rule_lookup;
+mod shadowed_rules;
 mod subjects;
-mod unreadable;
+mod undecodable_objects;
 mod users;
+mod validate_names_topics;
 
 #[cfg(test)]
 mod compile_test;
@@ -58,10 +58,7 @@ use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
 pub use change_detection::{InputFingerprints, SourceChange};
-pub(crate) use check::check_outside_group;
-pub use check::{check_client_id, check_group, check_topic, check_username};
 pub use compile::{Compiler, compile};
-pub use conflict::{Conflict, RuleRef};
 pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
 };
@@ -71,8 +68,11 @@ pub use problem::{Problem, ProblemReason, Remedy};
 pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
 pub use rule_lookup::{acl_of_role, rule_of_entry};
-pub use unreadable::ACL_ACTIONS;
+pub use shadowed_rules::{Conflict, RuleRef};
+pub use undecodable_objects::ACL_ACTIONS;
 pub(crate) use users::seniority;
+pub(crate) use validate_names_topics::check_outside_group;
+pub use validate_names_topics::{check_client_id, check_group, check_topic, check_username};
 
 /// The name prefix of operator-managed roles.
 pub const ROLE_PREFIX: &str = "k8s:";

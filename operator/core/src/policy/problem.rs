@@ -24,9 +24,9 @@ impl Problem {
         Self { reason, message: message.into() }
     }
 
-    /// The problem of an object whose spec is [unreadable](crate::decode).
+    /// The problem of an object whose spec is [unreadable](crate::lenient_decode).
     pub fn unreadable(metadata: &ObjectMeta) -> Option<Self> {
-        Some(Self::new(ProblemReason::Unreadable, crate::decode::unreadable(metadata)?))
+        Some(Self::new(ProblemReason::Unreadable, crate::lenient_decode::unreadable(metadata)?))
     }
 
     /// The object refers to a cluster that does not exist.

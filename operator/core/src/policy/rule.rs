@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use broker_policy::placeholder::{self, PlaceholderError};
+use broker_policy::bad_placeholders::{self, PlaceholderError};
 use operator_api::MqttAcl;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 
 use super::REPLAY_LEVEL;
-use super::check::{check_topic, has_name_level};
 use super::problem::{Problem, ProblemReason};
+use super::validate_names_topics::{check_topic, has_name_level};
 use crate::cluster::REMOVE_CAP;
 
 /// The valid part of a rule.
@@ -66,10 +66,10 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
     for (position, topic) in rule.topics.iter().enumerate() {
         let field = format!(".topics[{position}]");
         let mut topic = Cow::Borrowed(topic.as_str());
-        if !is_literal && placeholder::foreign(&topic).is_some() {
-            topic = placeholder::translated(&topic).into();
+        if !is_literal && bad_placeholders::foreign(&topic).is_some() {
+            topic = bad_placeholders::translated(&topic).into();
         }
-        if let Some(level) = placeholder::foreign(&topic) {
+        if let Some(level) = bad_placeholders::foreign(&topic) {
             let mistake = PlaceholderError::Foreign(level.to_owned()).to_string();
             if rule.effect == Effect::Allow {
                 let message = format!("spec.rules[{index}]{field}: {mistake}");
@@ -78,7 +78,7 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
             }
             report(ProblemReason::InvalidTopic, &field, &mistake);
             // Another MqttAcl, or the default access, may allow what this was meant to deny.
-            (topic, topic_match) = (placeholder::widened(&topic).into(), TopicMatch::Pattern);
+            (topic, topic_match) = (bad_placeholders::widened(&topic).into(), TopicMatch::Pattern);
         }
         if let Err(message) = check_topic(&topic) {
             report(ProblemReason::InvalidTopic, &field, &message);

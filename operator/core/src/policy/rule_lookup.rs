@@ -6,7 +6,7 @@ use operator_api::MqttAcl;
 use super::ROLE_PREFIX;
 use super::acl_entries::acl_entries;
 use super::rule::check_rules;
-use super::unreadable::DENY_ONLY;
+use super::undecodable_objects::DENY_ONLY;
 
 /// The name of a role's MqttAcl; `None` if the operator does not manage the role.
 #[must_use]

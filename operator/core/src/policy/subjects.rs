@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use operator_api::acl::{Subject, UserSelector};
 
-use super::check::check_outside_group;
 use super::problem::{Problem, ProblemReason};
 use super::users::CompiledUser;
+use super::validate_names_topics::check_outside_group;
 
 /// Look-up tables of user indices.
 pub(super) struct Directory<'a> {

@@ -6,8 +6,8 @@ use broker_policy::{Client, ClientIdPattern, GroupMembership, Quotas, RoleAssign
 use jiff::Timestamp;
 use operator_api::{MqttUser, measure};
 
-use super::check::{check_client_id, check_group, check_username};
 use super::problem::{Problem, ProblemReason};
+use super::validate_names_topics::{check_client_id, check_group, check_username};
 use super::{Editor, PolicyInput, UserCredential, UserFacts, UserInput};
 
 /// A user with a record, and the roles assigned to it during ACL compilation.

@@ -3,7 +3,7 @@
 use operator_api::cluster::PlannedStep;
 use operator_api::latest::MqttCluster;
 
-use super::history::{Attempt, History, Release};
+use super::persisted_state::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};
 
 /// Major, minor and patch. A suffix does not affect compatibility.

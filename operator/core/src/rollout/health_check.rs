@@ -6,8 +6,8 @@ use broker_admin_api::Connects;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::history::History;
 use super::input::{Observed, Readiness};
+use super::persisted_state::History;
 use super::planner::{HaltReason, RestartReason, Roll};
 
 /// The grace period for a definite fault. The kubelet retries a pull or start within it.

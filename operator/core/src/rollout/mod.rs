@@ -17,22 +17,22 @@
 mod compatibility;
 mod drain;
 mod health_check;
-mod history;
 mod input;
 mod other_clusters;
-mod plan;
+mod persisted_state;
 mod planner;
 mod preconditions;
 mod spec;
+mod status_preview;
 mod supervisor;
 mod window;
 
 pub use compatibility::is_at_least;
 pub use drain::pace;
 pub use health_check::PULL_FAILURES;
-pub use history::{History, Release};
 pub use input::{Instance, Observed, Readiness, RolloutTarget, Settings};
 pub use other_clusters::OtherClusters;
+pub use persisted_state::{History, Release};
 pub use planner::{HaltReason, NextStep, RestartReason, WaitReason, next_step};
 pub use spec::ValidatedRollout;
 pub use supervisor::{Decision, RolloutInput};

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use operator_api::latest::MqttClusterSpec;
 
-use super::history::{History, Release};
+use super::persisted_state::{History, Release};
 use crate::cluster::{Problem, ProblemReason};
 
 /// The other clusters, and the limit that they share with this one.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::history::{History, RolloutSlot};
 use super::input::{Observed, Settings};
+use super::persisted_state::{History, RolloutSlot};
 use super::planner::{NextStep, Roll, WaitReason};
 use super::supervisor::RolloutInput;
 

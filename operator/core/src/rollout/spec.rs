@@ -5,7 +5,7 @@ use std::time::Duration;
 use operator_api::cluster::OnFailure;
 use operator_api::latest::MqttClusterSpec;
 
-use super::history::Release;
+use super::persisted_state::Release;
 use super::window::Windows;
 use crate::cluster::validate::Reader;
 

@@ -5,9 +5,9 @@ use operator_api::MqttClusterStatus;
 use operator_api::cluster::{OnFailure, PlannedStep};
 
 use super::health_check::{FailedCheck, Failure};
-use super::history::{Attempt, History, Proven, Release, Reverted};
 use super::input::{Observed, RolloutTarget, Settings};
 use super::other_clusters::OtherClusters;
+use super::persisted_state::{Attempt, History, Proven, Release, Reverted};
 use super::planner::{HaltReason, NextStep, Roll, WaitReason, next_step};
 use crate::cluster::ValidatedCluster;
 use crate::condition::{Finding, set_conditions, stall};

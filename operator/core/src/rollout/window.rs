@@ -7,7 +7,7 @@ use operator_api::cluster::MaintenanceWindow;
 use operator_api::measure;
 
 use crate::cluster::{Problem, ProblemReason};
-use crate::schedule::Schedule;
+use crate::cron_schedule::Schedule;
 
 /// A shorter window could open and close between two reconciles.
 const SHORTEST: Duration = Duration::from_mins(1);

@@ -2,7 +2,7 @@
 
 pub mod batch;
 pub mod credentials;
-pub mod lockout;
+pub mod stale_credentials;
 pub mod status;
 
 pub use credentials::{PasswordRequest, SecretData, password_secret, x509_secret};

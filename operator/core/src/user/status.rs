@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use operator_api::user::CertificateReport;
 use operator_api::{Condition, MqttUser, MqttUserStatus};
 
+use crate::certificate_expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::condition::{Finding, set_conditions, stall};
-use crate::expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::policy::{Enforcement, Problem, UserFacts};
 
 /// The inputs for a user's status.

@@ -9,9 +9,9 @@ use operator_core::policy::role_name;
 use super::conf::{ACL, PASSWORDS};
 use super::personal;
 use crate::Manifests;
+use crate::acl_placeholders::has_level;
 use crate::manifests::name;
 use crate::roles::{clients, in_order};
-use crate::topic::has_level;
 
 /// Why the files cannot express the policy, as a clause that follows "because".
 type Obstacle = &'static str;

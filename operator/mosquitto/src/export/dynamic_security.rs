@@ -11,8 +11,8 @@ use broker_policy::{
 use super::personal;
 use crate::Difference::Gap;
 use crate::Report;
+use crate::acl_placeholders::{has_level, replace_level};
 use crate::roles::{clients, in_order};
-use crate::topic::{has_level, replace_level};
 
 pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, InvalidRecord> {
     let mut roles = BTreeMap::new();

@@ -18,8 +18,8 @@ use jiff::Timestamp;
 use operator_core::policy::{CompiledPolicy, ProblemReason};
 
 use crate::Difference::{Gap, Note, Wider};
+use crate::acl_placeholders::{has_level, replace_level};
 use crate::roles::clients;
-use crate::topic::{has_level, replace_level};
 use crate::{Error, Manifests, Report};
 
 /// Characters of the salts that Mosquitto 2.0 reads.

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use broker_config::text::decode;
+use broker_config::text_decoding::decode;
 use broker_config::{Config, ConfigError};
 use broker_mosquitto::{
     ConfAnalysis, ConfError, ConfErrors, ConfSource, Line, Options, find, is_database, survey,

@@ -1,15 +1,15 @@
 //! Imports Mosquitto's files as manifests, a backup and a report.
 
-mod acls;
+mod acl_rules;
 mod bridges;
 mod cluster;
 mod configuration;
+mod database_to_backup;
 mod go_auth;
 mod listener_selection;
 mod names;
-mod rules;
-mod security;
-mod state;
+mod read_users_acls;
+mod roles_to_acls;
 mod tls;
 mod users;
 
@@ -73,8 +73,8 @@ pub fn import(
     let mut report = Report::default();
     let (survey, is_whole) = configuration::read(path, files, &mut report)?;
     let kept = listener_selection::choose(&survey, &mut report);
-    let database = state::read(&survey, files, options, &mut report)?;
-    let mut permissions = security::read(&survey, &kept, is_whole, files, &mut report)?;
+    let database = database_to_backup::read(&survey, files, options, &mut report)?;
+    let mut permissions = read_users_acls::read(&survey, &kept, is_whole, files, &mut report)?;
     permissions.add_owners(&database.state);
     let policy = permissions.policy(path)?;
     let listeners = listener_selection::convert(&survey, &kept, &mut report);
@@ -90,7 +90,7 @@ pub fn import(
     };
     tls::add(&mut manifests, &survey, &kept, files, options, &mut report)?;
     users::add(&mut manifests, &policy, permissions.has_certificates, &mut report);
-    acls::add(&mut manifests, &policy, &mut report)?;
+    roles_to_acls::add(&mut manifests, &policy, &mut report)?;
     let (users, acls) = (manifests.users.len(), manifests.acls.len());
     report
         .carried
@@ -102,7 +102,8 @@ pub fn import(
     {
         return Err(Error::refused("MqttAcl", name, &facts.problems));
     }
-    let backup = state::backup(database, compiled.records.into(), options, &mut report)?;
+    let backup =
+        database_to_backup::backup(database, compiled.records.into(), options, &mut report)?;
     if backup.is_some() {
         manifests.cluster.spec.founded_from = FoundedFrom::Backup;
     }

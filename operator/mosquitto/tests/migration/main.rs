@@ -32,7 +32,9 @@ impl Files for Memory<'_> {
 
 impl ConfSource for Memory<'_> {
     fn read(&mut self, path: &str) -> Result<String, String> {
-        self.bytes(path)?.map(broker_config::text::decode).ok_or_else(|| "missing".to_owned())
+        self.bytes(path)?
+            .map(broker_config::text_decoding::decode)
+            .ok_or_else(|| "missing".to_owned())
     }
 
     fn list(&mut self, _: &str) -> Result<Vec<String>, String> {

@@ -17,11 +17,11 @@ use tokio::net::TcpListener;
 
 use self::auth::ProxyAuth;
 use self::proxy::Proxy;
-use super::brokers::Brokers;
-use super::failover::FailoverClient;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
+use super::failover_client::FailoverClient;
+use super::object_source::Platform;
 use super::output::CommandOutput;
-use super::platform::Platform;
-use super::session::Session;
 
 #[derive(Debug, Args)]
 pub(super) struct ConsoleArgs {
@@ -32,7 +32,7 @@ pub(super) struct ConsoleArgs {
     #[arg(long, conflicts_with_all = ["port", "no_browser"])]
     print: bool,
     /// Give that link a lower role than yours.
-    #[arg(long, requires = "print", value_parser = super::roles::role())]
+    #[arg(long, requires = "print", value_parser = super::admin_roles::role())]
     role: Option<AdminRole>,
     /// The proxy's port on 127.0.0.1 [default: any free one].
     #[arg(long)]

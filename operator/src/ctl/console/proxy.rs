@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::super::failover::{FailoverClient, Requester};
+use super::super::failover_client::{FailoverClient, Requester};
 use super::super::output::write_entry;
 use super::auth::{AuthDecision, ProxyAuth};
 

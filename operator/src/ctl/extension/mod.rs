@@ -9,7 +9,7 @@ mod source;
 
 use anyhow::Result;
 
-use super::session::Session;
+use super::command_context::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ExtensionCommand {

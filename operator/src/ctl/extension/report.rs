@@ -9,9 +9,9 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::level;
-use crate::ctl::brokers::Brokers;
+use crate::ctl::broker_connections::Brokers;
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
-use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 
 async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {

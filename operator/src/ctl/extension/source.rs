@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
-use broker_config::{ExtensionSpec, text};
+use broker_config::{ExtensionSpec, text_decoding};
 use broker_extension::{ExtensionRecord, Hooks, ModuleMetadata};
 use k8s_openapi::api::core::v1::Secret;
 use operator_api::MqttExtension;
@@ -16,7 +16,7 @@ use operator_core::kinds::{Declared as _, Find, Module, ModuleRequest};
 use operator_core::policy::Problem;
 use serde_json::Value;
 
-use crate::ctl::files;
+use crate::ctl::definition_files;
 use crate::ctl::pub_sub::read_file;
 use crate::manifest_files;
 
@@ -31,12 +31,13 @@ impl Source {
     pub(super) fn read(values: &[PathBuf], name: Option<&str>) -> Result<Self> {
         let (paths, mut extensions, mut others) = (manifest_files::expand(values)?, vec![], vec![]);
         for path in &paths {
-            let (text, shown) = (text::decode(read_file(path)?), path.display().to_string());
-            if files::is_toml(path) {
+            let (text, shown) =
+                (text_decoding::decode(read_file(path)?), path.display().to_string());
+            if definition_files::is_toml(path) {
                 ensure!(paths.len() == 1, "{shown}: a .toml file must be the only value of --file");
                 return Self::of_table(&text, name).context(shown);
             }
-            for object in files::objects(&text).context(shown)? {
+            for object in definition_files::objects(&text).context(shown)? {
                 match object["kind"] == "MqttExtension" {
                     true => extensions.push((object, path.with_file_name(""))),
                     false => others.push(object),
@@ -47,7 +48,7 @@ impl Source {
     }
 
     fn of_table(text: &str, name: Option<&str>) -> Result<Self> {
-        let tables = files::tables(text)?.extensions;
+        let tables = definition_files::tables(text)?.extensions;
         let spec = choose(&tables, name, |spec| spec.name.as_str(), "[[extension]]")?.clone();
         spec.validate()?;
         let mut secrets = BTreeMap::new();

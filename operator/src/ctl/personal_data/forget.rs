@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{Inventory, PersonArgs, Session};
 use crate::args::duration;
 use crate::ctl::output::{CommandOutput, printable, relative, sections};
-use crate::shell::quoted;
+use crate::shell_quoting::quoted;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct ForgetArgs {

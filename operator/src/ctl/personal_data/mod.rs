@@ -17,8 +17,8 @@ pub(super) use self::export::{ExportArgs, export};
 pub(super) use self::forget::{ForgetArgs, forget};
 use self::objects::Objects;
 use super::audit;
-use super::brokers::{Brokers, Responses};
-use super::session::Session;
+use super::broker_connections::{Brokers, Responses};
+use super::command_context::Session;
 use crate::broker_admin::BrokerEndpoint;
 
 #[derive(Debug, clap::Args)]
@@ -148,7 +148,7 @@ impl Inventory {
     /// Describes each omitted filter.
     fn uncertain_topics(&self) -> impl Iterator<Item = String> {
         self.person.uncertain_topics.iter().map(|filter| {
-            let word = crate::shell::quoted(filter);
+            let word = crate::shell_quoting::quoted(filter);
             format!("{filter} may be shared: add --topic {word} if it is the user's")
         })
     }

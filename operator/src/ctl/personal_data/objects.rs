@@ -10,7 +10,7 @@ use operator_core::policy::SOURCE_ANNOTATION;
 use tokio::time::{sleep, timeout};
 
 use super::Session;
-use crate::ctl::platform::{Platform, in_time};
+use crate::ctl::object_source::{Platform, in_time};
 use crate::kubernetes::RawObject;
 
 /// Timeout for the operator to revoke a deleted user.

@@ -8,9 +8,9 @@ use clap::value_parser;
 use serde_json::json;
 
 use crate::broker_admin::BrokerEndpoint;
-use crate::ctl::brokers::Brokers;
+use crate::ctl::broker_connections::Brokers;
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{CommandOutput, columns, or_dash, relative};
-use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 
 #[derive(Debug, clap::Subcommand)]

@@ -4,9 +4,9 @@ use anyhow::Result;
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
 use serde_json::json;
 
-use crate::ctl::brokers::{Brokers, Responses};
+use crate::ctl::broker_connections::{Brokers, Responses};
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
-use crate::ctl::session::Session;
 
 pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
     let brokers = Brokers::of(session, &session.cluster(None).await?).await?;

@@ -9,8 +9,8 @@ pub(super) use dead_letters::{DeadLetterCommand, dead_letters};
 
 use anyhow::Result;
 
+use super::command_context::Session;
 use super::output::CommandOutput;
-use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum RuleCommand {

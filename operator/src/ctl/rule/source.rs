@@ -11,10 +11,10 @@ use operator_api::{MqttRule, MqttSink};
 use operator_core::kinds::{rule_spec, sink_spec};
 use serde_json::Value;
 
-use crate::ctl::platform::Kind;
+use crate::ctl::command_context::Session;
+use crate::ctl::object_source::Kind;
 use crate::ctl::pub_sub::read_file;
-use crate::ctl::session::Session;
-use crate::ctl::{files, schema};
+use crate::ctl::{definition_files, schema};
 use crate::manifest_files;
 
 #[derive(Debug, clap::Args)]
@@ -98,12 +98,12 @@ fn parse(
 ) -> Result<String> {
     let text = str::from_utf8(bytes).context("the file is not UTF-8")?;
     let text = text.trim_start_matches('\u{feff}');
-    if files::is_toml(path) {
-        let config = files::tables(text)?;
+    if definition_files::is_toml(path) {
+        let config = definition_files::tables(text)?;
         rules.extend(config.rules);
         sinks.extend(config.sinks);
     } else {
-        let objects = files::objects(text)?;
+        let objects = definition_files::objects(text)?;
         rules.extend(specs(&objects, rule_spec)?);
         sinks.extend(specs(&objects, sink_spec)?);
     }

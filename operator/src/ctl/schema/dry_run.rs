@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use super::live;
 use super::source::Source;
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{CommandOutput, facts, printable};
 use crate::ctl::pub_sub::read_file;
-use crate::ctl::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct TestArgs {

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::live::Watch;
 use crate::ctl::args;
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{CommandOutput, yaml};
-use crate::ctl::session::Session;
 
 /// Maximum length of a name derived from a filter.
 const NAME_BYTES_MAX: usize = 63;

@@ -18,10 +18,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::dry_run::{Chosen, TestArgs, context, warning_lines, word};
-use crate::ctl::failover::FailoverClient;
+use crate::ctl::command_context::Session;
+use crate::ctl::failover_client::FailoverClient;
 use crate::ctl::live_view::View;
 use crate::ctl::output::{CommandOutput, columns, sections};
-use crate::ctl::session::Session;
 
 /// A broker allows eight live views per caller.
 const FILTERS_MAX: usize = 8;

@@ -11,8 +11,8 @@ pub(super) use source::Source;
 
 use anyhow::Result;
 
+use super::command_context::Session;
 use super::output::CommandOutput;
-use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum SchemaCommand {

@@ -10,11 +10,11 @@ use clap::value_parser;
 use serde_json::{Value, json};
 
 use super::dry_run::word;
-use crate::ctl::brokers::Brokers;
+use crate::ctl::broker_connections::Brokers;
+use crate::ctl::command_context::Session;
 use crate::ctl::output::{
     CommandOutput, columns, facts, or_dash, printable, relative, sections, yaml,
 };
-use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 use crate::ctl::trace;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
-use broker_config::{SchemaSpec, Step, text};
+use broker_config::{SchemaSpec, Step, text_decoding};
 use broker_schema::{Schema, SchemaError, Schemas, fill};
 use heck::ToLowerCamelCase as _;
 use operator_api::MqttSchema;
@@ -16,9 +16,9 @@ use serde_json::Value;
 
 use super::error_location::{Outline, Position};
 use super::report;
-use crate::ctl::files;
+use crate::ctl::command_context::Session;
+use crate::ctl::definition_files;
 use crate::ctl::pub_sub::read_file;
-use crate::ctl::session::Session;
 use crate::manifest_files;
 
 const KIND: &str = "MqttSchema";
@@ -38,7 +38,7 @@ impl Source {
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self> {
         let mut given = Vec::new();
         for file in manifest_files::expand(paths)? {
-            let text = text::decode(read_file(&file)?);
+            let text = text_decoding::decode(read_file(&file)?);
             given.push((file, text));
         }
         Self::of_texts(given)
@@ -49,10 +49,10 @@ impl Source {
         let (mut source, mut objects) = (Self::default(), Vec::new());
         for (path, text) in &given {
             let name = path.display().to_string();
-            if files::is_toml(path) {
+            if definition_files::is_toml(path) {
                 source.add_tables(text).context(name)?;
             } else {
-                objects.extend(files::objects(text).context(name.clone())?);
+                objects.extend(definition_files::objects(text).context(name.clone())?);
                 source.files.push((name, text.clone()));
             }
         }
@@ -63,9 +63,9 @@ impl Source {
         dirs.dedup();
         for path in dirs.into_iter().flat_map(manifest_files::in_directory).flatten() {
             // Ignore errors in files that the user did not specify.
-            let text = text::decode(read_file(&path).unwrap_or_default());
+            let text = text_decoding::decode(read_file(&path).unwrap_or_default());
             if text.contains("ConfigMap") && given.iter().all(|(_, given)| *given != text) {
-                others.extend(files::objects(&text).unwrap_or_default());
+                others.extend(definition_files::objects(&text).unwrap_or_default());
                 source.files.push((path.display().to_string(), text));
             }
         }
@@ -77,7 +77,7 @@ impl Source {
 
     fn add_tables(&mut self, text: &str) -> Result<()> {
         let read = &mut |path: &Path| read_file(path).map_err(|error| format!("{error:#}"));
-        for mut spec in files::tables(text)?.schemas {
+        for mut spec in definition_files::tables(text)?.schemas {
             let mut versions = spec.versions.iter_mut();
             let filled = versions.try_for_each(|it| fill(it, &Path::is_file, read).map(drop));
             self.tables.push(spec.name.clone());
@@ -129,9 +129,9 @@ impl Source {
         name: &str,
     ) -> Result<()> {
         if !self.specs.contains_key(name) {
-            for object in
-                files::objects(&report::detail(session, cluster, name).await?.answer.manifest)?
-            {
+            for object in definition_files::objects(
+                &report::detail(session, cluster, name).await?.answer.manifest,
+            )? {
                 self.add_manifest(&object, &[])?;
             }
         }

@@ -11,9 +11,9 @@ use broker_admin_api::{
 use broker_config::stream_address::{AddressError, Start};
 use serde_json::json;
 
-use super::brokers::Brokers;
+use super::broker_connections::Brokers;
+use super::command_context::Session;
 use super::output::CommandOutput;
-use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum StreamCommand {

@@ -8,10 +8,10 @@ use operator_api::latest::MqttCluster;
 use serde_json::json;
 
 use super::start;
-use crate::ctl::failover::FailoverClient;
+use crate::ctl::command_context::Session;
+use crate::ctl::failover_client::FailoverClient;
 use crate::ctl::live_view::{POLL_EVERY, poll};
 use crate::ctl::output::{CommandOutput, write_entry};
-use crate::ctl::session::Session;
 use crate::ctl::trace::payload;
 
 /// The broker's maximum page size.

@@ -10,7 +10,7 @@ use operator_core::access_control::{BrokerStatuses, SyncState};
 use operator_core::cluster::names::REPLICAS_MAX;
 use tokio::time::Instant;
 
-use super::super::cluster::brokers::{PreparedCluster, endpoint};
+use super::super::cluster::admin_client_registry::{PreparedCluster, endpoint};
 use super::super::scope::Scope;
 use super::worker::Worker;
 use crate::broker_admin::BrokerEndpoint;

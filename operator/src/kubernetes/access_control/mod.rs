@@ -17,9 +17,9 @@ use tokio::task::{Id, JoinSet};
 use super::dirty_set::DirtySet;
 use super::scope::{ClusterKey, Scope};
 
-mod certificate_request;
-mod config_maps;
-mod credentials;
+mod cert_manager;
+mod config_map_watches;
+mod credential_tracker;
 mod crl;
 mod enforce;
 mod events;
@@ -31,7 +31,7 @@ mod statuses;
 mod user_secrets;
 mod worker;
 
-pub(super) use credentials::own_secret;
+pub(super) use credential_tracker::own_secret;
 pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
 pub(super) use revocations::certificates;

@@ -6,10 +6,10 @@ use operator_api::MqttUser;
 use operator_api::latest::MqttCluster;
 use operator_core::backup::IdentityImport;
 
-use super::super::backup::handover;
-use super::super::cluster::brokers::PreparedCluster;
+use super::super::backup::job_secret_transfer;
+use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::scope::Scope;
-use super::credentials::{AllCredentials, Credentials};
+use super::credential_tracker::{AllCredentials, Credentials};
 use super::statuses::Objects;
 
 /// A worker's view of a restore.
@@ -38,7 +38,8 @@ impl Restored {
         cluster: &MqttCluster,
         prepared: &PreparedCluster,
     ) -> bool {
-        let before = std::mem::replace(&mut self.handover, handover::for_users(scope, prepared));
+        let before =
+            std::mem::replace(&mut self.handover, job_secret_transfer::for_users(scope, prepared));
         let is_awaited = prepared.cluster.awaits_backup && !is_bootstrapped(cluster);
         self.is_under_way |= is_awaited || self.is_unsettled();
         before.as_ref().map(Arc::as_ptr) != self.handover.as_ref().map(Arc::as_ptr)
@@ -84,7 +85,7 @@ impl Restored {
             open.settled(&prepared.cluster, claimed, scope.now())
         };
         if let Some(settled) = settled {
-            handover::settle(scope, cluster, &prepared.cluster, &settled).await;
+            job_secret_transfer::settle(scope, cluster, &prepared.cluster, &settled).await;
         }
     }
 }

@@ -13,7 +13,7 @@ use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 
 use super::super::apply::{apply, delete};
-use super::super::backup::handover;
+use super::super::backup::job_secret_transfer;
 use super::super::cluster::data_of;
 use super::super::error::Error;
 use super::super::scope::Scope;
@@ -37,7 +37,7 @@ fn name(cluster: &str, part: usize) -> String {
 
 impl RevocationStore {
     pub(super) fn of(scope: &Scope, cluster: &Arc<ValidatedCluster>) -> Self {
-        let handover = handover::find(scope, cluster);
+        let handover = job_secret_transfer::find(scope, cluster);
         let origin =
             handover.as_ref().and_then(|handover| handover.identities.cluster.split_once('/'));
         let origin = origin.filter(|(at, name)| *at == cluster.namespace && *name != cluster.name);

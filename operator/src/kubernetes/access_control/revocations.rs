@@ -10,12 +10,12 @@ use operator_core::access_control::Driver;
 use operator_core::user::SecretData;
 
 use super::super::apply::ensure_controlled_by;
-use super::super::cluster::brokers::{PreparedCluster, endpoint};
+use super::super::cluster::admin_client_registry::{PreparedCluster, endpoint};
 use super::super::cluster::data_of;
 use super::super::events;
 use super::super::scope::Scope;
-use super::certificate_request::issuer_of;
-use super::credentials::{DueUser, own_secret};
+use super::cert_manager::issuer_of;
+use super::credential_tracker::{DueUser, own_secret};
 use super::crl;
 use super::enforce::any_ready;
 use super::revocation_store::RevocationStore;

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use super::super::apply::write_status;
 use super::super::error::Error;
 use super::super::scope::Scope;
-use super::credentials::AllCredentials;
+use super::credential_tracker::AllCredentials;
 use super::events::{Events, ObjectNews};
 
 /// How many statuses are written at the same time.

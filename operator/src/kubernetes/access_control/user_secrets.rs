@@ -15,19 +15,19 @@ use operator_api::MqttUser;
 use operator_core::cluster::names::{
     INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, WATCH_LABEL,
 };
-use operator_core::decode::is_dropped;
+use operator_core::lenient_decode::is_dropped;
 use operator_core::policy::Problem;
 use operator_core::user::SecretData;
-use operator_core::user::lockout::{self, SecretChange};
+use operator_core::user::stale_credentials::{self, SecretChange};
 
 use super::super::apply::{APPLIED_ANNOTATION, apply, digest, ensure_controlled_by};
-use super::super::cluster::brokers::PreparedCluster;
+use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::Scope;
-use super::certificate_request::{Ordering, issuer_of, wake_at};
-use super::credentials::{Credentials, DueUser, own_secret};
+use super::cert_manager::{Ordering, issuer_of, wake_at};
+use super::credential_tracker::{Credentials, DueUser, own_secret};
 use super::finalizer;
 use super::revocations::KeyCheck;
 use crate::reconcile::credentials::{
@@ -84,7 +84,7 @@ pub(super) async fn issue_all(
         .await;
     let locked_out = std::mem::take(&mut *locked_out.lock());
     if let Some(first) = locked_out.first() {
-        let note = lockout::warning(&locked_out);
+        let note = stale_credentials::warning(&locked_out);
         events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
     }
     if has_orders || waiting > 0 {

@@ -16,12 +16,12 @@ use operator_core::policy::{
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
-use super::super::cluster::brokers::PreparedCluster;
+use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::given_secret;
 use super::super::scope::{ClusterKey, Scope};
 use super::Permits;
-use super::config_maps::ConfigMaps;
-use super::credentials::{AllCredentials, Credentials};
+use super::config_map_watches::ConfigMaps;
+use super::credential_tracker::{AllCredentials, Credentials};
 use super::enforce::EnforceResult;
 use super::finalizer;
 use super::restored_users::Restored;

@@ -10,14 +10,14 @@ use operator_core::backup::restore::{self, Step};
 use operator_core::backup::{ArchiveSelector, Failure};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
-use operator_core::cluster::volumes::Claim;
+use operator_core::cluster::pvc_ownership::Claim;
 use serde_json::json;
 
 use super::super::apply::digest;
-use super::super::cluster::brokers::endpoint;
+use super::super::cluster::admin_client_registry::endpoint;
 use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
-use super::{handover, jobs};
+use super::{job_secret_transfer, jobs};
 use crate::backup::job::{JobInput, Task};
 
 /// The state of a cluster's restore.
@@ -68,7 +68,7 @@ impl RestoreState {
         };
         let has_volumes =
             Claim::all(&cluster.names, claim).iter().any(|claim| !claim.is_terminating);
-        let found = handover::find(scope, cluster);
+        let found = job_secret_transfer::find(scope, cluster);
         let step =
             restore::next_step(&object.spec.founded_from, status, found.as_deref(), has_volumes);
         if !matches!(step, Step::Fetch(_)) {
@@ -89,9 +89,10 @@ impl RestoreState {
                     jobs::remove(scope, &scope.caches.backups.jobs, object, |_| true).await?;
                 }
                 if step == Step::Discard || found.as_ref().is_some_and(|found| !found.is_open()) {
-                    let secrets = handover::secrets(scope, cluster);
+                    let secrets = job_secret_transfer::secrets(scope, cluster);
                     let receipts = usize::from(step != Step::Discard);
-                    handover::remove(scope, secrets.get(receipts..).unwrap_or_default()).await?;
+                    job_secret_transfer::remove(scope, secrets.get(receipts..).unwrap_or_default())
+                        .await?;
                 }
                 return Ok(Self::default());
             }
@@ -157,5 +158,5 @@ async fn work(
 
 fn uses_restored_authority(scope: &Scope, object: &MqttCluster) -> bool {
     let prepared = ClusterKey::of(object).and_then(|key| scope.brokers.get(&key));
-    prepared.is_some_and(|prepared| handover::for_users(scope, &prepared).is_some())
+    prepared.is_some_and(|prepared| job_secret_transfer::for_users(scope, &prepared).is_some())
 }

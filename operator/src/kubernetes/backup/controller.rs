@@ -18,12 +18,12 @@ use tokio::time::Instant;
 
 use super::super::access_control::{objects, own_secret};
 use super::super::apply::{apply, ensure_controlled_by, write_status};
-use super::super::cluster::brokers::{PreparedCluster, endpoint};
+use super::super::cluster::admin_client_registry::{PreparedCluster, endpoint};
 use super::super::cluster::{cluster_secret, data_of};
 use super::super::error::{Error, isolated, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
-use super::{handover, jobs};
+use super::{job_secret_transfer, jobs};
 use crate::backup::archive::pack;
 use crate::backup::job::{JobInput, Task};
 use crate::backup::tasks::BackUp;
@@ -99,8 +99,10 @@ async fn pass(
         .await?;
     let Some(job) = job else {
         let uid = backup.uid().unwrap_or_default();
-        let parts = handover::parts(scope, &key.namespace, &uid, |n| identities_secret(&name, n));
-        return handover::remove(scope, &parts).await;
+        let parts = job_secret_transfer::parts(scope, &key.namespace, &uid, |n| {
+            identities_secret(&name, n)
+        });
+        return job_secret_transfer::remove(scope, &parts).await;
     };
     match jobs::progress(scope, backup, &job) {
         Some(Progress::Running) => {}
@@ -125,7 +127,8 @@ fn ready_cluster(
     let new = operator_api::MqttClusterStatus::default();
     let cluster = cluster.as_ref().map(|cluster| cluster.status.as_ref().unwrap_or(&new));
     let prepared = scope.brokers.get(key);
-    let restoring = prepared.as_ref().and_then(|prepared| handover::for_users(scope, prepared));
+    let restoring =
+        prepared.as_ref().and_then(|prepared| job_secret_transfer::for_users(scope, prepared));
     let obstacle = status::obstacle(backup, cluster, restoring.as_deref());
     match obstacle.or_else(|| scope.caches.backups.obstacle()) {
         Some(obstacle) => Err(obstacle),
@@ -152,7 +155,7 @@ async fn start(
     let packed = packed.map_err(|error| Reason::JobFailed.because(error.to_string()))?;
     let metadata =
         |part| owned(&key.namespace, &identities_secret(&owner.name, part), &key.name, &owner);
-    let secrets = handover::split(&packed, metadata)?;
+    let secrets = job_secret_transfer::split(&packed, metadata)?;
     for secret in &secrets {
         apply(scope, secret, None).await?;
     }
@@ -160,7 +163,7 @@ async fn start(
         series: Series::of(backup),
         keep: backup.spec.keep,
         is_self_contained: BackUp::is_self_contained(backup),
-        predecessor: handover::find(scope, cluster)
+        predecessor: job_secret_transfer::find(scope, cluster)
             .map(|found| found.identities.cluster_id.clone()),
         brokers: (0..REPLICAS_MAX)
             .filter_map(|ordinal| endpoint(scope, cluster, ordinal))

@@ -11,7 +11,7 @@ use operator_api::latest::MqttCluster;
 use operator_api::{MqttBackup, MqttUser};
 use operator_core::backup::{Failure, IdentityImport};
 use operator_core::cluster::names::INSTANCE_LABEL;
-use operator_core::decode::decode;
+use operator_core::lenient_decode::decode;
 use operator_core::user::SecretData;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ use super::super::RawObject;
 use super::super::apply::ensure_controlled_by;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
-use super::handover;
+use super::job_secret_transfer;
 
 pub(crate) async fn get<K: Namespaced>(
     client: &Client,
@@ -91,5 +91,6 @@ pub(crate) async fn hand_over(
     handover: &IdentityImport,
 ) -> Result<(), Failure> {
     let owner = cluster.controller_owner_ref(&()).unwrap_or_default();
-    handover::write(client, &cluster.namespace().unwrap_or_default(), &owner, handover).await
+    job_secret_transfer::write(client, &cluster.namespace().unwrap_or_default(), &owner, handover)
+        .await
 }

@@ -5,7 +5,7 @@
 
 pub(super) mod bootstrap;
 mod controller;
-pub(crate) mod handover;
+pub(crate) mod job_secret_transfer;
 mod jobs;
 pub(crate) mod manual;
 
@@ -32,7 +32,7 @@ pub(crate) struct Backups {
     objects: Store<MqttBackup>,
     jobs: Store<Job>,
     are_jobs_listed: Arc<AtomicBool>,
-    handovers: handover::Unpacked,
+    handovers: job_secret_transfer::Unpacked,
     image: String,
 }
 
@@ -47,7 +47,7 @@ impl Backups {
                 listed.fetch_or(matches!(change, Change::Relisted), Ordering::Relaxed);
             }),
             are_jobs_listed,
-            handovers: handover::Unpacked::default(),
+            handovers: job_secret_transfer::Unpacked::default(),
             image: std::env::var(IMAGE_VARIABLE).unwrap_or_else(|_| IMAGE_DEFAULT.to_owned()),
         }
     }

@@ -15,11 +15,11 @@ use operator_pki::{PkiError, SecretData};
 use parking_lot::Mutex;
 
 use super::super::apply::{apply, delete, ensure_controlled_by};
-use super::super::backup::handover;
+use super::super::backup::job_secret_transfer;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
-use super::{ca_retention, given_secret, report, volumes};
+use super::{ca_retention, given_secret, status_and_events, volumes};
 use crate::reconcile::{Backend, Content, Event, Freshness, Reconcile, loss_told};
 
 /// API server access for one reconcile of one cluster.
@@ -54,7 +54,7 @@ pub(super) fn begin<'a>(
         object: Cow::Borrowed(object),
         cluster,
         is_bootstrapped: newest.is_none_or(|it| it.status.as_ref().is_some_and(|it| it.founded)),
-        handover: handover::find(scope, cluster),
+        handover: job_secret_transfer::find(scope, cluster),
         now: scope.now(),
     }
 }
@@ -146,7 +146,8 @@ impl Backend for ApiServer<'_> {
 
     async fn write_status(&self, status: &MqttClusterStatus) -> Result<(), Error> {
         let before = self.object.status.clone().unwrap_or_default();
-        report::write_passing(self.scope, self.object, &before, status, &self.passing).await
+        status_and_events::write_passing(self.scope, self.object, &before, status, &self.passing)
+            .await
     }
 
     async fn tell(&self, event: Event<'_>) {

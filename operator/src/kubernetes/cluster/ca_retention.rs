@@ -13,7 +13,7 @@ use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::ca_owners;
-use operator_core::cluster::volumes::{Claim, is_authority_of};
+use operator_core::cluster::pvc_ownership::{Claim, is_authority_of};
 use operator_pki::{Authority, is_authority_entry};
 use serde_json::{Value, json};
 

@@ -10,7 +10,7 @@ use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::names::MANAGER;
 use operator_core::cluster::new_cluster_id;
-use operator_core::cluster::volumes::identity;
+use operator_core::cluster::pvc_ownership::identity;
 
 use super::super::RawObject;
 use super::super::error::{Error, kubernetes};

@@ -11,7 +11,7 @@ use operator_core::rollout::NextStep;
 use super::super::apply::delete;
 use super::super::events;
 use super::super::scope::Scope;
-use super::brokers::{PreparedCluster, endpoint};
+use super::admin_client_registry::{PreparedCluster, endpoint};
 use super::plan::Plan;
 use crate::broker_admin::BrokerEndpoint;
 use crate::reconcile::balance;

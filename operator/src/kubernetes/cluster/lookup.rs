@@ -5,9 +5,9 @@ use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::MqttCluster;
 use operator_core::cert_manager::cluster::given_authority_secret;
-use operator_core::cluster::volumes::brokers_of;
+use operator_core::certificate_expiry::Forecast;
+use operator_core::cluster::pvc_ownership::brokers_of;
 use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
-use operator_core::expiry::Forecast;
 use operator_core::membership::brokers_now;
 use operator_core::rollout::Observed;
 use operator_pki::SecretData;
@@ -15,7 +15,7 @@ use operator_pki::SecretData;
 use super::super::scope::{ClusterKey, Scope};
 use super::super::{access_control, rollout_limiter};
 use super::{data_of, volumes};
-use crate::reconcile::expiry::CertificateSources;
+use crate::reconcile::certificate_expiry::CertificateSources;
 
 /// Collects the cluster's inputs other than its spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {

@@ -22,26 +22,26 @@ use super::error::{Error, isolated};
 use super::scope::{ClusterKey, Scope};
 use crate::reconcile::{Certificates, Reconcile};
 
+pub(super) mod admin_client_registry;
 mod apply;
 mod backend;
 mod blockers;
-pub(super) mod brokers;
 mod ca_retention;
-pub(super) mod certificate_orders;
+pub(super) mod cert_manager;
 mod cluster_id;
-mod diagnosis;
+mod console_diagnosis;
 mod effective_spec;
 mod execute;
 mod lookup;
 mod mounts;
 pub(super) mod observe;
 mod plan;
-mod report;
+mod status_and_events;
 mod volumes;
 
+use admin_client_registry::PreparedCluster;
 use backend::ApiServer;
 pub(crate) use backend::{cluster_secret, data_of};
-use brokers::PreparedCluster;
 use effective_spec::EffectiveSpec;
 use execute::StepResult;
 pub(super) use lookup::given_secret;
@@ -66,7 +66,7 @@ pub(super) async fn reconcile(
     let started = Instant::now();
     let outcome = isolated(accept(&cluster, &scope).boxed()).await;
     if let Err(error) = &outcome {
-        report::failed(&scope, &cluster, error).await;
+        status_and_events::failed(&scope, &cluster, error).await;
     }
     let took = started.elapsed().as_secs_f64();
     scope.metrics.reconcile_seconds.with_label_values(&["cluster"]).observe(took);
@@ -87,10 +87,10 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     }
     let before = cluster.status.clone().unwrap_or_default();
     let Some(cluster) = &scope.complete(cluster) else {
-        brokers::prepare_access_control(scope, &key, cluster);
+        admin_client_registry::prepare_access_control(scope, &key, cluster);
         let after =
             failure_status::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
-        report::write(scope, cluster, &before, &after).await?;
+        status_and_events::write(scope, cluster, &before, &after).await?;
         return Ok(Action::requeue(INVALID));
     };
     let Some(cluster_id) = before.cluster_id.clone() else {
@@ -98,22 +98,25 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     };
     let now = scope.now();
     let (in_effect, alarms) =
-        match certificate_orders::find_in_effect(scope, &key, cluster, cluster_id).await {
+        match cert_manager::find_in_effect(scope, &key, cluster, cluster_id).await {
             Ok(found) => found,
             Err(problems) => {
-                brokers::prepare_access_control(scope, &key, cluster);
+                admin_client_registry::prepare_access_control(scope, &key, cluster);
                 let after = failure_status::invalid(cluster, &problems, now);
-                report::write(scope, cluster, &before, &after).await?;
+                status_and_events::write(scope, cluster, &before, &after).await?;
                 scope.backoff.succeeded(&key.to_string());
-                return Ok(Action::requeue(
-                    certificate_orders::pause(&problems).unwrap_or(INVALID),
-                ));
+                return Ok(Action::requeue(cert_manager::pause(&problems).unwrap_or(INVALID)));
             }
         };
     let bootstrap = RestoreState::advance(scope, cluster, &in_effect.cluster).await?;
     if bootstrap.is_blocking {
-        report::write(scope, cluster, &before, &bootstrap.explain(before.clone(), cluster, now))
-            .await?;
+        status_and_events::write(
+            scope,
+            cluster,
+            &before,
+            &bootstrap.explain(before.clone(), cluster, now),
+        )
+        .await?;
         return Ok(Action::requeue(BUSY));
     }
     run(scope, &key, cluster, in_effect, alarms, &bootstrap).await
@@ -138,7 +141,7 @@ async fn run(
         Ok(prepared) => prepared,
         Err(problem) => {
             let mut after = before.clone();
-            let problems = report::messages(&certificates.problems, Some(&problem));
+            let problems = status_and_events::messages(&certificates.problems, Some(&problem));
             failure_status::refuse_certificates(&mut after, &problems, generation, now);
             if certificates.problems.iter().any(Error::is_lost_ca) {
                 operator_core::condition::stall(&mut after.conditions);
@@ -147,7 +150,7 @@ async fn run(
                     &before.conditions,
                 );
             }
-            report::write(scope, object, &before, &after).await?;
+            status_and_events::write(scope, object, &before, &after).await?;
             return Ok(Action::requeue(scope.backoff.next(&key.to_string())));
         }
     };
@@ -171,15 +174,19 @@ async fn run(
     let is_evening_out = execute::even_out(scope, object, &prepared, &plan).await;
 
     let hindrance = blockers::find(scope, key, &cluster, &plan.brokers).await;
-    let problems =
-        report::Problems { in_effect, certificates: certificates.problems, applied, hindrance };
+    let problems = status_and_events::Problems {
+        in_effect,
+        certificates: certificates.problems,
+        applied,
+        hindrance,
+    };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let mut after = bootstrap.explain(problems.status(&plan, object, &base, now), object, now);
     let outlook = lookup::outlook(scope, key, object, &cluster, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     pass.backend.passing = plan.passing(&before, &after);
     pass.report(&mut after, &outlook).await?;
-    diagnosis::tell(scope, key, (object, &after), &prepared, &plan.brokers).await;
+    console_diagnosis::tell(scope, key, (object, &after), &prepared, &plan.brokers).await;
 
     let is_ready = operator_core::condition::is_true(&after.conditions, "Ready", generation);
     let is_at_rest = is_ready || plan.is_held() || problems.may_rest(plan.is_settled());

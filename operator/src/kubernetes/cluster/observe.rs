@@ -10,7 +10,7 @@ use operator_core::cluster::names::{REPLICAS_MAX, VERSION_ANNOTATION};
 use operator_core::rollout::{Instance, Observed, PULL_FAILURES, Readiness};
 
 use super::super::scope::{ClusterKey, Scope};
-use super::brokers::{PreparedCluster, endpoint};
+use super::admin_client_registry::{PreparedCluster, endpoint};
 
 /// The label that identifies a pod's StatefulSet revision.
 const REVISION_LABEL: &str = "controller-revision-hash";

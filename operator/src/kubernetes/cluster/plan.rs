@@ -6,9 +6,9 @@ use operator_api::MqttClusterStatus;
 use operator_core::capacity::queues_fit_in;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::gate_bootstrap;
+use operator_core::cluster::pvc_ownership::{BlockingVolumes, larger_than_wanted};
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
-use operator_core::cluster::transient::StatusTransition;
-use operator_core::cluster::volumes::{BlockingVolumes, larger_than_wanted};
+use operator_core::cluster::transient_conditions::StatusTransition;
 use operator_core::condition::{Finding, set_conditions};
 use operator_core::membership::{self, Desired};
 use operator_core::rollout::{

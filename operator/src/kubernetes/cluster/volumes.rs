@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ca_retention::{CaSecrets, annotations_due};
-use operator_core::cluster::volumes::{
+use operator_core::cluster::pvc_ownership::{
     BlockingVolumes, Claim, NEXT_AUTHORITY_ANNOTATION, VolumeOwnership,
 };
 use operator_core::cluster::{ClusterNames, ValidatedCluster};

@@ -3,8 +3,8 @@
 //! It runs independently of the cluster controller and writes no status, so a missing CRD or
 //! permission, or a slow webhook, cannot delay a cluster or make it unready.
 
-mod kinds;
 mod observed_objects;
+mod prometheus_crds;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use super::error::{Error, told};
 use super::events;
 use super::scope::{ClusterKey, Scope};
 use crate::metrics::ClusterSample;
-use kinds::Kinds;
 use observed_objects::{Corrected, Live};
+use prometheus_crds::Kinds;
 
 /// How often the caches are compared with the last reconcile. This needs no request.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
@@ -100,7 +100,7 @@ impl Monitors {
 
     async fn discover(&mut self) {
         let client = &self.scope.kube_client;
-        match kinds::discover(client).await {
+        match prometheus_crds::discover(client).await {
             Ok(installed) if Some(installed) == self.installed() => {}
             Ok(installed) => {
                 let Installed { pod_monitors, rules } = installed;

@@ -8,7 +8,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use operator_api::kinds::Namespaced;
 use operator_core::monitoring::{Names, Objects};
 
-use super::kinds::{Kinds, PodMonitor, PrometheusRule};
+use super::prometheus_crds::{Kinds, PodMonitor, PrometheusRule};
 use crate::kubernetes::apply::{apply, delete, ensure_controlled_by};
 use crate::kubernetes::error::Error;
 use crate::kubernetes::scope::{ClusterKey, Scope};

@@ -11,7 +11,7 @@ use operator_core::cluster::ValidatedCluster;
 use operator_pki::{PkiError, SecretData};
 use parking_lot::Mutex;
 
-use super::super::state::write_private;
+use super::super::state_directory::write_private;
 use super::{ClusterTask, now};
 use crate::error_chain::chain;
 use crate::reconcile::{

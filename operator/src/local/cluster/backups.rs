@@ -10,9 +10,9 @@ use operator_core::backup::{Failure, Identities, Reason, Series, status};
 use operator_core::cluster::ValidatedCluster;
 use tokio::task::JoinSet;
 
-use super::super::backup::{identity, request_path};
+use super::super::backup_request_files::{identity, request_path};
 use super::super::manifest::{Kind, scoped};
-use super::super::state::make_private_dir;
+use super::super::state_directory::make_private_dir;
 use super::{ClusterTask, now};
 use crate::backup::keys::EncryptionKeys;
 use crate::backup::store::ArchiveStore;

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::super::address::ClientAddress;
 use super::super::process::{BrokerProcess, Exited, Launch, log_tail};
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::terminal::Terminal;
 use super::configuration::Configured;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
+use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::expiry::Forecast;
 use operator_core::rollout::Observed;
 use operator_pki::{Authority, Purpose, SecretData};
 
 use super::super::address::ClientAddress;
-use super::super::state::{StateError, write_private};
+use super::super::state_directory::{StateError, write_private};
 use super::{ClusterTask, now};
 use crate::broker_admin::{AdminIdentity, HttpsAdmin};
 use crate::error_chain::chain;
-use crate::reconcile::expiry::CertificateSources;
-use crate::reconcile::rotation::{Rotation, is_waiting};
+use crate::reconcile::ca_rotation::{Rotation, is_waiting};
+use crate::reconcile::certificate_expiry::CertificateSources;
 
 /// Host names of local brokers.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

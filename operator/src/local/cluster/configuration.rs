@@ -11,10 +11,10 @@ use operator_core::cluster::names::REPLICAS_MAX;
 use super::super::address::ClientAddress;
 use super::super::manifest::scoped;
 use super::super::ports::{BrokerPorts, PortAllocator};
-use super::super::state::{StateDir, write_private};
+use super::super::state_directory::{StateDir, write_private};
 use super::super::store::Store;
 use super::certificates::trust_dir;
-use super::record::ClusterRecord;
+use super::metadata_file::ClusterRecord;
 use crate::error_chain::chain;
 
 /// A broker's configuration as it was written.

@@ -10,7 +10,7 @@ use operator_api::MqttUser;
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
-use operator_core::user::lockout::SecretChange;
+use operator_core::user::stale_credentials::SecretChange;
 use operator_pki::Authority;
 
 use super::super::store::Store;

@@ -11,10 +11,10 @@ use operator_core::cluster::{
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, RolloutTarget};
 use operator_core::user::credentials::client_listener;
-use operator_core::user::lockout;
+use operator_core::user::stale_credentials;
 
 use super::configuration::{Request, assign_ports, write};
-use super::record::ClusterRecord;
+use super::metadata_file::ClusterRecord;
 use super::report::Observation;
 use super::{
     AT_REST, CERTIFICATES_EVERY, ClusterTask, EDIT_FRESH, EDIT_UNDER_WAY, UNDER_WAY, certificates,
@@ -218,7 +218,7 @@ impl ClusterTask {
         };
         let is_changed = self.permissions.credentials.ensure(&request, &self.desired.users, now());
         if !locked_out.borrow().is_empty() {
-            self.say(&format!("warning: {}", lockout::warning(&locked_out.borrow())));
+            self.say(&format!("warning: {}", stale_credentials::warning(&locked_out.borrow())));
         }
         if is_new || is_changed || self.permissions.driver().compiled().is_none() {
             self.permissions.compile(cluster, &self.desired);

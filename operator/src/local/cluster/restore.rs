@@ -11,8 +11,8 @@ use operator_core::backup::restore::{self, Step};
 use operator_core::backup::{Failure, IdentityImport};
 use operator_core::cluster::ValidatedCluster;
 
-use super::super::backup::handover_path;
-use super::super::state::write_private;
+use super::super::backup_request_files::handover_path;
+use super::super::state_directory::write_private;
 use super::backups::Work;
 use super::{ClusterTask, now};
 use crate::backup::archive::{pack, unpack};

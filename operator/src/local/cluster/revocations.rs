@@ -7,7 +7,7 @@ use broker_revocation::{List, Reason, Revocation};
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 
-use super::super::state::write_private;
+use super::super::state_directory::write_private;
 use super::{ClusterTask, now};
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;

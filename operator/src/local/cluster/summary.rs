@@ -16,7 +16,7 @@ use super::super::address::ClientAddress;
 use super::super::store::Store;
 use super::configuration::Configured;
 use super::desired_state::Desired;
-use crate::shell::quoted;
+use crate::shell_quoting::quoted;
 
 /// Maximum users and brokers to list. The rest are counted.
 const LISTED_MAX: usize = 8;

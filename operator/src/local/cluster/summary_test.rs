@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::super::address::ClientAddress;
 use super::super::ports::BrokerPorts;
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::store::Store;
 use super::configuration::Configured;
 use super::desired_state::Desired;

@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use operator_api::MqttBackup;
 use operator_core::diagnosis::{Evidence, Findings};
 
-use super::super::backup::identity;
+use super::super::backup_request_files::identity;
 use super::super::manifest::Kind;
 use super::report::Observation;
 use super::{ClusterTask, now};

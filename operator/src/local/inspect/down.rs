@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::terminal::{human, write_out};
 use crate::args::DownArgs;
 

@@ -9,7 +9,7 @@ use operator_api::kinds::KINDS;
 use serde_json::{Value, json};
 
 use super::super::manifest::Kind;
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::store::Store;
 use super::super::terminal::write_out;
 use super::{StateReader, table};

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use operator_core::user::SecretData;
 use serde_json::Value;
 
-use super::super::cluster::record::ClusterRecord;
+use super::super::cluster::metadata_file::ClusterRecord;
 use super::super::manifest::scoped;
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::store::{Store, entries};
 
 /// The state directory of a running or stopped operator.

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use operator_api::Condition;
-use operator_core::cluster::host_conditions;
+use operator_core::cluster::disk_clock_conditions;
 
 use super::super::manifest::{Identity, Kind, ManifestObject, Objects};
-use super::super::state::StateDir;
+use super::super::state_directory::StateDir;
 use super::super::store::Store;
 use super::super::terminal::write_out;
 use crate::args::StatusArgs;
@@ -92,7 +92,7 @@ fn host_faults(objects: &Objects) -> impl Iterator<Item = &str> {
         ManifestObject::Cluster(cluster) => cluster.status.as_ref(),
         _ => None,
     });
-    statuses.flat_map(|status| &status.conditions).flat_map(host_conditions::entries)
+    statuses.flat_map(|status| &status.conditions).flat_map(disk_clock_conditions::entries)
 }
 
 /// One line per cluster, stating how long its certificates last without the operator.

@@ -6,7 +6,7 @@
 mod crl;
 mod list_replica;
 mod saved_list;
-mod secret;
+mod user_certificates;
 
 use broker_admin_api::Reason;
 use broker_revocation::{Revocation, RevokeRequest};
@@ -14,8 +14,10 @@ use broker_revocation::{Revocation, RevokeRequest};
 pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
 pub(crate) use list_replica::{Follower, caught_up};
 pub(crate) use saved_list::{MergeSchedule, Outcome};
-pub(crate) use secret::{certificates_in, certificates_of, is_listed, key_in, unlisted_key};
-pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};
+pub(crate) use user_certificates::{
+    certificates_in, certificates_of, is_listed, key_in, unlisted_key,
+};
+pub(super) use user_certificates::{is_revoked_key, note_earlier, without_revoked_key};
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 

@@ -1,7 +1,7 @@
 //! Forwards messages from local workers to peers, and from peers to local workers.
 
-use broker_core::claim::WorkerIndex;
-use broker_core::forward::{
+use broker_core::client_id_claims::WorkerIndex;
+use broker_core::forward_batch_format::{
     NUMBERS_LEVEL, is_shared_batch, push_record_at, read_batch, read_records, without_numbers,
 };
 use broker_core::interest::Destination;
@@ -13,7 +13,7 @@ use super::super::peers::SendOutcome;
 use super::super::wire;
 use super::Core;
 use crate::Environment;
-use crate::threads::ToWorker;
+use crate::inter_thread::ToWorker;
 
 impl<E: Environment> Core<E> {
     /// Forwards a batch to a peer. If the peer lags, QoS 0 is dropped and the rest is queued until

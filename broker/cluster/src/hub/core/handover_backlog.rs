@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use broker_core::claim::Claim;
+use broker_core::client_id_claims::Claim;
 use broker_core::session::HandoverItem;
 use broker_core::types::{Millis, NodeId};
 
@@ -10,8 +10,8 @@ use super::super::counters::HubCounters;
 use super::super::wire::{BacklogFrame, PeerMessage, RESTS_LEVEL};
 use super::Core;
 use crate::Environment;
-use crate::threads::{ToWorker, WorkerId};
-use broker_process::telemetry::LogRateLimit;
+use crate::inter_thread::{ToWorker, WorkerId};
+use broker_process::logging::LogRateLimit;
 
 static INCOMPLETE: LogRateLimit = LogRateLimit::new("more moved sessions may have lost messages");
 

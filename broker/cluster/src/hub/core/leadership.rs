@@ -1,6 +1,6 @@
 //! Tracks Raft leadership, and routes client ID claims to the leader's arbiter.
 
-use broker_core::claim::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbiter};
+use broker_core::client_id_claims::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbiter};
 use broker_core::types::{Millis, NodeId};
 
 use super::Core;

@@ -5,14 +5,14 @@ mod forward;
 mod handover_backlog;
 mod leadership;
 mod members;
-mod pacing;
+mod sync_flow_control;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 
-use broker_core::claim::{
+use broker_core::client_id_claims::{
     Arbiter, ClaimAnswer, ConnectionPlace, FromArbiter, NodeAction, NodeClaims, RequestId,
     RetiredClaims, ToArbiter, ToPeer, WorkerIndex,
 };
@@ -24,13 +24,13 @@ use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
 use super::counters::HubCounters;
-use super::outbox::Outbox;
 use super::peers::Departures;
 use super::peers::PeerTransport;
 use super::policy_enforcement::Enforcement;
 use super::wire::{self, BacklogFrame, PeerMessage, Session};
+use super::worker_overflow::Outbox;
+use crate::inter_thread::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::raft::{Leadership, RaftGroup};
-use crate::threads::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::{Environment, Process, WallClock, spawn};
 use handover_backlog::{BacklogHolder, Backlogs};
 
@@ -472,7 +472,7 @@ async fn flush<E: Environment>(
 ) {
     while let Ok(room) = inbox.reserve().await {
         let Some(core) = core.upgrade() else { return };
-        let mut core = broker_process::sync::lock(&core);
+        let mut core = broker_process::poison_free_lock::lock(&core);
         match core.outboxes[worker].pop() {
             Some(message) => room.send(message),
             None => {

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, Weak};
 
-use broker_core::claim::{Ticket, WorkerIndex};
-use broker_process::sync::lock;
+use broker_core::client_id_claims::{Ticket, WorkerIndex};
+use broker_process::poison_free_lock::lock;
 use broker_process::wake_batching::gathered;
 use tokio::sync::oneshot;
 

@@ -5,10 +5,10 @@ mod pacing;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use broker_core::claim::{FromArbiter, ToArbiter};
+use broker_core::client_id_claims::{FromArbiter, ToArbiter};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::engine::ClaimOutcome;
-use broker_core::forward::{Address, Shared, encode_record, push_record};
+use broker_core::forward_batch_format::{Address, Shared, encode_record, push_record};
 use broker_core::interest::{
     Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers,
 };
@@ -20,9 +20,9 @@ use tokio::sync::mpsc;
 use super::core::{Core, CoreParts};
 use super::peers::{PeerTransport, SendOutcome};
 use super::wire;
+use crate::inter_thread::{Clock, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::raft::Leadership;
-use crate::threads::{Clock, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

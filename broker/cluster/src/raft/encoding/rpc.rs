@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Layout;
 use super::log::{EntryForm, LogIdForm, VoteForm};
-use crate::environment::Environment;
 use crate::raft::type_config::{TypeConfig, Vote};
+use crate::runtime_traits::Environment;
 
 #[derive(Serialize, Deserialize)]
 pub(in crate::raft) struct AppendForm {

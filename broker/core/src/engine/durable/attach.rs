@@ -15,7 +15,7 @@ use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::events::Attempt;
-use crate::engine::views::{Proposals, Registry};
+use crate::engine::split_borrows::{Proposals, Registry};
 use crate::router::Message;
 use crate::session::{DurableView, SessionSlot, SessionState, Sessions};
 use crate::state::{AttachForm, MessageForm, Operation, SessionView, WillForm, packet_id_of};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use crate::codec::packet::Publish;
-use crate::engine::views::Proposals;
+use crate::engine::split_borrows::Proposals;
 use crate::engine::{DropReason, Engine, ProposalId};
 use crate::types::Millis;
 

@@ -9,7 +9,7 @@ use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::publish::expiry;
-use crate::engine::views::Proposals;
+use crate::engine::split_borrows::Proposals;
 use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};

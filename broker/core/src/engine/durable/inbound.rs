@@ -9,9 +9,9 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::durable::DurablePart;
-use crate::engine::views::{Deliveries, Proposals};
+use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
-use crate::forward::Forwarded;
+use crate::forward_batch_format::Forwarded;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
 use crate::state::{

@@ -29,7 +29,7 @@ pub(super) use wills::WillEnd;
 
 use super::{Effect, Engine, ProposalId};
 use crate::engine::events::Events;
-use crate::engine::views::Proposals;
+use crate::engine::split_borrows::Proposals;
 use crate::router::Route;
 use crate::session::SessionSlot;
 use crate::state::{Operation, Outbound, ReplicatedState};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
 use crate::engine::durable::DurablePart;
-use crate::engine::views::Proposals;
+use crate::engine::split_borrows::Proposals;
 use crate::engine::{Claim, Engine};
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{Operation, SessionRef};

@@ -4,7 +4,7 @@
 use crate::engine::Engine;
 use crate::engine::durable::DurablePart;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
-use crate::scan::Scan;
+use crate::incremental_scan::Scan;
 use crate::session::SessionSlot;
 use crate::types::{ClientId, Millis};
 

@@ -12,7 +12,7 @@ pub(crate) use message::failure_event;
 
 use super::Engine;
 use super::durable::DurablePart;
-use super::views::Deliveries;
+use super::split_borrows::Deliveries;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;

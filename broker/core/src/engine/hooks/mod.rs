@@ -4,12 +4,12 @@
 //! waits ahead of the output buffer. PUBLISH hooks are called from `validation`.
 
 mod deliveries;
-mod filters;
+mod subscribe;
 
 use broker_policy::realm::name_of;
 use broker_redact::Sensitive;
 
-pub(super) use filters::{ruled_filter, ruled_subscriptions};
+pub(super) use subscribe::{ruled_filter, ruled_subscriptions};
 
 use super::{Effect, Engine};
 use crate::codec::ReasonCode;

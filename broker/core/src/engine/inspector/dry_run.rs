@@ -7,7 +7,7 @@ use broker_policy::{Action, Authorizer, Because, Explanation};
 use super::Inspector;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
-use crate::engine::listener::ListenerRules as _;
+use crate::engine::listener_restrictions::ListenerRules as _;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::streams::inner_filter;
 use crate::engine::{Engine, reason};

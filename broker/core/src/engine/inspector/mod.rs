@@ -16,11 +16,11 @@ use super::Engine;
 use super::delayed::Held;
 use crate::admin_scan::{DELAYED_STEP, DelayedKey, HeldMessage};
 use crate::connection::WillOwner;
+use crate::connection_history::TimelinePage;
+use crate::incremental_scan::Scan;
 use crate::personal_data::{Found, STEP_WORK, has_topic, is_user};
 use crate::router::Message;
-use crate::scan::Scan;
 use crate::session::SessionSlot;
-use crate::timeline::TimelinePage;
 use crate::types::{ClientId, ConnectionId};
 
 /// A read-only view of an engine, from [`Engine::inspect`].

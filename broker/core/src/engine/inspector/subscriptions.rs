@@ -8,10 +8,10 @@ use crate::codec::packet::{Publish, SubscriptionOptions};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
-use crate::engine::frames::{Encoding, Frames, mount_bytes};
+use crate::engine::publish_frame_cache::{Encoding, Frames, mount_bytes};
 use crate::engine::sys::is_of_broker;
-use crate::message_route::{DeliveryOutcome, Probe, RouteReceiver};
-use crate::scan::Scan;
+use crate::incremental_scan::Scan;
+use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::session::{Session, SessionSlot};
 use crate::types::{Millis, QoS};
 

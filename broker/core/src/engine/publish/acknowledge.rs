@@ -8,7 +8,7 @@ use super::Outcome;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::{AckKind, ConnectionSlot, PendingAck, slot_of};
-use crate::engine::views::Outputs;
+use crate::engine::split_borrows::Outputs;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, PacketId, QoS};
 

@@ -13,7 +13,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, PauseReason, TopicAliases};
 use crate::engine::receive::{Handled, Interrupt};
-use crate::engine::views::Deliveries;
+use crate::engine::split_borrows::Deliveries;
 use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
 use crate::types::{Millis, PacketId, QoS};

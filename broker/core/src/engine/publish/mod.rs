@@ -3,7 +3,7 @@
 
 mod acknowledge;
 mod admit;
-mod command;
+mod control_commands;
 mod http;
 mod route;
 

@@ -3,7 +3,7 @@
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::EngineConfig;
-use crate::scan::BATCH_BUDGET;
+use crate::incremental_scan::BATCH_BUDGET;
 use crate::types::QoS;
 
 fn move_some(rig: &mut Rig, clients_max: usize, is_forced: bool) -> usize {

@@ -143,7 +143,7 @@ fn much_in_one_pass_is_forwarded_in_several_batches_that_links_carry() {
         }
         assert!(batch.len() <= FORWARD_BATCH_BYTES_MAX, "{}", batch.len());
         batches += 1;
-        for message in crate::forward::read_batch(&batch) {
+        for message in crate::forward_batch_format::read_batch(&batch) {
             seen.push(char::from(message.unwrap().publish.payload[0]));
         }
     }

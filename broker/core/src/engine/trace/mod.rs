@@ -10,7 +10,7 @@ use broker_policy::{Action, Authorizer, Because};
 
 pub(super) use messages::{Source, TracedDrop};
 
-use super::views::Outputs;
+use super::split_borrows::Outputs;
 use super::{Engine, EngineConfig};
 use crate::capture::{Captures, Subject, TapSpec, Taps, shortened};
 use crate::connection::Connections;

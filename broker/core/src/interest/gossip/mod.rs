@@ -12,7 +12,7 @@ use super::message::InterestMessage;
 use super::outbound::Outbound;
 use super::worker_updates::WorkerUpdates;
 use super::{ACKNOWLEDGE_MILLIS_MAX, CHANGES_CHECKED_MAX, FilterTable, GRACE_MILLIS};
-use crate::claim::WorkerIndex;
+use crate::client_id_claims::WorkerIndex;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::types::{Millis, NodeId, QoS};
 

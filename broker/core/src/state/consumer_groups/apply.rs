@@ -11,7 +11,7 @@ use crate::router::Message;
 use crate::session::Since;
 use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
 use crate::state::apply_cost::MESSAGE;
-use crate::state::sessions::entry::Entry;
+use crate::state::sessions::queue_entry::Entry;
 use crate::state::{Applier, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 

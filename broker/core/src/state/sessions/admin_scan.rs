@@ -14,7 +14,7 @@ use crate::admin_scan::{
     DELAYED_STEP, DelayedKey, HeldMessage, STEP_WORK, SessionInfo, SubscriptionVisitor, show,
 };
 use crate::codec::packet::SubscriptionOptions;
-use crate::message_route::{DeliveryOutcome, Probe, RouteReceiver};
+use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::state::{ReplicatedState, SHARDS};
 use crate::types::{Millis, QoS};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use broker_admin_api::{ClientPage, ClientQuery, PersonRequest};
 
-use super::group::MEMBERS_ASKED_MAX;
 use super::record::SessionRecord;
+use super::shared_subscription::MEMBERS_ASKED_MAX;
 use crate::state::testing::*;
 use crate::state::*;
 use crate::types::{NodeId, QoS};

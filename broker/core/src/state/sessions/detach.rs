@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::entry::{Entry, Progress};
-use super::group::Group;
-use super::index::Place;
 use super::is_membership;
+use super::queue_entry::{Entry, Progress};
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
+use super::shared_subscription::Group;
+use super::subscription_index::Place;
 use crate::session::ReaderTag;
 use crate::state::apply_cost::{CHANGE, MESSAGE};
 use crate::state::publish::DueWill;

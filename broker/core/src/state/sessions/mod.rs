@@ -5,29 +5,29 @@
 
 pub(super) mod admin_scan;
 mod attach;
+pub(super) mod batched_fan_out;
 #[cfg(test)]
 mod bounded_work_test;
-pub(super) mod broadcast;
 pub(super) mod bulk_cleanup;
 #[cfg(test)]
 mod bulk_cleanup_test;
 #[cfg(test)]
 mod claims_test;
 pub(super) mod detach;
-pub(super) mod entry;
-mod expired;
-pub(super) mod group;
 #[cfg(test)]
 mod groups_test;
-pub(super) mod index;
 pub(super) mod inspect;
 #[cfg(test)]
 mod long_queue_test;
+mod message_expiry;
 mod queue;
 pub(super) mod queue_age;
+pub(super) mod queue_entry;
 pub(super) mod record;
 mod removed_queues;
 pub(super) mod shard;
+pub(super) mod shared_subscription;
+pub(super) mod subscription_index;
 pub(super) mod table;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -37,8 +37,8 @@ use super::{DurableRoute, Outbound, SHARDS, SessionHolder, lock, shard_of};
 use crate::session::SubscriptionState;
 use crate::topic::is_shared;
 use crate::types::{Claim, Millis, NodeId, PacketId, QoS};
-use index::Index;
 use shard::Shard;
+use subscription_index::Index;
 use table::Table;
 
 /// The session state that a worker loads after attaching.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::entry::{Entry, Progress};
 use super::queue::Queue;
+use super::queue_entry::{Entry, Progress};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{ReaderTag, SubscriptionState, Subscriptions};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::entry::Entry;
-use super::index::IndexEntry;
+use super::queue_entry::Entry;
 use super::record::SessionRecord;
+use super::subscription_index::IndexEntry;
 use super::table::{Slot, Table};
 use crate::codec::packet::SubscriptionOptions;
 use crate::message_store::StoredMessage;

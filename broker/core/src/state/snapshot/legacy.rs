@@ -13,7 +13,7 @@ use super::{Records, ReplicatedSnapshot};
 use crate::message_store::{Cache, MessageStore, Sink};
 use crate::router::Message;
 use crate::state::delayed::Delayed;
-use crate::state::sessions::entry::Entry;
+use crate::state::sessions::queue_entry::Entry;
 
 impl ReplicatedSnapshot {
     /// Writes the sessions for members that may support no newer layout.

@@ -1,7 +1,7 @@
 //! Snapshots of the replicated state, and their encoding. Pure.
 //!
 //! Layout, little endian: `[u32 length][control][u64 sessions]`, then per session `[u32 messages]`,
-//! the messages that no earlier session has, in file format (`message_store/record.rs`), and `[u32
+//! the messages that no earlier session has, in file format (`message_store/message_format.rs`), and `[u32
 //! length][session]`, with its claim from feature level 3. Queues refer to messages by global
 //! index. Delayed messages follow: `[u64 last number][u64 messages]`, then per message `[u32
 //! length][message]`. Length-prefixed parts are postcard. Level 5 appends the feeds (`feeds.rs`),
@@ -12,10 +12,10 @@
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
 
-mod damage;
+mod damaged_messages;
 mod feeds;
-mod import_export;
 mod legacy;
+mod portable_sessions;
 mod read;
 mod segment_links;
 mod session_format;
@@ -29,17 +29,17 @@ use super::consumer_groups::ConsumerState;
 use super::delayed::Delayed;
 use super::feeds::FeedsState;
 use super::orphans::Orphans;
-use super::sessions::broadcast::Broadcasts;
+use super::sessions::batched_fan_out::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
-use super::sessions::index::{Index, Place};
 use super::sessions::shard::Shard;
+use super::sessions::subscription_index::{Index, Place};
 use super::sessions::table::Records;
 use super::streams::StreamsState;
 use super::wills::Wills;
 use super::{Garbage, ReplicatedState, SessionTotals, lock};
 
-pub use damage::{DamageScan, DamagedMessage, Loss, MessageAddress};
-pub use import_export::PlainSession;
+pub use damaged_messages::{DamageScan, DamagedMessage, Loss, MessageAddress};
+pub use portable_sessions::PlainSession;
 use session_format::ControlForm;
 
 /// The replicated state as of one moment: cheap to take, expensive to write.
@@ -76,7 +76,7 @@ impl ReplicatedState {
     pub(crate) fn snapshot(&self) -> ReplicatedSnapshot {
         let control = self.control();
         let index = self.sessions.read_index();
-        let last = |(key, group): (&Arc<str>, &super::sessions::group::Group)| {
+        let last = |(key, group): (&Arc<str>, &super::sessions::shared_subscription::Group)| {
             group.last.as_ref().map(|last| (Arc::clone(key), last.clone()))
         };
         let form = ControlForm {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::session_format::EntryForm;
 use crate::message_store::{Link, RangeReader, Sink, Source};
-use crate::state::sessions::entry::Entry;
+use crate::state::sessions::queue_entry::Entry;
 use crate::state::sessions::record::SessionRecord;
 
 #[derive(Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use crate::router::Message;
 use crate::session::SubscriptionState;
 use crate::state::SessionHolder;
 use crate::state::bookkeeping::Proposer;
-use crate::state::sessions::entry::{Entry, Progress};
+use crate::state::sessions::queue_entry::{Entry, Progress};
 use crate::state::sessions::record::{SessionRecord, StoredWill};
 use crate::state::store::Turns;
 use crate::types::{Claim, ClientId, Millis, NodeId, PacketId, QoS, SubscriptionId};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use serde::{Deserialize, Serialize};
 
-use super::records::Records;
+use super::chunk_format::Records;
 use crate::message_store::{Health, MessageLost, StoredMessage};
 use crate::router::Message;
 use crate::state::MessageAddress;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::records::Records;
+use super::chunk_format::Records;
 use crate::codec::packet::Publish;
 use crate::codec::publish_topic;
 use crate::feed::Stamp;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 use broker_config::stream_address::StreamAddress;
 
-use super::records::{OpenRecords, Records};
+use super::chunk_format::{OpenRecords, Records};
 use super::{Health, ID_PROPERTY, Item, StreamOperation, StreamStore};
 use crate::message_store::MessageLost;
 use crate::personal_data::has_topic;

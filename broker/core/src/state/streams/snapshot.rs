@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::chunk::ChunkHead;
-use super::records::Records;
+use super::chunk_format::Records;
 use super::stream::{Stream, StreamHead};
 use super::{Chunk, StreamChunks, StreamsState};
 use crate::message_store::{Link, RangeReader, Sink, Source};

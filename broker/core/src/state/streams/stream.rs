@@ -6,7 +6,7 @@ use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Chunk, ChunkHead};
-use super::records::{OpenRecords, Records, body_of};
+use super::chunk_format::{OpenRecords, Records, body_of};
 use super::{Bounds, StreamSpec, StreamStats};
 use crate::feed::Stamp;
 use crate::message_store::{MessageStore, StoredMessage};

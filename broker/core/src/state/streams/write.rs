@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::records::bytes_of;
+use super::chunk_format::bytes_of;
 use super::stream::{Arrival, Stream, StreamHead};
 use super::{Inner, StreamSpec, StreamStore, StreamsState};
 use crate::feed::Stamp;

@@ -17,8 +17,8 @@ use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::console_user::{ConsoleUser, add_user_info};
-use super::keys::{Keys, PAUSE_SECONDS, REFRESH_SECONDS_DEFAULT, discover};
-use super::oauth::{Client, Tokens, Transport};
+use super::key_cache::{Keys, PAUSE_SECONDS, REFRESH_SECONDS_DEFAULT, discover};
+use super::oauth_http_adapter::{Client, Tokens, Transport};
 use super::{claims, crypto, email, is_same_issuer};
 use crate::user_entry::Entry;
 

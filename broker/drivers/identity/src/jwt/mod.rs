@@ -5,9 +5,9 @@ mod code_flow;
 mod console_user;
 mod crypto;
 mod email;
+mod key_cache;
 mod key_set;
-mod keys;
-mod oauth;
+mod oauth_http_adapter;
 
 use std::sync::Once;
 
@@ -23,11 +23,11 @@ use crate::restrictions::{is_unrelated_claim, narrow};
 use crate::sql::Sql;
 use crate::user_entry::Entry;
 use broker_remote::failure::Result;
-use keys::Keys;
+use key_cache::Keys;
 
 pub use code_flow::{CodeAttempt, CodeFlow};
 pub use console_user::ConsoleUser;
-pub use oauth::oauth_error;
+pub use oauth_http_adapter::oauth_error;
 
 const INVALID: ProviderResponse = ProviderResponse::Refused(Refusal::TokenInvalid);
 const SERVICE_TOKEN_BYTES_MAX: usize = 16 * 1024;

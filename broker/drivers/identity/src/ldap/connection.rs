@@ -7,12 +7,12 @@ use broker_logins::Refusal;
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, Scope, SearchEntry};
 use zeroize::Zeroizing;
 
-use super::account;
+use super::account_status;
 use crate::user_entry::{ITEMS_MAX, check_count};
 use broker_remote::failure::{Failure, Result};
-use broker_remote::files::secret;
 use broker_remote::net::SocketTask;
 use broker_remote::pool::Protocol;
+use broker_remote::secret_files::secret;
 use broker_remote::tls::client_config;
 
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
@@ -114,7 +114,7 @@ impl Protocol for Binds {
             return Ok(Err(Refusal::WrongPassword));
         }
         let result = ldap.simple_bind(dn, password).await?;
-        if let Some(refusal) = account::refusal(result.rc, &result.text) {
+        if let Some(refusal) = account_status::refusal(result.rc, &result.text) {
             return Ok(Err(refusal));
         }
         result.success()?;

@@ -7,7 +7,7 @@ use broker_logins::Identity;
 use broker_policy::external_user::Grant;
 use ldap3::SearchEntry;
 
-use super::account::values;
+use super::account_status::values;
 use super::dn::Dn;
 use super::{Directory, fill};
 use crate::user_entry;

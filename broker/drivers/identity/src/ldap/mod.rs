@@ -1,6 +1,6 @@
 //! The LDAP identity provider, which searches for the user's entry and binds as it.
 
-mod account;
+mod account_status;
 mod connection;
 mod dn;
 mod groups;
@@ -94,7 +94,7 @@ impl Directory {
     }
 
     async fn find(&self, login: &str) -> Result<Option<SearchEntry>> {
-        let mut wanted = account::ATTRIBUTES.to_vec();
+        let mut wanted = account_status::ATTRIBUTES.to_vec();
         wanted.extend(self.name_attribute.as_deref());
         wanted.extend(self.is_active_directory().then_some(PRINCIPAL_NAME));
         wanted.extend(self.config.group_filter.is_none().then_some("memberOf"));
@@ -122,7 +122,7 @@ impl Directory {
             return Ok(Some(PRINCIPAL_NAME));
         }
         // Account names are explicitly configured, so they must be unique.
-        if let Some(name) = account::values(user, ACCOUNT_NAME).first() {
+        if let Some(name) = account_status::values(user, ACCOUNT_NAME).first() {
             let filter = format!("(&(objectClass=user)({ACCOUNT_NAME}={}))", ldap_escape(name));
             if self.search(&self.config.base_dn, filter, &[]).await?.len() > 1 {
                 return Err(Failure::User(format!(
@@ -137,12 +137,14 @@ impl Directory {
         // Directories ignore case and spaces, so use the stored spelling as the username.
         let name = match self.name_attribute(user).await? {
             None => login,
-            Some(attribute) => account::values(user, attribute).first().ok_or_else(|| {
-                Failure::User(format!("the entry has no {attribute}; set username_attribute"))
-            })?,
+            Some(attribute) => {
+                account_status::values(user, attribute).first().ok_or_else(|| {
+                    Failure::User(format!("the entry has no {attribute}; set username_attribute"))
+                })?
+            }
         };
         let mut identity =
-            Identity { expires_at: account::expires_at(user), ..Identity::named(name) };
+            Identity { expires_at: account_status::expires_at(user), ..Identity::named(name) };
         self.add_groups(user, &mut identity).await?;
         if let Some(filter) = &self.config.superuser_filter {
             let found =
@@ -164,7 +166,7 @@ impl ProviderClient for Directory {
                 return Ok(ProviderResponse::NotMine);
             };
             let Some(user) = self.find(login).await? else { return Ok(ProviderResponse::NotMine) };
-            if account::is_disabled(&user, now) {
+            if account_status::is_disabled(&user, now) {
                 return Ok(ProviderResponse::Refused(Refusal::Disabled));
             }
             if question.password.is_some() {

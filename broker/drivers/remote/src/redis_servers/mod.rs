@@ -188,6 +188,6 @@ impl RedisServers {
     }
 
     fn map(&self) -> MutexGuard<'_, Topology> {
-        broker_process::sync::lock(&self.map)
+        broker_process::poison_free_lock::lock(&self.map)
     }
 }

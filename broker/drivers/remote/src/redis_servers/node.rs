@@ -11,9 +11,9 @@ use redis::{
 
 use super::reply::{Redirection, redis_refusal};
 use crate::failure::{Failure, Result};
-use crate::files::optional_secret;
 use crate::net::{self, Login, SocketTask, address_of};
 use crate::pool::Protocol;
+use crate::secret_files::optional_secret;
 
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26_379;

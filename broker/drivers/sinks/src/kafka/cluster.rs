@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_config::KafkaSink;
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_remote::{Failure, Pool, address_of};
 use futures::future::select_ok;
 use kafka_protocol::ResponseError::{self, LeaderNotAvailable, UnknownTopicOrPartition};

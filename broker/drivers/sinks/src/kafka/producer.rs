@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use broker_config::{KafkaCompression, KafkaSink};
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_redact::Sensitive;
 use broker_remote::Failure;
 use bytes::{Bytes, BytesMut};
@@ -243,7 +243,7 @@ impl Producer {
         entries: &[&Entry<'_>],
     ) -> Result<Bytes> {
         let first = if pen.id == NO_PRODUCER_ID { NO_SEQUENCE } else { pen.sequence(place) };
-        let timestamp = broker_process::date::millis().cast_signed();
+        let timestamp = broker_process::wall_clock::millis().cast_signed();
         let record = |(Entry { item, record, .. }, offset): (&Entry<'_>, i32)| {
             let mut headers = BTreeMap::from([(ID_HEADER, Bytes::from(item.key()))]);
             headers

@@ -1,6 +1,6 @@
 //! The PostgreSQL and MySQL sinks. Each batch is one transaction.
 
-mod insert;
+mod multi_row_insert;
 #[cfg(feature = "mysql")]
 pub(crate) mod mysql;
 #[cfg(feature = "postgresql")]
@@ -43,7 +43,7 @@ impl Job {
     fn merged(&self) -> Option<Vec<(String, &[Value])>> {
         let width = self.width();
         let rows_max = PARAMETERS_MAX.checked_div(width).filter(|max| *max > 1 && self.rows > 1)?;
-        let insert = insert::Insert::parse(&self.statement)?;
+        let insert = multi_row_insert::Insert::parse(&self.statement)?;
         let parts = self.values.chunks(rows_max * width);
         Some(parts.map(|values| (insert.repeat(values.len() / width, width), values)).collect())
     }

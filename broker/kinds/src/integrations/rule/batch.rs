@@ -8,7 +8,7 @@ use broker_core::feed::{Publication, Queued};
 use broker_integration_spec::{Action, Request};
 use broker_redact::Sensitive;
 
-use super::replay::{Replay, WHOLE_RULE};
+use super::dead_letter_replay::{Replay, WHOLE_RULE};
 use crate::integrations::dead_letter_format::Cause;
 
 /// A row of a message in a batch.

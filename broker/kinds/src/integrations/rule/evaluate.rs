@@ -10,13 +10,13 @@ use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_integration_spec::{Action, PublishTemplate, Rule};
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_redact::Sensitive;
 use broker_schema::Schemas;
 use broker_sql::{Context, Properties, Row, SharedInput};
 
 use super::batch::{Batch, Origin, Outputs};
-use super::replay::Replay;
+use super::dead_letter_replay::Replay;
 use crate::integrations::dead_letter_format::DeadLetterWriter;
 use crate::integrations::plan::Key;
 use crate::queues::loop_guard;
@@ -183,7 +183,7 @@ pub fn with_sql_message<T>(
         client_id: &stamp.client_id,
         username: stamp.username.as_deref(),
         peer: stamp.address,
-        received_ms: date::of(stamp.received_at.0).cast_signed(),
+        received_ms: wall_clock::of(stamp.received_at.0).cast_signed(),
         node,
         node_id: stamp.node.0,
         properties: Properties {

@@ -3,10 +3,10 @@
 mod batch;
 mod batch_limit;
 mod crash_marker;
+mod dead_letter_replay;
 mod deliver;
 mod evaluate;
 mod parse_cache;
-mod replay;
 mod retry_queue;
 mod schemas;
 mod stream_source;
@@ -22,7 +22,7 @@ use broker_config::BatchSpec;
 use broker_core::feed::{FeedError, FeedMember as _, Queued};
 use broker_core::types::NodeId;
 use broker_integration_spec::Action;
-use broker_process::date;
+use broker_process::wall_clock;
 use broker_schema::Schemas;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -215,7 +215,7 @@ impl Running<'_> {
     fn evaluate(&self, batch: &mut Batch, queued: Queued, schemas: Option<&Schemas>) {
         let (site, mut nodes) = (&self.context.site, self.nodes.borrow_mut());
         let node = nodes.entry(queued.stamp.node).or_insert_with_key(|node| site.name_of(*node));
-        let now_ns = i64::try_from(date::now().as_nanos()).unwrap_or(i64::MAX);
+        let now_ns = i64::try_from(wall_clock::now().as_nanos()).unwrap_or(i64::MAX);
         let reading = if self.trail.begin(queued.number) {
             let (kind, topic) = (IntegrationKind::Rule.as_str(), queued.message.topic());
             let readers = site.feeds.count_wanting(kind, topic);

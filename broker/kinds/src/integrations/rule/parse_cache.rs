@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use broker_process::sync::lock;
+use broker_process::poison_free_lock::lock;
 use broker_sql::{MESSAGE_BYTES_MAX, SharedInput};
 use tokio::sync::Semaphore;
 

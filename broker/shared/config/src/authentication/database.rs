@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::outbound_connection::{RemoteTls, Secret};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, Secret};
 use crate::{RedisSentinel, RedisSink};
 
 /// `[authentication.postgresql]` and `[authentication.mysql]`.

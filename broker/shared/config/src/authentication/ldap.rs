@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::outbound_connection::{RemoteTls, Secret};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, Secret};
 
 /// `[authentication.ldap]`. The broker searches for the user's entry, and then binds as that entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]

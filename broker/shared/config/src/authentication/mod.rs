@@ -1,9 +1,9 @@
 //! `[[authentication]]`: the external identity providers, in query order. Pure.
 
 mod database;
+mod jwt_http;
 mod ldap;
 mod validate;
-mod web;
 
 #[cfg(test)]
 mod validate_test;
@@ -14,10 +14,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use database::{RedisLayout, RedisSource, SaltEncoding, SqlSource};
+pub use jwt_http::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 pub use ldap::{GroupNames, LdapFlavor, LdapSource};
 pub use validate::SOURCES_MAX;
 pub(crate) use validate::sources;
-pub use web::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 
 use crate::listener::CertificateUsername;
 use crate::raw::is_default;

@@ -8,8 +8,8 @@ use super::{
 };
 use crate::listener::{Authentication, Listener};
 use crate::name::is_label;
-use crate::remote::{RemoteTls, scheme_and_host};
-use crate::validate_table::{Checked, EntryError, KeyError, Table};
+use crate::outbound_connection::{RemoteTls, scheme_and_host};
+use crate::validate_helpers::{Checked, EntryError, KeyError, Table};
 
 /// Maximum identity providers per broker.
 pub const SOURCES_MAX: usize = 16;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::remote::host_and_port;
+use crate::outbound_connection::host_and_port;
 
 const SQL: &str = "address = 'db', database = 'd', username = 'u'";
 

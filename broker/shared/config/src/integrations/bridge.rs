@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::QueueSpec;
 use crate::listener::ProtocolVersion;
+use crate::outbound_connection::{RemoteTls, Secret, host_and_port};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, Secret, host_and_port};
 
 /// A bridge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]

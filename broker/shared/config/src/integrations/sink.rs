@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::outbound_connection::{RemoteTls, Secret};
 use crate::raw::is_default;
-use crate::remote::{RemoteTls, Secret};
 
 /// A sink. It has exactly one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]

@@ -7,10 +7,10 @@ use super::{
     SinkTarget,
 };
 use crate::limits::QUEUED_MESSAGES_MAX;
+use crate::outbound_connection::host_and_port;
 use crate::raw::RawConfig;
-use crate::remote::host_and_port;
 use crate::topic_rules::wildcards;
-use crate::validate_table::{ADDRESSES_MAX, Checked, EntryError, KeyError, Table};
+use crate::validate_helpers::{ADDRESSES_MAX, Checked, EntryError, KeyError, Table};
 
 /// Maximum integrations of each kind per broker.
 pub const INTEGRATIONS_MAX: usize = 1_000;

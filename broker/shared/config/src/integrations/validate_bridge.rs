@@ -3,9 +3,9 @@
 use super::{BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Notifications};
 use crate::listener::ProtocolVersion;
 use crate::mqtt::PACKET_BYTES_MAX;
-use crate::remote::TlsMode;
+use crate::outbound_connection::TlsMode;
 use crate::topic_rules::wildcards;
-use crate::validate_table::{Checked, EntryError, KeyErrorCause, Table};
+use crate::validate_helpers::{Checked, EntryError, KeyErrorCause, Table};
 
 const TOPICS_MAX: usize = 1_000;
 const DAY_MILLISECONDS: u32 = 86_400_000;

@@ -4,14 +4,14 @@
 //! ends at the first space (not a tab), and the value is the rest of the line. `include_dir` is
 //! valid only in the main file, and reads the directory's `*.conf` files in order.
 
-mod order;
+mod include_order;
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::error::{ConfError, ConfErrors};
 
-pub use order::include_order;
+pub use include_order::include_order;
 
 /// Longest line, in bytes; Mosquitto's longest value is 65,535 bytes.
 pub const LINE_BYTES_MAX: usize = 66_000;

@@ -3,7 +3,7 @@
 use crate::conf::Line;
 use crate::directive::{Directive, Scope, Support, ValueType};
 use crate::error::ConfError;
-use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// Validates and normalises a value: `1` becomes `true`, and ignored trailing text is dropped.
 pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, ConfError> {

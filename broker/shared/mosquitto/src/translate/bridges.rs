@@ -16,7 +16,7 @@ use crate::conf::Position;
 use crate::database::{BridgeSession, SessionName};
 use crate::error::ConfError;
 use crate::model::{Bridge, MosquittoConfig, Setting, Settings};
-use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 
 /// The queue of a broker without persistence must fit a small machine's memory.
 const TRANSIENT_QUEUE_BYTES: u64 = 64 << 20;

@@ -3,7 +3,7 @@
 mod bridges;
 mod compat_warnings;
 mod console;
-mod control;
+mod control_api_settings;
 mod go_auth;
 mod limits;
 mod listeners;

@@ -5,12 +5,12 @@
 //! lowest rank decides. It is compiled once for all clients with the same ordered roles. The
 //! per-client values of `%u` and `%c` are passed with each check.
 
-mod cache;
 mod decision_cache;
+mod dollar_prefix_acls;
 mod explanation;
-mod grants;
-mod prefixes;
+mod external_user_grants;
 mod rule_set;
+mod rule_set_cache;
 mod shared_subscription;
 mod trie;
 
@@ -25,11 +25,11 @@ use mqtt_protocol::types::QoS;
 
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
-pub use grants::Grants;
+pub use external_user_grants::Grants;
 pub use shared_subscription::after_group;
 
-pub(crate) use cache::{RuleSetCache, RuleSource};
 use rule_set::{AclDecision, RuleSet};
+pub(crate) use rule_set_cache::{RuleSetCache, RuleSource};
 
 use crate::digest::Digest;
 use crate::login_acl::{self, ANY_FLAGS, Flags, LoginAcl};

@@ -119,7 +119,7 @@ impl Naive<'_> {
         };
         let is_filter = literal.is_some() || action == Action::Replay;
         let is_meant = |acl: &Acl| {
-            crate::placeholder::corrected_denial(acl, role.substitution)
+            crate::bad_placeholders::corrected_denial(acl, role.substitution)
                 .is_some_and(|it| self.hits(Substitution::Anywhere, &it.topic, topic, is_filter))
         };
         let exact = literal

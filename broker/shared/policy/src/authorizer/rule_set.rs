@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::cache::RuleSource;
 use super::explanation::{Because, Explanation};
+use super::rule_set_cache::RuleSource;
 use super::trie::{Search, Trie, UNRANKED};
-use super::{Action, Identity, prefixes, shared_subscription};
+use super::{Action, Identity, dollar_prefix_acls, shared_subscription};
+use crate::bad_placeholders::corrected_denial;
 use crate::digest::Digest;
 use crate::external_user::{EVERYTHING_ROLE, SOURCE_ROLE};
-use crate::placeholder::corrected_denial;
 use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
 use mqtt_protocol::topic::{has_wildcard, matches};
@@ -34,7 +34,7 @@ pub(crate) struct RuleSet {
     replay: Trie,
     /// The group ACLs that [reach `$` filters](shared_subscription::reaches_dollar_filters), by action.
     dollar_groups: HashMap<Action, Trie>,
-    /// The [prefix ACLs](prefixes), by action.
+    /// The [prefix ACLs](dollar_prefix_acls), by action.
     prefixes: HashMap<Action, Trie>,
     /// The same rules with invalid placeholders treated as literal text, if there are any.
     pub(super) uncorrected: Option<Arc<Self>>,
@@ -223,7 +223,7 @@ impl RuleSet {
 
     fn insert(&mut self, role: &Role, acl: &Acl, rank: u32, names: Substitution) {
         let topic = acl.topic.as_str();
-        if let Some((action, scope)) = prefixes::scope(role, acl) {
+        if let Some((action, scope)) = dollar_prefix_acls::scope(role, acl) {
             self.prefixes.entry(action).or_default().insert(&scope, rank, names);
         }
         let pattern_of = match acl.acl_type {
@@ -256,7 +256,7 @@ impl RuleSet {
         }
     }
 
-    /// The first [prefix ACL](prefixes) that matches, if it is a Deny.
+    /// The first [prefix ACL](dollar_prefix_acls) that matches, if it is a Deny.
     pub(super) fn prefix_denial(
         &self,
         action: Action,

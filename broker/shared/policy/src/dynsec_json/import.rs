@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 use super::DocumentForm;
 use super::fields::{allows, field, flag, names, objects, priority, text, texts, truncate_numbers};
 use super::malformed_acl::keep_denial;
+use crate::bad_placeholders::PlaceholderError;
 use crate::password::PasswordHash;
-use crate::placeholder::PlaceholderError;
 use crate::record::{
     AccessKind, Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership,
     PRIORITY_UNSET, Quotas, Record, RecordKey, Role, RoleAssignment, Settings,

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::{ANY_FLAGS, CLIENT_ID, Flags, LoginRule, Topics, USERNAME};
 use crate::Substitution;
-use crate::placeholder::PlaceholderError;
+use crate::bad_placeholders::PlaceholderError;
 
 /// Maximum topics per ACL. Each check scans them linearly.
 const RULES_MAX: usize = 512;

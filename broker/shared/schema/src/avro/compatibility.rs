@@ -8,7 +8,7 @@ use std::iter::once;
 
 use apache_avro::schema_compatibility::SchemaCompatibility;
 
-use super::table::{Field, ROOT, Shape, Table, Type};
+use super::type_table::{Field, ROOT, Shape, Table, Type};
 use crate::format::CanRead;
 
 /// Maximum types, fields and symbols to compare. The worst case is quadratic.

@@ -2,12 +2,12 @@
 //!
 //! `apache-avro` parses the schema and decides type promotion. Its reader and writer resolve all
 //! names for each datum, are unmetered, and share a process-wide depth limit. So [`read`] and
-//! [`write`] use a type [`table`] instead.
+//! [`write`] use a type [`type_table`] instead.
 
 mod compatibility;
 mod parse;
 mod read;
-mod table;
+mod type_table;
 mod write;
 
 use std::any::Any;
@@ -15,9 +15,9 @@ use std::any::Any;
 use broker_config::SchemaText;
 use broker_sql::{Meter, Value};
 
-use crate::binary::{fault, or_json};
+use crate::avro_protobuf_helpers::{fault, or_json};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
-use table::Table;
+use type_table::Table;
 
 /// The single-object marker, which precedes the schema fingerprint.
 const SINGLE_OBJECT: [u8; 2] = [0xC3, 0x01];

@@ -4,9 +4,9 @@ use apache_avro::Schema;
 use broker_sql::Meter;
 use serde_json::{Map, Value as Json, json};
 
-use super::table::{Shape, Table};
+use super::type_table::{Shape, Table};
 use super::write::check_default;
-use crate::binary::in_field;
+use crate::avro_protobuf_helpers::in_field;
 use crate::format::CompileError;
 use crate::json::document::Document;
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use apache_avro::Uuid;
-use broker_sql::wire::Input;
+use broker_sql::protobuf_wire::Input;
 use broker_sql::{Map, Meter, Value};
 
-use super::table::{Field, ROOT, Shape, Table};
-use crate::binary::{
+use super::type_table::{Field, ROOT, Shape, Table};
+use crate::avro_protobuf_helpers::{
     deeper, fault, from_float, from_single, in_element, in_field, out_of_range, utf8,
 };
 use crate::format::ValidationError;

@@ -3,8 +3,8 @@
 use broker_sql::{Map, Meter, Value};
 
 use super::read::check_uuid;
-use super::table::{Field, ROOT, Shape, Table};
-use crate::binary::{
+use super::type_table::{Field, ROOT, Shape, Table};
+use crate::avro_protobuf_helpers::{
     deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
     to_text, wrong_type,
 };

@@ -1,6 +1,6 @@
 //! Parses a JSON or YAML definition, and maps its values to source positions.
 
-use broker_config::text;
+use broker_config::text_decoding;
 use serde_json::Value;
 use serde_saphyr::UserMessageFormatter;
 use serde_saphyr::granit_parser::{Event, Parser};
@@ -25,7 +25,7 @@ impl Document {
             let message = "the definition is larger than 1 MiB; shorten it".into();
             return Err(CompileError { place: None, message });
         }
-        let text = text::decode(source.as_bytes().to_vec());
+        let text = text_decoding::decode(source.as_bytes().to_vec());
         let mut document = Self { text, value: Value::Null };
         document.value = match payload::strictly(&document.text) {
             Ok(()) => serde_json::from_str(&document.text).map_err(|e| document.not_json(&e))?,
@@ -41,12 +41,11 @@ impl Document {
         };
         let is_unreadable = |name: &str, value: &Value| {
             let text = value.as_str().filter(|_| !FREE_TEXT.contains(&name)).unwrap_or_default();
-            name.contains(text::UNREADABLE) || text.contains(text::UNREADABLE)
+            name.contains(text_decoding::UNREADABLE) || text.contains(text_decoding::UNREADABLE)
         };
         match find("", &document.value, &is_unreadable) {
-            Some(path) => {
-                Err(document.mistake(&path, &format!("is damaged: {}", text::UNREADABLE_ADVICE)))
-            }
+            Some(path) => Err(document
+                .mistake(&path, &format!("is damaged: {}", text_decoding::UNREADABLE_ADVICE))),
             None => Ok(document),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::Protobuf;
-use super::table::is_closed;
+use super::descriptor_table::is_closed;
 use crate::format::CanRead;
 
 /// Maximum fields and values to compare. The worst case is quadratic.

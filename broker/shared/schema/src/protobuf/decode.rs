@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_sql::{EvalError, Map, Meter, Value};
 use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value as Decoded};
 
-use crate::binary::{from_float, from_single};
+use crate::avro_protobuf_helpers::{from_float, from_single};
 
 /// Maps fields by declared name. An unset field is omitted if it tracks presence, and otherwise has
 /// its default.

@@ -10,7 +10,7 @@ use prost_reflect::{
 };
 
 use super::validate::{MESSAGE_BYTES, VALUE_BYTES};
-use crate::binary::{
+use crate::avro_protobuf_helpers::{
     deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
     to_text, wrong_type,
 };

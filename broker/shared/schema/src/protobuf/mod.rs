@@ -4,10 +4,10 @@
 //! invalid messages, so [`validate`] validates every payload first.
 
 mod compatibility;
+mod compile;
 mod decode;
+mod descriptor_table;
 mod encode;
-mod files;
-mod table;
 mod validate;
 
 use std::any::Any;
@@ -18,9 +18,9 @@ use broker_sql::{Meter, Value};
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
-use crate::binary::{fault, or_json};
+use crate::avro_protobuf_helpers::{fault, or_json};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
-use table::Table;
+use descriptor_table::Table;
 use validate::DecodeCost;
 
 /// Maximum message types suggested in an error.
@@ -35,7 +35,7 @@ struct Protobuf {
 }
 
 pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, CompileError> {
-    let (pool, declared) = files::compile(schema)?;
+    let (pool, declared) = compile::compile(schema)?;
     let table = Arc::new(Table::new(&pool)?);
     let name = match &declared[..] {
         [only] if schema.message.is_empty() => only.full_name(),
@@ -49,7 +49,7 @@ pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Compil
                 allows_unknown: schema.allow_unknown_fields,
             }));
         }
-        [] if declared.is_empty() => return Err(files::mistake("the file declares no message")),
+        [] if declared.is_empty() => return Err(compile::mistake("the file declares no message")),
         [] if name.is_empty() => ("the file declares several messages".into(), declared.clone()),
         [] => (format!("there is no message {name}"), declared.clone()),
         several => {
@@ -59,7 +59,7 @@ pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Compil
     };
     let choices =
         Vec::from_iter(choices.iter().take(CHOICES_MAX).map(MessageDescriptor::full_name));
-    Err(files::mistake(format!("{problem}; set `message` to {}", choices.join(" or "))))
+    Err(compile::mistake(format!("{problem}; set `message` to {}", choices.join(" or "))))
 }
 
 impl Protobuf {

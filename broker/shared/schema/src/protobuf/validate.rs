@@ -1,11 +1,11 @@
 //! Validates a Protobuf payload without decoding it.
 
 use broker_sql::Meter;
-use broker_sql::wire::Input;
+use broker_sql::protobuf_wire::Input;
 
 use super::Protobuf;
-use super::table::{Field, Message, Shape, Table};
-use crate::binary::{deeper, fault, in_element, in_field, out_of_range, utf8};
+use super::descriptor_table::{Field, Message, Shape, Table};
+use crate::avro_protobuf_helpers::{deeper, fault, in_element, in_field, out_of_range, utf8};
 use crate::format::ValidationError;
 
 // The wire types.

@@ -5,7 +5,7 @@ mod collections;
 mod encoding;
 mod fields;
 mod math;
-mod patterns;
+mod regex_jq;
 mod schemas;
 mod sparkplug;
 mod sprintf;
@@ -30,7 +30,7 @@ const TABLES: [&[Function]; 11] = [
     math::TABLE,
     types::TABLE,
     strings::TABLE,
-    patterns::TABLE,
+    regex_jq::TABLE,
     collections::TABLE,
     encoding::TABLE,
     bits::TABLE,

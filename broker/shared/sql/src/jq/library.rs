@@ -5,7 +5,7 @@ use jaq_core::native::{self, Filter, Fun, bome, unary, v};
 use jaq_core::{Error, RunPtr, ValR};
 use jaq_std::ValT;
 
-use super::patterns::{Wanted, search};
+use super::regex_filters::{Wanted, search};
 use super::{Jq, Metered, meter};
 use crate::{Value, json};
 

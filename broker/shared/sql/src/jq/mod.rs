@@ -3,7 +3,7 @@
 mod arithmetic;
 mod library;
 mod meter;
-mod patterns;
+mod regex_filters;
 mod value;
 
 use std::fmt;
@@ -45,7 +45,7 @@ impl DataT for Metered {
 struct Run<'a> {
     terms: &'a Lut<Metered>,
     now_ns: i64,
-    patterns: &'a patterns::Compiled,
+    patterns: &'a regex_filters::Compiled,
     /// Each suspended computation holds a clone.
     _held: meter::Held<256>,
 }
@@ -86,7 +86,7 @@ impl Program {
     /// The array of the program's outputs.
     pub(crate) fn run(&self, value: Value, input: &Input) -> Result<Value> {
         meter::run(&input.meter, || {
-            let (now_ns, patterns) = (input.context.now_ns, &patterns::Compiled::default());
+            let (now_ns, patterns) = (input.context.now_ns, &regex_filters::Compiled::default());
             let run = Run { terms: &self.0.lut, now_ns, patterns, _held: meter::Held::new() };
             let outputs = self.0.id.run((Ctx::<Metered>::new(run, Vars::new([])), Jq::of(value)));
             input.meter.array(outputs.map(|output| match output.map_err(jaq_core::Exn::get_err) {

@@ -12,7 +12,7 @@ use regex_automata::util::syntax;
 
 use crate::error::{Result, fail};
 use crate::meter::Meter;
-use crate::pattern::Pattern;
+use crate::metered_regex::Pattern;
 use translate::{BREAK_GROUP, translate};
 
 /// A compiled pattern.

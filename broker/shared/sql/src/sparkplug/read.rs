@@ -6,7 +6,7 @@ use super::layout::Type::{self, Bool, Bytes, Double, Float, Many, Nested, Text, 
 use super::layout::{Field, PAYLOAD, Schema};
 use crate::error::Result;
 use crate::limits::DEPTH_MAX;
-use crate::wire::Input;
+use crate::protobuf_wire::Input;
 use crate::{EvalError, Map, Meter, Value};
 
 /// The value of a field, or one element of a repeated field.

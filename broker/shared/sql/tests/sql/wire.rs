@@ -1,6 +1,6 @@
 //! Tests of the Protobuf wire reader.
 
-use broker_sql::wire::{Input, WireError};
+use broker_sql::protobuf_wire::{Input, WireError};
 
 #[test]
 fn only_a_strict_reader_rejects_excess_bits_in_the_tenth_byte() {

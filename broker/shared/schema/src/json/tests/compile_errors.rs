@@ -1,6 +1,6 @@
 //! Tests of invalid definitions and equivalent source texts.
 
-use broker_config::text;
+use broker_config::text_decoding;
 
 use super::{compiled, table, verdict};
 
@@ -80,7 +80,8 @@ fn marks_line_ends_utf_16_and_yaml_give_the_same_result() {
     let yaml = "# a comment\nrequired: [y, on]\nmaximum: 2\n";
     for source in [json, yaml] {
         let marked = format!("\u{feff}{}", source.replace('\n', "\r\n"));
-        let wide = text::decode(marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        let wide =
+            text_decoding::decode(marked.encode_utf16().flat_map(u16::to_le_bytes).collect());
         let broken = mistake(&source.replace('2', "true"));
         for variant in [source, &marked, &wide, &source.replace('\n', "\r")] {
             assert_eq!(verdict(variant, r#"{"y": 1}"#), "on is missing");

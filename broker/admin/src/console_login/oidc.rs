@@ -1,0 +1,194 @@
+//! OpenID Connect login. The attempt's secret is stored in a cookie, so any broker can complete a
+//! login that another started.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::Query;
+use axum::extract::rejection::QueryRejection;
+use axum::http::HeaderMap;
+use axum::http::header::SET_COOKIE;
+use axum::response::Redirect;
+use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
+use broker_admin_api::{OidcCallback, Reason, is_common_name, path};
+use broker_config::{Console, OidcRoles};
+use broker_identity::{CodeAttempt, CodeFlow, ConsoleUser, oauth_error};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::cookies_and_origin::{self, Page};
+use super::rate_limit::LoginSource;
+use super::{Basis, Grant, Source, audit_failure, fingerprint, now, random, session};
+use crate::AdminContext;
+use crate::api_error::ApiError;
+use crate::auth_guard::Peer;
+use crate::caller::{AuthResult, Caller};
+use crate::route_definition::{Route, get};
+
+/// Name prefix of callers authenticated by the provider.
+const PREFIX: &str = "oidc:";
+/// Time allowed for logging in at the provider.
+const ATTEMPT_SECONDS: i64 = 600;
+
+/// Query parameters of the provider's redirect.
+#[derive(Default, serde::Deserialize, schemars::JsonSchema)]
+struct Callback {
+    #[serde(flatten)]
+    response: OidcCallback,
+    /// The provider's explanation of `error`.
+    error_description: Option<String>,
+}
+
+pub(super) struct Provider {
+    flow: CodeFlow,
+    /// `console.external_url`, ending in `/`.
+    base: String,
+    groups: OidcRoles,
+    users: OidcRoles,
+    /// Changes with any setting that affects role mapping.
+    pub(super) stamp: String,
+}
+
+impl Provider {
+    pub(super) fn of(console: &Console) -> Option<Self> {
+        let (oidc, base) = (console.oidc.as_ref()?, console.base_url()?);
+        let deciding = (&oidc.issuer, &oidc.client_id, &oidc.groups_claim, &oidc.roles);
+        let mut deciding = serde_json::to_string(&deciding).ok()?;
+        // Without `users` the stamp equals that of 0.2.0, so sessions survive a rolling update.
+        if oidc.users.names().next().is_some() {
+            deciding += &serde_json::to_string(&(&oidc.username_claim, &oidc.users)).ok()?;
+        }
+        let (stamp, groups, users) =
+            (fingerprint(&deciding), oidc.roles.clone(), oidc.users.clone());
+        let callback = format!("{}{}", base.trim_end_matches('/'), path::OIDC_CALLBACK);
+        Some(Self { flow: CodeFlow::new(oidc, callback), base, groups, users, stamp })
+    }
+
+    /// The highest role mapped to the user or their groups, or the reason there is none.
+    fn role_of(&self, user: &ConsoleUser) -> Result<AdminRole, String> {
+        let Self { users, groups, .. } = self;
+        let role = [
+            (Administrator, &users.administrator, &groups.administrator),
+            (Operator, &users.operator, &groups.operator),
+            (Viewer, &users.viewer, &groups.viewer),
+        ]
+        .into_iter()
+        .find_map(|(role, users, groups)| user.is_among(users, groups).then_some(role));
+        role.ok_or_else(|| {
+            let name = match user.has_unverified_email {
+                true => "the provider has not verified your email address".to_owned(),
+                false => format!("neither does the user {:?}", user.name),
+            };
+            format!(
+                "none of your groups has a role in this console, and {name}: ask an administrator"
+            )
+        })
+    }
+
+    /// Sends the browser to the login page, which shows the message.
+    fn back_with(&self, message: &str) -> Redirect {
+        let message = utf8_percent_encode(message, NON_ALPHANUMERIC);
+        Redirect::to(&format!("{}#/login?error={message}", self.base))
+    }
+
+    /// Sets the cookie with an attempt's secret.
+    fn remember(&self, context: &AdminContext, secret: &str, seconds: i64) -> HeaderMap {
+        Page::at(&self.base).after_detour().set(&attempt_cookie(context), secret, seconds)
+    }
+}
+
+fn attempt_cookie(context: &AdminContext) -> String {
+    format!("{}-oidc", context.login_state.cookie)
+}
+
+/// None of the three values can be derived from another.
+fn attempt_of(secret: &str) -> CodeAttempt {
+    let [state, nonce, verifier] =
+        ["state", "nonce", "verifier"].map(|purpose| fingerprint(&format!("{purpose} {secret}")));
+    CodeAttempt { state, nonce, verifier }
+}
+
+fn provider(context: &AdminContext) -> Result<&Provider, ApiError> {
+    let message = "no OpenID Connect provider is configured: add [console.oidc]";
+    context.login_state.provider.as_ref().ok_or_else(|| ApiError::new(Reason::NotFound, message))
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        get(None, path::OIDC_START, start, "Redirects to the OpenID Connect provider."),
+        get(None, path::OIDC_CALLBACK, callback, "Completes an OpenID Connect login."),
+    ]
+}
+
+async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), ApiError> {
+    let (provider, secret) = (provider(&context)?, random()?);
+    Ok(match provider.flow.begin(&attempt_of(&secret), now().unsigned_abs()).await {
+        Ok(url) => (provider.remember(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url)),
+        Err(why) => (HeaderMap::new(), provider.back_with(&format!("provider error: {why}"))),
+    })
+}
+
+async fn callback(
+    context: AdminContext,
+    Extension(peer): Extension<Arc<Peer>>,
+    headers: HeaderMap,
+    query: Result<Query<Callback>, QueryRejection>,
+) -> Result<(HeaderMap, Redirect), ApiError> {
+    let (provider, query) = (provider(&context)?, query.map(|it| it.0).unwrap_or_default());
+    let caller = match finish(&context, provider, peer.address, &headers, query).await {
+        Ok(caller) => caller,
+        Err(Failed { name, why }) => {
+            audit_failure(&name, peer.address, &format!("GET {}", path::OIDC_CALLBACK), &why);
+            return Ok((HeaderMap::new(), provider.back_with(&why)));
+        }
+    };
+    let mut cookies = session::begin(&context, &caller, &Page::at(&provider.base)).await?;
+    for removal in provider.remember(&context, "", 0).get_all(SET_COOKIE) {
+        cookies.append(SET_COOKIE, removal.clone());
+    }
+    context.login_state.shares.audit(&caller, format!("logged in with OIDC as {}", caller.role));
+    Ok((cookies, Redirect::to(&provider.base)))
+}
+
+struct Failed {
+    /// Empty until the provider has identified the user.
+    name: String,
+    why: String,
+}
+
+fn failed(why: impl ToString) -> Failed {
+    Failed { name: String::new(), why: why.to_string() }
+}
+
+async fn finish(
+    context: &AdminContext,
+    provider: &Provider,
+    address: Option<IpAddr>,
+    headers: &HeaderMap,
+    Callback { response: query, error_description }: Callback,
+) -> Result<Caller, Failed> {
+    let attempt = cookies_and_origin::cookie(headers, &attempt_cookie(context)).map(attempt_of);
+    let attempt =
+        attempt.filter(|it| query.state.as_ref() == Some(&it.state)).ok_or_else(|| {
+            failed("this login took too long, or began in another tab or at another URL: try again")
+        })?;
+    let Some(code) = query.code else {
+        let error = oauth_error(&query.error.unwrap_or_default(), error_description.as_deref());
+        return Err(failed(format!("the provider refused: {error}")));
+    };
+    let (failures, party) = (&context.login_state.failures, LoginSource::of(address, headers));
+    failures.count(party, None).map_err(failed)?;
+    let person = provider.flow.finish(&code, &attempt, now().unsigned_abs()).await;
+    let person =
+        person.map_err(|why| failed(format!("the login at the provider failed: {why}")))?;
+    let name = format!("{PREFIX}{}", person.name);
+    if person.name.is_empty() || !is_common_name(&name) {
+        return Err(failed("the provider returned no valid username; check username_claim"));
+    }
+    let role = provider.role_of(&person).map_err(|why| Failed { name: name.clone(), why })?;
+    let basis = Basis::new(Source::Provider(provider.stamp.clone()), i64::MAX);
+    let AuthResult { name, role, basis } = session::claim_of(context, Grant { name, role, basis });
+    let role = role.map_err(|denial| Failed { name: name.clone(), ..failed(denial) })?;
+    failures.take_back(party, None);
+    Ok(Caller { name, role, address, basis })
+}

@@ -1,0 +1,50 @@
+//! Metric for the age of durable session queues.
+
+use std::time::{Duration, Instant};
+
+use broker_core::state::{OldestQueued, QueueAges};
+use broker_process::poison_free_lock::lock;
+
+use super::Metrics;
+use super::exposition::{Kind, Page, Written};
+
+/// Minimum sampling interval. A sample reads every session, so frequent scrapes share one.
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+
+/// The samples of earlier scrapes.
+pub(super) struct Sampler {
+    started: Instant,
+    ages: QueueAges,
+    oldest: OldestQueued,
+    next: Duration,
+}
+
+impl Default for Sampler {
+    fn default() -> Self {
+        Self {
+            started: Instant::now(),
+            ages: QueueAges::default(),
+            oldest: OldestQueued::default(),
+            next: Duration::ZERO,
+        }
+    }
+}
+
+impl Metrics {
+    pub(super) fn queue_ages(&self, page: &mut Page) -> Written {
+        let mut sampler = lock(&self.sampler);
+        let now = sampler.started.elapsed();
+        if now >= sampler.next {
+            sampler.oldest = sampler.ages.sample(&self.parts.meta.state(), now);
+            sampler.next = now + SAMPLE_EVERY;
+        }
+        let OldestQueued { connected, away } = sampler.oldest;
+        page.family(
+            Kind::Gauge,
+            "durable_queue_age_seconds",
+            "Lower bound on the age of the oldest message queued for a durable session.",
+            "client",
+            &[("connected", connected.as_secs()), ("away", away.as_secs())],
+        )
+    }
+}

@@ -1,0 +1,72 @@
+//! `POST /v1/cluster/recover`: forced recovery from a lost quorum.
+
+use axum::Json;
+use broker_admin_api::{Reason, RecoverRequest, Recovery, Replica, SilentBroker};
+use broker_problems::plan_recovery;
+use broker_records::Actor;
+use broker_records::audit::{AuditNote, TrailChange};
+use serde::{Deserialize, Serialize};
+
+use super::AdminContext;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, everywhere};
+use super::route_definition::{Answer, Call};
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReplicaQuery;
+
+impl PeerQuery for ReplicaQuery {
+    const NAME: &'static str = "replica";
+    type Part = Replica;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Replica, ApiError> {
+        Ok(context.meta.replica())
+    }
+}
+
+pub(super) async fn recover(
+    Call(context, actor, request): Call<RecoverRequest>,
+) -> Answer<Recovery> {
+    let mut plan = plan(&context, &actor).await?;
+    let Some(confirmed) = request.confirm else { return Ok(Json(plan)) };
+    let Replica { name, node_id, last_log_index, .. } = &plan.survivor;
+    if confirmed != *node_id || node_id.0 != context.links.node_id().0 {
+        let message = format!("confirm: the best survivor is {name}: send it {node_id}");
+        return Err(ApiError::new(Reason::InvalidField, message));
+    }
+    tracing::warn!(actor = actor.name, warning = plan.warning, "recovering the cluster by force");
+    let index = last_log_index.unwrap_or(0);
+    let detail = format!("forced a recovery from {name}, whose Raft log ended at entry {index}");
+    // The task continues if the caller disconnects.
+    tokio::spawn(perform(context, AuditNote::action(actor, detail))).await??;
+    plan.recovered = true;
+    Ok(Json(plan))
+}
+
+async fn plan(context: &AdminContext, actor: &Actor) -> Result<Recovery, ApiError> {
+    let refused = |message: String| ApiError::new(Reason::Unavailable, message);
+    let responses = everywhere(context, actor, ReplicaQuery).await?;
+    let plan = plan_recovery(responses.given.into_values().collect()).map_err(refused)?;
+    let peers = super::status::read(context).peers;
+    for SilentBroker { broker, reason } in responses.silent {
+        if peers.iter().any(|peer| peer.name == broker && (peer.outbound || peer.inbound)) {
+            return Err(refused(format!(
+                "{broker} is running, but its Raft log is unknown ({reason}): retry, or stop it"
+            )));
+        }
+    }
+    Ok(plan)
+}
+
+async fn perform(context: AdminContext, note: AuditNote) -> Result<(), ApiError> {
+    let now = u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or(0);
+    let outcome = context.meta.force_recovery(now).await;
+    // A recovery that timed out still takes effect.
+    if matches!(outcome, Ok(()) | Err(broker_cluster::raft::MembershipError::TimedOut)) {
+        let change = TrailChange { notes: vec![note.clone()], ..TrailChange::default() };
+        if context.records.audit(change).await.is_err() {
+            broker_services::audit::acted(note);
+        }
+    }
+    Ok(outcome?)
+}

@@ -1,0 +1,51 @@
+//! Sends local filters and claims with flow control, and removes stale ones, in batches.
+
+use broker_core::client_id_claims::{Arbiter, RetiredClaims};
+use broker_core::cluster_state::Feature;
+use broker_core::types::{Millis, NodeId};
+
+use super::Core;
+use crate::Environment;
+
+/// Delay between batches, which lets the thread do other work.
+const STEP_PAUSE_MILLIS: u64 = 1;
+
+impl<E: Environment> Core<E> {
+    /// Processes the next batch, if one is scheduled.
+    pub(super) fn step(&mut self, now: Millis) {
+        if self.step_due.take().is_none() {
+            return;
+        }
+        self.interest.step(|node| self.carrier.has_room(node));
+        if let Some(leader) = self.claims.reports_to()
+            && (leader == self.this || self.carrier.has_room(leader))
+        {
+            self.claims.step(self.paces_reports(leader));
+        }
+        if let Some(arbiter) = &mut self.arbiter {
+            arbiter.step(now);
+        }
+        self.take_waiting_requests(now);
+        self.retired.retain_mut(RetiredClaims::free_slice);
+    }
+
+    /// Whether report parts exchanged with `node` are acknowledged.
+    pub(super) fn paces_reports(&self, node: NodeId) -> bool {
+        self.carrier.knows(node, Feature::PacedReports.level())
+    }
+
+    /// Schedules the next batch, if there is one.
+    pub(super) fn plan_step(&mut self, now: Millis) {
+        if self.step_due.is_none() && self.has_steps() {
+            self.step_due = Some(now.plus(STEP_PAUSE_MILLIS));
+        }
+    }
+
+    fn has_steps(&self) -> bool {
+        self.interest.has_steps()
+            || self.claims.reports_to().is_some()
+            || self.arbiter.as_ref().is_some_and(Arbiter::has_steps)
+            || self.is_quorum_fresh && !self.waiting_requests.is_empty()
+            || !self.retired.is_empty()
+    }
+}

@@ -1,0 +1,227 @@
+//! Exports the replicated state for a backup, and bootstraps a cluster from one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::cluster_state::{ClusterState, SnapshotError, StateSnapshot};
+use broker_core::message_store::{FileRange, MessageStore};
+use openraft::{EntryPayload, Membership, RaftLogReader as _};
+
+use super::RaftGroup;
+use super::encoding::{Layout as _, LogIdForm, VoteForm};
+use super::membership::MembershipError;
+use super::message_repair::Repairs;
+use super::open_storage::index_after;
+use super::status::{GroupStatus, RaftRole};
+use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
+use crate::runtime_traits::{Environment, PeerLinks};
+use crate::storage::{NewSnapshot, Segments, into_io};
+
+/// Timeout for the restored node, the only voter, to become leader.
+const LEADS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Highest log index and term allowed in a backup, so that the log can continue after them.
+const LOG_NUMBER_MAX: u64 = u64::MAX / 2;
+
+/// The whole state as of one log entry: cheap to take, expensive to write.
+#[derive(Debug, Clone)]
+pub struct StateCopy {
+    /// The entry's index.
+    pub log_index: u64,
+    /// Its term.
+    pub log_term: u64,
+    state: StateSnapshot,
+    /// It is dropped after the state.
+    _erasures: Erasures,
+}
+
+/// Triggers compaction after a state copy is dropped, because the copy pins erased messages in
+/// their segments.
+#[derive(Debug, Clone)]
+pub(super) struct Erasures {
+    segments: Arc<Segments>,
+    before: u64,
+}
+
+impl Erasures {
+    pub(super) fn new(segments: &Arc<Segments>) -> Self {
+        Self { segments: Arc::clone(segments), before: segments.erasures() }
+    }
+}
+
+impl Drop for Erasures {
+    fn drop(&mut self) {
+        if self.segments.erasures() != self.before {
+            self.segments.erased();
+        }
+    }
+}
+
+impl StateCopy {
+    fn new(last: LogId, state: StateSnapshot, erasures: Erasures) -> Self {
+        let state = state.restart_orphans().with_repairs(Arc::new(Repairs));
+        Self { log_index: last.index, log_term: last.leader_id.term, state, _erasures: erasures }
+    }
+
+    /// The state.
+    #[must_use]
+    pub const fn state(&self) -> &StateSnapshot {
+        &self.state
+    }
+
+    /// Writes the state. May be slow.
+    ///
+    /// # Errors
+    /// `out` fails.
+    pub fn write(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        self.state.write(out).map_err(io::Error::other)
+    }
+}
+
+/// Why state from a backup can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    /// The log index or term is implausibly high.
+    #[error(
+        "invalid backup header: log index {log_index} and term {log_term} must not exceed \
+         {LOG_NUMBER_MAX}; use another backup"
+    )]
+    OutOfRange {
+        /// The entry's index.
+        log_index: u64,
+        /// Its term.
+        log_term: u64,
+    },
+    /// The state can't be read.
+    #[error(transparent)]
+    State(#[from] SnapshotError),
+}
+
+/// Validated state from a backup.
+#[derive(Debug, Clone)]
+pub struct CheckedState {
+    log_index: u64,
+    log_term: u64,
+    content: FileRange,
+}
+
+impl CheckedState {
+    /// Validates the state. May be slow.
+    ///
+    /// # Errors
+    /// The state is unreadable, or its log index or term is out of range.
+    pub fn check(log_index: u64, log_term: u64, content: FileRange) -> Result<Self, CheckError> {
+        if log_index.max(log_term) > LOG_NUMBER_MAX {
+            return Err(CheckError::OutOfRange { log_index, log_term });
+        }
+        StateSnapshot::read(&content)?;
+        Ok(Self { log_index, log_term, content })
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// The state as of the last entry that this node has applied; `None` before the first.
+    #[must_use]
+    pub fn copy_state(&self) -> Option<StateCopy> {
+        let erasures = Erasures::new(self.messages());
+        let (log_id, state) = self.machine.copy()?;
+        Some(StateCopy::new(log_id, state, erasures))
+    }
+
+    /// Like [`Self::copy_state`], with the rest of the log applied to the copy. Without a leader, a
+    /// node cannot know which of its last entries were committed and acknowledged.
+    ///
+    /// # Errors
+    /// The log cannot be read or applied.
+    pub async fn copy_state_with_log(&self) -> io::Result<Option<StateCopy>> {
+        let erasures = Erasures::new(self.messages());
+        let (mut last, applied) = self.machine.copy().unzip();
+        let entries = self.log.clone().try_get_log_entries(index_after(last)..).await?;
+        E::blocking(move || {
+            let mut state = ClusterState::default();
+            applied.into_iter().for_each(|applied| state.install(applied));
+            for Entry { log_id, payload } in entries {
+                if log_id.index != index_after(last.replace(log_id)) {
+                    return Err(io::Error::other("the log was purged meanwhile: try again"));
+                }
+                if let EntryPayload::Normal(batch) = payload {
+                    state.apply(log_id.index, &batch).map_err(io::Error::other)?;
+                }
+            }
+            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), erasures)))
+        })
+        .await
+    }
+
+    /// Creates a temporary file for an incoming backup, removed after its last reader. Blocks.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn spool(&self) -> io::Result<Box<dyn NewSnapshot>> {
+        self.machine.store.begin(self.machine.group, &[]).map_err(into_io)
+    }
+
+    /// Bootstraps the cluster from a backup, with this node as its only voter. The log continues
+    /// after the backup's entry, as if a former leader had sent it as a snapshot.
+    ///
+    /// # Errors
+    /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
+    /// `TimedOut` when it does not lead in time.
+    pub async fn restore(&self, restored: CheckedState) -> Result<GroupStatus, MembershipError> {
+        let _alone = self.steps.lock().await;
+        if !self.log.is_pristine() {
+            return Err(MembershipError::AlreadyInitialised);
+        }
+        let stopped = |reason: String| MembershipError::Stopped { reason };
+        let CheckedState { log_index, log_term, content } = restored;
+        let this = self.links.node_id().0;
+        let last_log_id = LogId::from_form(LogIdForm::new(log_term, log_index));
+        let last_log_id = last_log_id.map_err(|error| stopped(error.to_string()))?;
+        let node = MemberNode { name: self.links.name().to_owned() };
+        let membership =
+            Membership::new(vec![BTreeSet::from([this])], BTreeMap::from([(this, node)]))
+                .map_err(|error| stopped(error.to_string()))?;
+        let meta = SnapshotMeta {
+            last_log_id: Some(last_log_id),
+            last_membership: StoredMembership::new(Some(last_log_id), membership),
+        };
+        // No node has ID 0.
+        let vote = Vote::from_form(VoteForm::committed(log_term, 0));
+        let vote = vote.map_err(|error| stopped(error.to_string()))?;
+        let snapshot = self.machine.write_snapshot(meta, content).await;
+        let snapshot = snapshot.map_err(|error| stopped(error.to_string()))?;
+        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        installed.map_err(|error| stopped(error.to_string()))?;
+        self.lead_after(log_index).await
+    }
+
+    /// Elects this node, the only voter, and waits until it has applied an entry after `log_index`.
+    pub(super) async fn lead_after(&self, log_index: u64) -> Result<GroupStatus, MembershipError> {
+        let elected = self.raft.trigger().elect(false).await;
+        elected.map_err(|error| MembershipError::Stopped { reason: error.to_string() })?;
+        let leads = |status: &GroupStatus| {
+            status.role == RaftRole::Leader && status.last_applied_index > Some(log_index)
+        };
+        match self.wait_for(LEADS_WITHIN, leads).await {
+            true => Ok(self.status()),
+            false => Err(MembershipError::TimedOut),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_no_log_reaches_is_refused_before_anything_is_read() {
+        let check = |index, term| CheckedState::check(index, term, Vec::new().into()).unwrap_err();
+        for (index, term) in [(LOG_NUMBER_MAX + 1, 1), (1, LOG_NUMBER_MAX + 1), (u64::MAX, 0)] {
+            let error = check(index, term);
+            assert!(matches!(error, CheckError::OutOfRange { .. }), "{index} {term}: {error}");
+        }
+        assert!(matches!(check(LOG_NUMBER_MAX, LOG_NUMBER_MAX), CheckError::State(_)));
+    }
+}

@@ -1,0 +1,242 @@
+//! Compares the brokers' clocks, and applies the decisions of [`broker_core::time`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::cluster_state::{Command, Feature};
+use broker_core::state::ReplicatedState;
+use broker_core::time::{Adjustment, Interval, Reading, Round, TimeMark, difference};
+use broker_core::types::{Millis, NodeId};
+use broker_process::wall_clock::{self, DateSource};
+use futures::future::join_all;
+use openraft::AsyncRuntime;
+use tokio::sync::watch;
+
+use super::read_lease::numbers;
+use super::rpc_client::kind;
+use super::{GroupStatus, PROPOSE_TIMEOUT, ProposeError, RaftGroup, RaftRole};
+use crate::replier::Replier;
+use crate::runtime_traits::{Environment, PeerLinks, WallClock};
+
+/// Interval between rounds.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// The interval without peers, which keeps an idle stand-alone broker asleep for longer.
+const ROUND_PAUSE_ALONE: Duration = Duration::from_secs(2);
+
+/// The interval while the time is unknown.
+const START_PAUSE: Duration = Duration::from_millis(20);
+
+/// Timeout for a peer's response.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A system clock that differs from the cluster's date by more than this is reported.
+const SKEW_MILLIS_MAX: u64 = 3_000;
+
+/// A broker's clocks, read between two readings of the local monotonic clock.
+struct Response {
+    node: NodeId,
+    asked: Millis,
+    answered: Millis,
+    system: Millis,
+    /// [`Millis::NEVER`] if the broker does not know the cluster time.
+    time: Millis,
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// The cluster time, for deadlines. Until the broker first serves, it is only an estimate.
+    #[must_use]
+    pub fn now(&self) -> Millis {
+        self.time.now()
+    }
+
+    /// The date on which the cluster agrees.
+    #[must_use]
+    pub fn date(&self) -> Millis {
+        self.time.state.time().date(self.now())
+    }
+
+    /// Makes [`broker_process::wall_clock`] follow this cluster.
+    pub fn provide_date(&self) {
+        wall_clock::follow(self.time.clone());
+    }
+
+    /// Waits until [`Self::now`] is the cluster time.
+    ///
+    /// # Errors
+    /// `Unavailable` after [`PROPOSE_TIMEOUT`].
+    pub async fn time_known(&self) -> Result<(), ProposeError> {
+        let known = E::Runtime::timeout(PROPOSE_TIMEOUT, self.time.known());
+        known.await.map_err(|_| ProposeError::Unavailable)
+    }
+
+    /// Handles [`kind::TIME`].
+    pub(super) fn answer_time(&self, replier: Replier) {
+        let time = if self.time.is_known() { self.now() } else { Millis::NEVER };
+        replier.reply(&[self.time.clock.system().0.to_le_bytes(), time.0.to_le_bytes()].concat());
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn keep_time(self) {
+        let mut level = self.feature_level();
+        while !self.time.is_known() {
+            if !(self.has_current_calendar().await && self.compare_clocks().await) {
+                E::Runtime::sleep(START_PAUSE).await;
+            }
+        }
+        loop {
+            let pause = if self.links.live().is_empty() { ROUND_PAUSE_ALONE } else { ROUND_PAUSE };
+            // The first mark is due as soon as the feature level allows it.
+            let _ = E::Runtime::timeout(pause, level.changed()).await;
+            self.compare_clocks().await;
+        }
+    }
+
+    async fn has_current_calendar(&self) -> bool {
+        if !self.wait_for(ROUND_PAUSE, |status| status.is_caught_up).await {
+            return false;
+        }
+        // A restarted leader's commit index may lag its log.
+        let status = self.status();
+        let last = status.last_log_index.filter(|_| status.role == RaftRole::Leader);
+        let Some(last) = last else { return true };
+        E::Runtime::timeout(ROUND_PAUSE, self.applied_here(last)).await.is_ok()
+    }
+
+    /// Runs one round. Returns false if it did not set the time.
+    async fn compare_clocks(&self) -> bool {
+        let responses = join_all(self.links.live().into_iter().map(|node| self.ask_time(node)));
+        let responses: Vec<_> = responses.await.into_iter().flatten().collect();
+        let Some((monotonic, mut adjustment)) = self.decide_time(&self.status(), &responses) else {
+            return false;
+        };
+        // After a restart, no message may get its ID or timestamp from an outdated offset.
+        let is_first = !self.time.is_known();
+        if let Some(mark) = adjustment.mark.take_if(|mark| is_first && self.jump_of(mark) != 0)
+            && !self.commit_mark(mark).await
+        {
+            return false;
+        }
+        self.time.adjust(monotonic, &adjustment);
+        if let Some(mark) = adjustment.mark {
+            self.commit_mark(mark).await;
+        }
+        let skew = difference(self.time.clock.system(), self.date());
+        self.health().set_clock(skew, skew.unsigned_abs() > SKEW_MILLIS_MAX);
+        true
+    }
+
+    async fn ask_time(&self, node: NodeId) -> Option<Response> {
+        self.links.feature_level_max(node).filter(|level| Feature::ClusterTime.is_in(*level))?;
+        let asked = self.time.clock.now();
+        let request = self.links.request(node, kind::TIME, &[]);
+        let body = E::Runtime::timeout(ASK_TIMEOUT, request).await.ok()?.ok()?;
+        let [system, time] = numbers::<2>(&body)?.map(Millis);
+        Some(Response { node, asked, answered: self.time.clock.now(), system, time })
+    }
+
+    /// Returns the decision, with the reading of the monotonic clock at which it applies.
+    fn decide_time(
+        &self,
+        status: &GroupStatus,
+        responses: &[Response],
+    ) -> Option<(Millis, Adjustment)> {
+        let NodeTime { clock, state, .. } = &self.time;
+        let (before, system, uptime) = (clock.now(), clock.system(), clock.uptime());
+        let (monotonic, calendar) = (clock.now(), state.time().calendar());
+        let reading = |it: &Response| {
+            let interval = |value| Interval::measured(value, it.asked, it.answered, monotonic);
+            let has_time = it.time != Millis::NEVER && status.member(it.node).is_some();
+            Reading { system: interval(it.system), time: has_time.then(|| interval(it.time)) }
+        };
+        let peers: Vec<_> = responses.iter().map(reading).collect();
+        let voters = status.members.iter().filter(|it| it.is_voter && it.node != self.node_id());
+        let round = Round {
+            now: state.time().at(monotonic),
+            is_known: self.time.is_known(),
+            system: Interval::measured(system, before, monotonic, monotonic),
+            uptime,
+            peers: &peers,
+            silent: voters.filter(|voter| responses.iter().all(|it| it.node != voter.node)).count(),
+            is_leader: status.role == RaftRole::Leader && status.hears_leader,
+            calendar: state.has_feature(Feature::ClusterTime).then_some(&calendar),
+        };
+        Some((monotonic, round.decide()?))
+    }
+
+    /// How far a mark moves the date, in milliseconds.
+    fn jump_of(&self, mark: &TimeMark) -> i64 {
+        mark.offset.saturating_sub(self.time.state.time().calendar().offset())
+    }
+
+    async fn commit_mark(&self, mark: TimeMark) -> bool {
+        let jump_millis = self.jump_of(&mark);
+        let Ok(proposed) = self.propose(&Command::MarkTime(mark)).await else { return false };
+        if jump_millis != 0 {
+            tracing::warn!(jump_millis, "the date has jumped: timestamps follow, deadlines do not");
+        }
+        E::Runtime::timeout(PROPOSE_TIMEOUT, self.applied_here(proposed.log_index)).await.is_ok()
+    }
+}
+
+/// Reads cluster time on this node. Clones share state.
+#[derive(Clone)]
+pub(super) struct NodeTime<E: Environment> {
+    clock: E::Clock,
+    state: Arc<ReplicatedState>,
+    is_known: watch::Sender<bool>,
+}
+
+impl<E: Environment> NodeTime<E> {
+    pub(super) fn new(clock: E::Clock, state: Arc<ReplicatedState>) -> Self {
+        Self { clock, state, is_known: watch::Sender::new(false) }
+    }
+
+    pub(super) fn now(&self) -> Millis {
+        self.state.time().at(self.clock.now())
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        *self.is_known.borrow()
+    }
+
+    /// Waits until the time is known.
+    pub(super) async fn known(&self) {
+        let mut is_known = self.is_known.subscribe();
+        drop(is_known.wait_for(|is_known| *is_known).await);
+    }
+
+    fn adjust(&self, monotonic: Millis, adjustment: &Adjustment) {
+        let step_millis = difference(adjustment.time, self.state.time().at(monotonic));
+        if adjustment.is_step && step_millis < 0 && !self.state.is_alone() {
+            // The step would extend the read lease.
+            self.state.require_confirmation();
+        }
+        self.state.time().adjust(monotonic, adjustment);
+        if !self.is_known() {
+            self.state.set_started_at(adjustment.time);
+            self.is_known.send_replace(true);
+        } else if adjustment.is_step {
+            tracing::warn!(step_millis, "this broker has resynchronised with the cluster time");
+        }
+    }
+}
+
+impl<E: Environment> DateSource for NodeTime<E> {
+    fn is_known(&self) -> bool {
+        Self::is_known(self)
+    }
+
+    fn now(&self) -> Option<u64> {
+        let is_agreed = self.is_known() && self.state.has_feature(Feature::ClusterTime);
+        is_agreed.then(|| self.state.time().date(Self::now(self)).0)
+    }
+
+    fn date_of(&self, time: u64) -> u64 {
+        self.state.time().date_of(Millis(time)).0
+    }
+
+    fn time_of(&self, date: u64) -> u64 {
+        self.state.time().time_of(Millis(date)).0
+    }
+}

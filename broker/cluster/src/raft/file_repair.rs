@@ -1,0 +1,197 @@
+//! Verifies, repairs and copies a running node's files, other than message segments. IO.
+//!
+//! The state in memory is intact, so a new snapshot replaces any damaged log or snapshot file.
+
+use std::io;
+use std::time::Duration;
+
+use broker_records::Owner;
+use openraft::{AsyncRuntime, EntryPayload};
+
+use super::log_repair::record;
+use super::open_storage::{index_after, intact_snapshot};
+use super::state_machine::StateMachine;
+use super::type_config::{Entry, SnapshotMeta};
+use super::{RaftGroup, RaftPhase};
+use crate::node_identity::Identity;
+use crate::runtime_traits::Environment;
+use crate::storage::{
+    Checkpoint, Copies, Marker, RecordKind, SnapshotStore, is_unreadable, verify_segment,
+};
+use crate::storage_health::Part;
+
+/// Interval between checks of a repair in progress, and of the quarantine.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Interval between checks for files that were quarantined after startup.
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Checks after which an unfinished repair is left to the next scrub.
+const REPAIR_CHECKS: u32 = 60;
+
+impl<E: Environment> RaftGroup<E> {
+    /// Verifies and repairs the log, the snapshot and the small files once, at an average rate.
+    pub async fn scrub_files(&self, bytes_per_second: u64) {
+        let time_for = |bytes: u64| Duration::from_millis(bytes * 1000 / bytes_per_second.max(1));
+        let small = self.on_disk(|directory| {
+            if !directory.checkpoint.verify()? {
+                directory.report_repair(Part::Identity, Checkpoint::FILE_NAME, "rewritten");
+            }
+            directory.verify_starts()?;
+            Identity::repair(directory).map_err(io::Error::other)
+        });
+        let small = small.await;
+        let snapshot = self.scrub_snapshot().await;
+        E::Runtime::sleep(time_for(self.machine.growth().snapshot_bytes)).await;
+        let file_bytes = self.directory.root().file_system().sizes().log_segment_bytes;
+        if let Err(error) = small.and(snapshot).and(self.scrub_log(time_for(file_bytes)).await) {
+            tracing::warn!(%error, "cannot scrub the data directory");
+        }
+    }
+
+    async fn scrub_snapshot(&self) -> io::Result<()> {
+        let _file = self.machine.file.lock().await;
+        let Some(copies) = self.machine.copies.clone() else { return Ok(()) };
+        let expected = self.machine.newest_snapshot();
+        let is_intact = self.on_disk(move |directory| {
+            let is_intact = intact_snapshot(&directory.snapshots_path())? == expected;
+            if is_intact && copies.are_kept() && intact_snapshot(&copies.path())? != expected {
+                if copies.path().join(SnapshotStore::FILE_NAME).exists() {
+                    directory.report_repair(
+                        Part::Snapshot,
+                        "copies",
+                        "the snapshot was copied again",
+                    );
+                }
+                copies.copy_snapshot();
+            }
+            Ok(is_intact && copies.are_entries_intact())
+        });
+        if !is_intact.await? {
+            self.machine.replace_damaged_snapshot();
+        }
+        Ok(())
+    }
+
+    async fn scrub_log(&self, pause: Duration) -> io::Result<()> {
+        let (end, mut batch) = (self.directory.checkpoint.get(|it| it.log_end), 0);
+        for sequence in self.writer.first_segment()..=end.0 {
+            let read = self.on_disk(move |it| verify_segment(&it.log_path(), sequence, end, batch));
+            match read.await {
+                Ok(last) => batch = last,
+                Err(_) if sequence < self.writer.first_segment() => batch = 0,
+                Err(error) if is_unreadable(&error) => {
+                    let name = format!("{sequence:016x}.log");
+                    self.health.damaged(Part::Log, &name, &error.to_string());
+                    self.purge_segment(sequence).await?;
+                    batch = 0;
+                }
+                Err(error) => return Err(error),
+            }
+            E::Runtime::sleep(pause).await;
+        }
+        if !self.is_abstaining() {
+            self.health.repaired_all(Part::Log);
+        }
+        Ok(())
+    }
+
+    async fn purge_segment(&self, sequence: u64) -> io::Result<()> {
+        self.writer.rotate();
+        self.log.synced().await?;
+        let last = self.log.last_id();
+        for _ in 0..REPAIR_CHECKS {
+            if self.writer.first_segment() > sequence {
+                return Ok(());
+            }
+            match self.machine.newest_snapshot().filter(|it| Some(*it) >= last) {
+                Some(it) => {
+                    self.raft.trigger().purge_log(it.index).await.map_err(io::Error::other)?
+                }
+                None if self.machine.growth().entries > 0 => self.messages().ask_for_snapshot(),
+                None => {}
+            }
+            E::Runtime::sleep(PAUSE).await;
+        }
+        Err(io::Error::other("a damaged log segment has entries that are not in a snapshot yet"))
+    }
+
+    /// Deletes the quarantine when it may hold erased personal data, or its space is needed. Without
+    /// a quorum it stays, as it may hold the last copy of some entries.
+    pub(super) async fn expire_quarantine(self, mut is_known: bool) {
+        let mut checked = None;
+        loop {
+            E::Runtime::sleep(if is_known { PAUSE } else { IDLE_PAUSE }).await;
+            let status = self.status();
+            if !status.hears_leader {
+                continue;
+            }
+            // An erasure that arrives in a snapshot is visible only in the audit trail.
+            let snapshot = self.machine.newest_snapshot();
+            let is_erased = self.messages().erasures() > 0
+                || checked != snapshot && self.machine.trail.borrow().may_have_erased();
+            let is_disk_low = *self.writer.is_disk_low().borrow();
+            if is_disk_low || is_erased && status.phase == RaftPhase::Serving {
+                let reason =
+                    if is_erased { "personal data was erased" } else { "disk space is low" };
+                is_known = self.on_disk(move |it| it.clear_quarantine(reason)).await.is_err();
+            } else if !is_erased {
+                checked = snapshot;
+            }
+        }
+    }
+}
+
+impl<E: Environment> StateMachine<E> {
+    pub(super) fn replace_damaged_snapshot(&self) {
+        if let Some(copies) = &self.copies {
+            let detail = "the file is damaged, missing or stale";
+            copies.directory.health.damaged(Part::Snapshot, SnapshotStore::FILE_NAME, detail);
+        }
+        self.segments.ask_for_snapshot();
+    }
+
+    /// Copies an applied entry that later ones depend on, before it is acknowledged.
+    pub(super) async fn copy_entry(&self, entry: &Entry, is_configuration: bool) -> io::Result<()> {
+        let Some(copies) = &self.copies else { return Ok(()) };
+        let index = entry.log_id.index;
+        if !copies.are_kept() && !matches!(entry.payload, EntryPayload::Membership(_)) {
+            copies.skip(index);
+            return Ok(());
+        }
+        let record = record(RecordKind::Entry, index, entry)?;
+        self.with_copies(is_configuration, move |it| it.append(&record, is_configuration)).await
+    }
+
+    /// Records and copies the snapshot that has just replaced the previous one.
+    pub(super) async fn snapshot_replaced(&self, meta: &SnapshotMeta) -> io::Result<()> {
+        let next = index_after(meta.last_log_id);
+        self.with_copies(false, move |copies| {
+            copies.copy_snapshot();
+            copies.retain_entries(next, u64::MAX);
+            let _ = copies.directory.checkpoint.update(|it| it.snapshot_next = next);
+            copies.directory.health.repaired_all(Part::Snapshot);
+        })
+        .await
+    }
+
+    /// With `checks_policy`, first records whether policy files could restore every record.
+    pub(super) async fn with_copies(
+        &self,
+        checks_policy: bool,
+        work: impl FnOnce(&Copies) + Send + 'static,
+    ) -> io::Result<()> {
+        let Some(copies) = self.copies.clone() else { return Ok(()) };
+        let policy = checks_policy.then(|| self.watch_policy().borrow().policy.clone());
+        E::blocking(move || {
+            if let Some(policy) = policy {
+                let is_in_files = copies.are_kept() && policy.records().is_owned_by(Owner::File);
+                let marked = copies.directory.set(Marker::AcceptRecordLoss, is_in_files);
+                marked.or_else(|error| if is_in_files { Ok(()) } else { Err(error) })?;
+            }
+            work(&copies);
+            Ok(())
+        })
+        .await
+    }
+}

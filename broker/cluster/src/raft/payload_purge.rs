@@ -1,0 +1,171 @@
+//! Removes deleted and expired payloads from segments, the snapshot and the Raft log within a
+//! bounded time, however little the log grows. See ADR 20.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use broker_core::cluster_state::Feature;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant};
+
+use super::RaftGroup;
+use super::disk_pressure::PeerDisks;
+use super::proposals::InstantOf;
+use crate::runtime_traits::Environment;
+use crate::storage::Sizes;
+
+/// The periodic interval is this multiple of [`RaftTiming::reclaim_delay`](super::RaftTiming).
+const PERIOD_DELAYS: u32 = 100;
+
+/// Under disk pressure, this factor shortens the delay and raises the acceptable cost.
+const URGENCY: u32 = 16;
+
+/// Checks per delay while the log grows.
+const CHECKS_PER_DELAY: u32 = 60;
+
+/// The pause between scans for expired messages grows by this per session and queued message.
+const SCAN_MICROS: u64 = 10;
+
+/// The inputs that determine when to compact.
+#[derive(Debug, Clone, Copy, Default)]
+struct Usage {
+    live_bytes: u64,
+    /// The decrease from the peak since the last compaction.
+    removed_bytes: u64,
+    snapshot_bytes: u64,
+    log_bytes: u64,
+    /// Whether this node or a peer is under disk pressure.
+    is_urgent: bool,
+}
+
+impl Usage {
+    /// Whether to compact before the period ends: if that writes little more than it frees.
+    fn is_worthwhile(&self, log_segment_bytes: u64) -> bool {
+        let cost = self.live_bytes + self.snapshot_bytes.saturating_sub(self.removed_bytes);
+        let log = if self.log_bytes >= log_segment_bytes / 2 { self.log_bytes } else { 0 };
+        let gain = match self.is_urgent {
+            true => (self.removed_bytes + log) * u64::from(URGENCY),
+            false => self.removed_bytes,
+        };
+        gain > 0 && gain + log_segment_bytes / 8 >= cost
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Compacts periodically, and soon after much data was removed.
+    pub(super) async fn reclaim(self, peers: Arc<PeerDisks>, sizes: Sizes, delay: Duration) {
+        let (mut pressure, mut metrics) = (self.is_disk_low(), self.raft.metrics());
+        // An earlier process may have stopped before it compacted.
+        let mut peak = self.messages().stats().disk_bytes.load(Relaxed);
+        let (mut compacted_at, mut worthwhile_at) = (InstantOf::<E>::now(), None::<InstantOf<E>>);
+        loop {
+            let live_bytes = self.live_bytes();
+            peak = peak.max(live_bytes);
+            let usage = Usage {
+                live_bytes,
+                removed_bytes: peak - live_bytes,
+                snapshot_bytes: self.machine.growth().snapshot_bytes,
+                log_bytes: self.log.bytes(),
+                is_urgent: peers.is_any_low() | *pressure.borrow_and_update(),
+            };
+            let is_worthwhile = usage.is_worthwhile(sizes.log_segment_bytes);
+            worthwhile_at =
+                is_worthwhile.then(|| worthwhile_at.unwrap_or_else(InstantOf::<E>::now));
+            let wait = if usage.is_urgent { delay / URGENCY } else { delay };
+            let is_due = worthwhile_at.is_some_and(|at| at.elapsed() >= wait)
+                || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.time_for_size();
+            if is_due && self.compact(sizes, delay).await.is_some() {
+                (peak, compacted_at, worthwhile_at) = (live_bytes, InstantOf::<E>::now(), None);
+                continue;
+            }
+            E::Runtime::sleep(delay / CHECKS_PER_DELAY).await;
+            if !is_worthwhile {
+                tokio::select! {
+                    biased;
+                    _ = metrics.changed() => {}
+                    _ = pressure.changed() => {}
+                    () = E::Runtime::sleep(delay) => {}
+                }
+            }
+        }
+    }
+
+    fn live_bytes(&self) -> u64 {
+        let state = self.state();
+        let queued = state.queued_bytes() + state.feeds().totals().1 + state.streams().totals().1;
+        queued + state.totals().delayed_bytes + self.retained().totals().bytes
+    }
+
+    /// A minute per GiB of segments, which a compaction or a lagging follower may have to copy.
+    fn time_for_size(&self) -> Duration {
+        Duration::from_secs((self.messages().stats().disk_bytes.load(Relaxed) * 60) >> 30)
+    }
+
+    /// Replaces every file that may contain removed data. `None` if entries are not being applied.
+    async fn compact(&self, sizes: Sizes, delay: Duration) -> Option<()> {
+        self.status().hears_leader.then_some(())?;
+        let (segments, pause) = (self.messages(), delay / CHECKS_PER_DELAY);
+        // A new log file must not take the snapshot's space.
+        let needed = self.writer.reserved_bytes() + sizes.log_segment_bytes;
+        if self.writer.free_bytes().is_none_or(|free| free >= needed) {
+            self.writer.rotate();
+            self.log.synced().await.ok()?;
+        }
+        let last = self.status().last_log_index?;
+        E::Runtime::timeout(delay, self.applied_here(last)).await.ok()?;
+        segments.compact_all();
+        // Lagging followers get time to fetch the entries, unless this disk needs the space.
+        let started = InstantOf::<E>::now();
+        let grace = || match *self.is_disk_low().borrow() {
+            true => delay / URGENCY,
+            false => delay / URGENCY + self.time_for_size(),
+        };
+        while self.machine.growth().snapshot_index < Some(last) || started.elapsed() < grace() {
+            E::Runtime::sleep(pause).await;
+        }
+        self.raft.trigger().purge_log(last).await.ok()
+    }
+
+    /// On the leader, removes expired messages from the queues of offline sessions.
+    pub(super) async fn expire_queued(self, delay: Duration) {
+        let mut is_complete = true;
+        loop {
+            let state = self.state();
+            let size = state.totals().sessions + state.queued_messages();
+            let pause = if is_complete { delay } else { delay / URGENCY };
+            E::Runtime::sleep(pause + Duration::from_micros(size * SCAN_MICROS)).await;
+            is_complete = true;
+            if self.raft.is_leader()
+                && state.has_feature(Feature::QueueExpiry)
+                && state.queued_messages() > 0
+            {
+                let now = self.now();
+                for batch in
+                    E::blocking(move || Ok(state.find_expired(now))).await.unwrap_or_default()
+                {
+                    // A scan covers only the front of a very long queue.
+                    is_complete = false;
+                    if self.propose_sessions(self.now(), batch.into()).await.is_err() {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_early_compaction_needs_a_gain_that_matches_its_cost() {
+        let is_worthwhile = |live_bytes, removed_bytes, is_urgent| {
+            Usage { live_bytes, removed_bytes, is_urgent, ..Usage::default() }.is_worthwhile(80)
+        };
+        assert!(is_worthwhile(9, 1, false) && !is_worthwhile(0, 0, true));
+        assert!(is_worthwhile(900, 900, false) && !is_worthwhile(900, 100, false));
+        assert!(is_worthwhile(900, 100, true) && !is_worthwhile(900, 10, true));
+    }
+}

@@ -1,0 +1,112 @@
+//! Forced recovery from a lost quorum, and the fencing of former members by [`Epoch`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use broker_admin_api::{NodeId, Replica};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::AppendEntriesRequest;
+use openraft::{EntryPayload, Membership};
+
+use super::RaftGroup;
+use super::encoding::{Layout as _, LogIdForm, VoteForm};
+use super::membership::MembershipError;
+use super::type_config::{Entry, LogId, MemberNode, Vote};
+use crate::recovery_epoch::Epoch;
+use crate::storage_health::Part;
+
+fn stopped(error: impl Display) -> MembershipError {
+    MembershipError::Stopped { reason: error.to_string() }
+}
+
+impl RaftGroup {
+    /// Describes this node's replica for planning a recovery.
+    #[must_use]
+    pub fn replica(&self) -> Replica {
+        let last = self.log.last_id();
+        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        let voter = |id: &u64| Some((NodeId(*id), membership.get_node(id)?.name.clone()));
+        let voters = membership.get_joint_config().iter();
+        let mut replica = Replica::new(self.links.name(), NodeId(self.node_id().0));
+        replica.last_log_term = last.map_or(0, |last| last.leader_id.term);
+        replica.last_log_index = last.map(|last| last.index);
+        replica.voters = voters.map(|set| set.iter().filter_map(voter).collect()).collect();
+        replica.has_leader = self.status().hears_leader;
+        replica.abstains = self.is_abstaining();
+        replica
+    }
+
+    /// Makes this node the only member, and commits its whole log. Entries that only other nodes
+    /// have are lost. The future must not be cancelled.
+    ///
+    /// The new membership is a single entry, appended as if by a leader of the next epoch.
+    ///
+    /// # Errors
+    /// `Unsettled` if a leader has appeared; `Stopped`; `TimedOut` if it does not lead in time.
+    pub async fn force_recovery(&self, unix_seconds: u64) -> Result<(), MembershipError> {
+        let _alone = self.steps.lock().await;
+        if self.status().hears_leader {
+            return Err(MembershipError::Unsettled);
+        }
+        let seen = *self.links.newer_epoch().borrow();
+        let epoch = self.links.epoch().max(seen).next(unix_seconds);
+        // Closes all links, so that no former member can adopt the new term.
+        self.links.set_epoch(epoch);
+        let (this, term) = (self.node_id().0, epoch.first_term());
+        // No node has ID 0.
+        let vote = Vote::from_form(VoteForm::committed(term, 0)).map_err(stopped)?;
+        let append = |prev_log_id: Option<LogId>, entries: Vec<Entry>| async move {
+            let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
+            let response = self.raft.append_entries(request).await.map_err(stopped)?;
+            response.is_success().then_some(()).ok_or(MembershipError::Unsettled)
+        };
+        // A leader without a quorum keeps appending until this heartbeat deposes it.
+        append(None, Vec::new()).await?;
+        let last = self.log.last_id();
+        let index = last.map_or(0, |last| last.index + 1);
+        let nodes = BTreeMap::from([(this, MemberNode { name: self.links.name().to_owned() })]);
+        let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped)?;
+        let log_id = LogId::from_form(LogIdForm::new(term, index)).map_err(stopped)?;
+        append(last, vec![Entry { log_id, payload: EntryPayload::Membership(alone) }]).await?;
+        self.trust().await.map_err(stopped)?;
+        self.lead_after(index).await.map(drop)
+    }
+
+    /// Restricts the links to this node's recovery epoch. Call it before they start.
+    pub async fn fence_former_members(&self) {
+        let Some((own, _)) = self.stored_epoch().await else { return };
+        self.links.set_epoch(own);
+        tokio::spawn(self.clone().follow_epochs(own));
+    }
+
+    /// The epoch of the Raft state, and whether the log is empty. `None` once Raft has stopped.
+    async fn stored_epoch(&self) -> Option<(Epoch, bool)> {
+        let read = self.raft.with_raft_state(|state| {
+            let appended = state.membership_state.effective().log_id().map(|id| id.leader_id.term);
+            (Epoch::of(state.vote_ref().leader_id.term, appended), appended.is_none())
+        });
+        read.await.ok()
+    }
+
+    /// Runs until Raft stops. An empty node joins a newer epoch; any other must be rebuilt first.
+    async fn follow_epochs(self, mut known: Epoch) -> Option<()> {
+        let (mut metrics, mut newer) = (self.raft.server_metrics(), self.links.newer_epoch());
+        loop {
+            let seen = *newer.borrow_and_update();
+            let (stored, is_empty) = self.stored_epoch().await?;
+            let is_behind = seen.number > self.links.epoch().number;
+            if stored != known {
+                known = stored;
+                self.links.set_epoch(stored);
+            } else if is_behind && is_empty {
+                self.links.set_epoch(Epoch { has_data: false, ..seen });
+            } else if is_behind && seen.has_data {
+                self.discard(Part::Log, "the cluster was recovered from another broker");
+            }
+            tokio::select! {
+                changed = metrics.changed() => changed.ok()?,
+                changed = newer.changed() => changed.ok()?,
+            }
+        }
+    }
+}

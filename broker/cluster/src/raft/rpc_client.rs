@@ -1,0 +1,351 @@
+//! The Raft RPC client, on top of the peer links.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use openraft::alias::WatchReceiverOf;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{AsyncRuntime, OptionalSend, RPCTypes, RaftMetrics};
+
+use super::encoding::{
+    Layout, SnapshotMetaForm, VoteForm, decode, decode_form, encode, encode_form,
+};
+use super::state_machine::StateMachine;
+use super::type_config::{Entry, MemberNode, Snapshot, TypeConfig, Vote};
+use super::vote_eligibility::ABSTAINS;
+use crate::frame::FRAME_BODY_BYTES_MAX;
+use crate::link_types::LinkError;
+use crate::runtime_traits::{Environment, PeerLinks};
+use crate::storage::{SegmentRef, SnapshotContent};
+
+/// Raft frame kinds.
+pub(super) mod kind {
+    use crate::frame::FrameKind;
+
+    pub(in crate::raft) const APPEND: u8 = FrameKind::CONSENSUS_FIRST;
+    pub(in crate::raft) const VOTE: u8 = APPEND + 1;
+    pub(in crate::raft) const PRE_VOTE: u8 = APPEND + 2;
+    pub(in crate::raft) const SNAPSHOT: u8 = FrameKind::SNAPSHOT_PART;
+    pub(in crate::raft) const TRANSFER: u8 = APPEND + 4;
+    pub(in crate::raft) const PROPOSE: u8 = APPEND + 5;
+    /// Answered when the entry of this index is applied.
+    pub(in crate::raft) const APPLIED: u8 = APPEND + 6;
+    /// Requests a read lease. The leader returns the index that the requester must apply.
+    pub(in crate::raft) const CONFIRM: u8 = APPEND + 7;
+    /// Answered by the leader once a node has applied this index or its read lease has expired.
+    pub(in crate::raft) const APPLIED_BY: u8 = APPEND + 8;
+    /// Answered when all workers enforce the policy of this serial. Since feature level 4.
+    pub(in crate::raft) const ENFORCED: u8 = APPEND + 9;
+    /// `[u64 segment][u64 offset][bytes]`. Returns the length of the peer's copy of the segment.
+    /// Since feature level 7.
+    pub(in crate::raft) const SEGMENT: u8 = APPEND + 10;
+    /// Returns the node's newest state checksum. Since feature level 9.
+    pub(in crate::raft) const CHECKSUM: u8 = APPEND + 11;
+    /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
+    pub(in crate::raft) const ROUTED: u8 = APPEND + 12;
+    /// Requests copies of damaged messages (`fetch_intact_messages.rs`). Since feature level 8.
+    pub(in crate::raft) const COPIES: u8 = APPEND + 13;
+    /// Returns the system clock and the cluster time, eight bytes each. Since feature level 9.
+    pub(in crate::raft) const TIME: u8 = APPEND + 15;
+    /// One-way: the follower lacks an entry that it acknowledged. Older versions ignore it.
+    pub(in crate::raft) const REVERTED: u8 = APPEND + 14;
+}
+
+/// Content bytes of one part of a snapshot.
+const SNAPSHOT_PART_BYTES: usize = 1 << 20;
+
+/// Timeout per snapshot part. The last part includes installing and syncing the snapshot.
+const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Timeout for a follower to append and sync entries. A closed link fails immediately, and a
+/// shorter timeout would only resend entries to a slow disk.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Encoded bytes of entries in one request, roughly; one entry always fits.
+const APPEND_BYTES_MAX: usize = 4 << 20;
+
+/// One part of a snapshot transfer.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(super) struct SnapshotPart {
+    /// The sender's vote: the leader on whose behalf it is sent.
+    pub(super) vote: VoteForm,
+    pub(super) meta: SnapshotMetaForm,
+    /// Total snapshot size.
+    pub(super) total_bytes: u64,
+    /// This part's offset; 0 restarts the transfer.
+    pub(super) offset: u64,
+    /// Length of the content that follows the encoded part.
+    pub(super) content_bytes: u32,
+}
+
+/// Set once Raft has started.
+type Metrics<E> = Arc<OnceLock<WatchReceiverOf<TypeConfig<E>, RaftMetrics<TypeConfig<E>>>>>;
+
+/// Creates openraft's per-node RPC clients.
+pub(super) struct NetworkFactory<E: Environment> {
+    pub(super) links: E::Links,
+    pub(super) machine: StateMachine<E>,
+    pub(super) metrics: Metrics<E>,
+}
+
+impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
+    type Network = Network<E>;
+
+    async fn new_client(&mut self, target: u64, _node: &MemberNode) -> Network<E> {
+        Network {
+            links: self.links.clone(),
+            machine: self.machine.clone(),
+            metrics: Arc::clone(&self.metrics),
+            target: NodeId(target),
+        }
+    }
+}
+
+/// The RPC client for one node. It survives reconnections.
+#[derive(Clone)]
+pub(super) struct Network<E: Environment> {
+    links: E::Links,
+    machine: StateMachine<E>,
+    metrics: Metrics<E>,
+    target: NodeId,
+}
+
+impl<E: Environment> Network<E> {
+    async fn call<T: Layout>(
+        &self,
+        kind: u8,
+        body: &[u8],
+        timeout: Duration,
+        action: RPCTypes,
+    ) -> Result<T, RPCError<TypeConfig<E>>> {
+        let answer = self.links.request(self.target, kind, body);
+        match E::Runtime::timeout(timeout, answer).await {
+            Ok(Ok(body)) => {
+                decode("answer", &body).map_err(|error| unreachable(&error.to_string()))
+            }
+            Ok(Err(error)) => Err(link_error(&error)),
+            Err(_) => Err(RPCError::Timeout(Timeout {
+                action,
+                id: self.links.node_id().0,
+                target: self.target.0,
+                timeout,
+            })),
+        }
+    }
+
+    async fn ask<Q: Layout, T: Layout>(
+        &self,
+        kind: u8,
+        request: &Q,
+        option: &RPCOption,
+        action: RPCTypes,
+    ) -> Result<T, RPCError<TypeConfig<E>>> {
+        let body = encode(request).map_err(|error| unreachable(&error.to_string()))?;
+        self.call(kind, &body, option.soft_ttl(), action).await
+    }
+
+    /// An abstention counts as a vote if all other voters grant theirs, because one of them has
+    /// each committed entry. Otherwise two voters could not elect a leader to repair one of them.
+    async fn request_vote(
+        &self,
+        kind: u8,
+        request: &VoteRequest<TypeConfig<E>>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        let response = self.ask(kind, request, option, RPCTypes::Vote).await;
+        let abstains = response.as_ref().is_err_and(|error| error.to_string().contains(ABSTAINS));
+        let Some(metrics) = self.metrics.get().filter(|_| abstains) else { return response };
+        let mut others = Vec::from_iter(metrics.borrow_watched().membership_config.voter_ids());
+        others.retain(|voter| ![self.target.0, self.links.node_id().0].contains(voter));
+        for voter in others {
+            let other = Self { target: NodeId(voter), ..self.clone() };
+            let vote: VoteResponse<TypeConfig<E>> =
+                other.ask(kind, request, option, RPCTypes::Vote).await?;
+            if !vote.vote_granted {
+                return response;
+            }
+        }
+        Ok(VoteResponse::new(request.vote, None, true))
+    }
+
+    /// Whether the target has acknowledged the entry that a request builds on.
+    fn has_acknowledged(&self, request: &AppendEntriesRequest<TypeConfig<E>>) -> bool {
+        let Some(metrics) = self.metrics.get().map(|it| it.borrow_watched()) else { return false };
+        let matched = metrics.replication.as_ref().and_then(|all| *all.get(&self.target.0)?);
+        metrics.vote == request.vote && matched >= request.prev_log_id
+    }
+
+    /// Sends the part of a segment that the peer is missing.
+    async fn send_segment(&self, segment: &SegmentRef) -> io::Result<()> {
+        let (mut offset, mut part) = (0u64, Vec::new());
+        loop {
+            let body = [&segment.id.to_le_bytes(), &offset.to_le_bytes(), &part[..]].concat();
+            let answer = self.links.request(self.target, kind::SEGMENT, &body);
+            let answer = E::Runtime::timeout(SNAPSHOT_PART_TIMEOUT, answer).await;
+            let answer = answer.or(Err(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?;
+            offset = decode_form("segment length", &answer)?;
+            if offset >= segment.range.bytes() {
+                return Ok(());
+            }
+            let (segment, segments) = (segment.clone(), Arc::clone(&self.machine.segments));
+            part = E::blocking(move || {
+                // Corrupt data must not replace a peer's good copy.
+                if part.is_empty() && !segments.is_intact(&segment) {
+                    return Err(io::ErrorKind::InvalidData.into());
+                }
+                segment.range.read(offset, SNAPSHOT_PART_BYTES)
+            })
+            .await?;
+        }
+    }
+
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+    ) -> Result<SnapshotResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        for segment in snapshot.snapshot.segments.iter() {
+            self.send_segment(segment).await.map_err(|error| unreachable(&error.to_string()))?;
+        }
+        let content = snapshot.snapshot.range();
+        let (initial, expected) = snapshot.snapshot.crcs;
+        let (mut offset, mut crc) = (0, crc32fast::Hasher::new_with_initial(initial));
+        loop {
+            let range = content.clone();
+            let read = E::blocking(move || range.read(offset, SNAPSHOT_PART_BYTES)).await;
+            // The receiver computes a new checksum, which would hide any damage.
+            let read = read.ok().filter(|read| {
+                crc.update(read);
+                offset + (read.len() as u64) < content.bytes() || crc.clone().finalize() == expected
+            });
+            let Some(read) = read else {
+                self.machine.replace_damaged_snapshot();
+                return Err(unreachable("the snapshot is damaged"));
+            };
+            let part = SnapshotPart {
+                vote: vote.to_form(),
+                meta: snapshot.meta.to_form(),
+                total_bytes: content.bytes(),
+                offset,
+                content_bytes: read.len() as u32,
+            };
+            let mut body =
+                encode_form(&part).map_err(|error| unreachable(&error.to_string()))?.to_vec();
+            body.extend_from_slice(&read);
+            let timeout = SNAPSHOT_PART_TIMEOUT;
+            let answer: Option<SnapshotResponse<TypeConfig<E>>> =
+                self.call(kind::SNAPSHOT, &body, timeout, RPCTypes::InstallSnapshot).await?;
+            offset += read.len() as u64;
+            // A response before the last part rejects the snapshot because of its vote.
+            match answer {
+                Some(response) => return Ok(response),
+                None if offset < content.bytes() => {}
+                None => return Err(unreachable("snapshot was received but not installed")),
+            }
+        }
+    }
+}
+
+fn unreachable<E: Environment>(reason: &str) -> RPCError<TypeConfig<E>> {
+    RPCError::Unreachable(Unreachable::from_string(reason))
+}
+
+fn link_error<E: Environment>(error: &LinkError) -> RPCError<TypeConfig<E>> {
+    unreachable(&error.to_string())
+}
+
+/// Truncates `entries` to fit one frame. Returns true if any were removed.
+fn cut_to_frame(entries: &mut Vec<Entry>) -> bool {
+    let mut bytes = 0;
+    for (position, entry) in entries.iter().enumerate() {
+        bytes += match &entry.payload {
+            openraft::EntryPayload::Normal(batch) => batch.as_bytes().len() + 64,
+            openraft::EntryPayload::Blank | openraft::EntryPayload::Membership(_) => 1024,
+        };
+        if bytes > APPEND_BYTES_MAX && position > 0 {
+            entries.truncate(position);
+            return true;
+        }
+    }
+    false
+}
+
+impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
+    type SnapshotData = SnapshotContent;
+
+    async fn append_entries(
+        &mut self,
+        mut request: AppendEntriesRequest<TypeConfig<E>>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        let is_cut = cut_to_frame(&mut request.entries);
+        let last = request.entries.last().map(|entry| entry.log_id);
+        let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
+        let body = encode(&request).map_err(|error| unreachable(&error.to_string()))?;
+        debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
+        let answer = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
+        match answer {
+            AppendEntriesResponse::Success if is_cut => {
+                Ok(AppendEntriesResponse::PartialSuccess(last))
+            }
+            AppendEntriesResponse::Conflict if self.has_acknowledged(&request) => {
+                let _ = self.links.send(self.target, kind::REVERTED, &[]);
+                Ok(answer)
+            }
+            answer => Ok(answer),
+        }
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig<E>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        self.request_vote(kind::VOTE, &request, &option).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig<E>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        self.request_vote(kind::PRE_VOTE, &request, &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig<E>>, StreamingError<TypeConfig<E>>> {
+        tokio::select! {
+            biased;
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = self.send_snapshot(vote, snapshot) => sent.map_err(|error| match error {
+                RPCError::Timeout(error) => StreamingError::Timeout(error),
+                RPCError::Unreachable(error) => StreamingError::Unreachable(error),
+                RPCError::Network(error) => StreamingError::Network(error),
+                RPCError::RemoteError(error) => {
+                    StreamingError::Unreachable(Unreachable::from_string(error.to_string()))
+                }
+            }),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig<E>>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        self.ask(kind::TRANSFER, &request, &option, RPCTypes::TransferLeader).await
+    }
+}

@@ -1,0 +1,275 @@
+//! The Raft RPC server, on top of the peer links.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use bytes::{Buf, Bytes};
+use openraft::Instant;
+use openraft::raft::SnapshotResponse;
+
+use super::RaftGroup;
+use super::encoding::{Layout, VoteForm, decode, decode_form, encode, encode_form};
+use super::policy_barrier::PolicyBarrier;
+use super::proposals::{InstantOf, ProposalQueue};
+use super::proposer::hold_back;
+use super::read_lease::ReadLeases;
+use super::rpc_client::{SnapshotPart, kind};
+use super::state_machine::StateMachine;
+use super::type_config::{Raft, Snapshot, SnapshotMeta, TypeConfig, Vote};
+use super::vote_eligibility::ABSTAINS;
+use crate::link_types::{LinkEvent, PeerHandler};
+use crate::replier::Replier;
+use crate::runtime_traits::{Environment, spawn};
+use crate::storage::{GroupId, NewSnapshot, Segments, SnapshotStore, SpillStore};
+use broker_process::poison_free_lock::lock;
+
+/// A larger AppendEntries contains entries and may wait for the disk. Heartbeats never wait.
+const ENTRIES_BYTES_MIN: usize = 1024;
+
+/// Handles Raft RPCs from other nodes.
+pub(super) struct RaftService<E: Environment> {
+    pub(super) raft: Raft<E>,
+    /// Storage for queued messages.
+    pub(super) messages: SpillStore,
+    pub(super) proposals: ProposalQueue<E>,
+    pub(super) incoming: Arc<IncomingSnapshots<E>>,
+    pub(super) heard: LeaderContact<E>,
+    pub(super) views: ReadLeases<E>,
+    pub(super) meta: Arc<RaftGroup<E>>,
+    pub(super) enforced: Arc<PolicyBarrier<E>>,
+}
+
+/// Which node last sent log entries or a heartbeat, and when.
+#[derive(Debug, Clone, Default)]
+pub(super) struct LeaderContact<E: Environment>(Arc<Mutex<LastHeard<E>>>);
+
+type LastHeard<E> = Option<(NodeId, InstantOf<E>)>;
+
+impl<E: Environment> LeaderContact<E> {
+    pub(super) fn note(&self, from: NodeId) {
+        *lock(&self.0) = Some((from, InstantOf::<E>::now()));
+    }
+
+    /// Whether the last contact was from `node`, at most `within` ago. A removed or partitioned
+    /// node still remembers its last leader, but receives nothing from it.
+    pub(super) fn is_recent(&self, node: NodeId, within: Duration) -> bool {
+        lock(&self.0).is_some_and(|(from, at)| from == node && at.elapsed() <= within)
+    }
+}
+
+impl<E: Environment> PeerHandler for RaftService<E> {
+    fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, replier: Replier) {
+        if kind == kind::PROPOSE {
+            self.proposals.take_forwarded(&self.raft, body, replier);
+            return;
+        }
+        if kind == kind::APPLIED {
+            return self.views.answer_applied(&body, replier);
+        }
+        if kind == kind::ENFORCED {
+            return self.enforced.answer(&body, replier);
+        }
+        if kind == kind::ROUTED {
+            return self.meta.answer_routed(&body, replier);
+        }
+        if kind == kind::TIME {
+            return self.meta.answer_time(replier);
+        }
+        if kind == kind::CONFIRM {
+            return self.views.answer_confirm(from, replier);
+        }
+        if kind == kind::APPLIED_BY {
+            return self.views.answer_applied_by(&body, replier);
+        }
+        // The leader's retries would otherwise pile up in memory.
+        if kind == kind::APPEND && self.meta.writer.is_stalled() {
+            return replier.fail("the follower's disk is full");
+        }
+        if kind == kind::APPEND || kind == kind::SNAPSHOT {
+            self.heard.note(from);
+        }
+        if kind == kind::SEGMENT {
+            let segments = Arc::clone(&self.incoming.segments);
+            let take = move || take_segment(&segments, &body);
+            return spawn::<E>(async move { reply(replier, E::blocking(take).await) });
+        }
+        if kind == kind::CHECKSUM {
+            return reply(replier, self.meta.machine.checksums.serve());
+        }
+        if kind == kind::COPIES {
+            let state = self.meta.state();
+            let serve = move || super::fetch_intact_messages::serve(&state, &body);
+            return spawn::<E>(async move { reply(replier, E::blocking(serve).await) });
+        }
+        if kind == kind::REVERTED {
+            return self.meta.abstain();
+        }
+        let meta = Arc::clone(&self.meta);
+        if kind == kind::SNAPSHOT {
+            let incoming = Arc::clone(&self.incoming);
+            spawn::<E>(async move {
+                let taken = take_snapshot(&meta, &incoming, from, &body).await;
+                reply(replier, taken);
+            });
+            return;
+        }
+        // The runtime polls new tasks in spawn order, so a link's requests reach openraft in order.
+        let messages =
+            (kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN).then(|| self.messages.clone());
+        spawn::<E>(async move {
+            if let Some(messages) = messages {
+                hold_back::<E>(&messages).await;
+            }
+            reply(replier, answer(&meta, kind, &body).await);
+        });
+    }
+
+    fn link_event(&self, event: &LinkEvent) {
+        self.enforced.link_event(event);
+        if let LinkEvent::AcceptedClosed { node, .. } = event {
+            self.incoming.drop_from(*node);
+        }
+    }
+}
+
+fn reply(replier: Replier, answer: io::Result<Bytes>) {
+    match answer {
+        Ok(answer) => replier.reply(&answer),
+        Err(error) => replier.fail(&error.to_string()),
+    }
+}
+
+fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
+    let (id, offset) = (body.try_get_u64_le()?, body.try_get_u64_le()?);
+    encode_form(&segments.receive(id, offset, body)?)
+}
+
+/// Receives a snapshot part, and installs the snapshot after the last one.
+///
+/// Everything that the response covers must be durable, because the leader never resends it.
+/// openraft skips a snapshot that is already applied or being installed, without syncing.
+async fn take_snapshot<E: Environment>(
+    meta: &RaftGroup<E>,
+    incoming: &IncomingSnapshots<E>,
+    from: NodeId,
+    body: &Bytes,
+) -> io::Result<Bytes> {
+    let Some((vote, snapshot)) = incoming.take_part(from, body).await? else {
+        return encode(&None::<SnapshotResponse<TypeConfig<E>>>);
+    };
+    let last = snapshot.meta.last_log_id.map_or(0, |last| last.index);
+    let vote = Vote::from_form(vote)?;
+    meta.check_leader(vote, snapshot.meta.last_log_id)?;
+    let answer = meta.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
+    if answer.vote == vote {
+        meta.applied_here(last).await;
+        meta.log.synced().await?;
+    }
+    encode(&Some(answer))
+}
+
+async fn answer<E: Environment>(meta: &RaftGroup<E>, kind: u8, body: &Bytes) -> io::Result<Bytes> {
+    let raft = &meta.raft;
+    match kind {
+        kind::APPEND => {
+            let request = decode("AppendEntries", body)?;
+            encode(&meta.append_entries(request).await?)
+        }
+        kind::VOTE => {
+            let request = decode("RequestVote", body)?;
+            meta.check_candidate(&request)?;
+            encode(&raft.vote(request).await.map_err(io::Error::other)?)
+        }
+        kind::PRE_VOTE => {
+            let request = decode("pre-vote", body)?;
+            meta.check_candidate(&request)?;
+            encode(&raft.pre_vote(request).await.map_err(io::Error::other)?)
+        }
+        kind::TRANSFER if meta.is_abstaining() => Err(io::Error::other(ABSTAINS)),
+        kind::TRANSFER => {
+            let request = decode("TransferLeader", body)?;
+            encode(&raft.handle_transfer_leader(request).await.map_err(io::Error::other)?)
+        }
+        kind => Err(io::Error::other(format!("unknown Raft frame kind {kind}"))),
+    }
+}
+
+/// Snapshots being received from other nodes, each in its own file.
+pub(super) struct IncomingSnapshots<E: Environment> {
+    store: SnapshotStore,
+    segments: Arc<Segments>,
+    snapshots: Mutex<BTreeMap<NodeId, Incoming>>,
+    environment: PhantomData<E>,
+}
+
+struct Incoming {
+    meta: SnapshotMeta,
+    file: Box<dyn NewSnapshot>,
+    bytes: u64,
+}
+
+impl<E: Environment> IncomingSnapshots<E> {
+    pub(super) fn new(machine: &StateMachine<E>) -> Arc<Self> {
+        let (store, segments) = (machine.store.clone(), Arc::clone(&machine.segments));
+        Arc::new(Self { store, segments, snapshots: Mutex::default(), environment: PhantomData })
+    }
+
+    fn drop_from(&self, node: NodeId) {
+        lock(&self.snapshots).remove(&node);
+    }
+
+    /// Appends a part to the node's incoming snapshot, and returns the snapshot once complete.
+    async fn take_part(
+        &self,
+        from: NodeId,
+        body: &Bytes,
+    ) -> io::Result<Option<(VoteForm, Snapshot)>> {
+        // The content follows the encoded header; postcard ignores trailing bytes.
+        let part: SnapshotPart = decode_form("snapshot part", body)?;
+        let SnapshotPart { vote, meta, total_bytes, offset, content_bytes } = part;
+        let Some(start) = body.len().checked_sub(content_bytes as usize) else {
+            return Err(invalid("snapshot part is truncated"));
+        };
+        let earlier = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
+        if offset > 0 && earlier.is_none() {
+            return Err(invalid("earlier snapshot parts are missing"));
+        }
+        if earlier.as_ref().is_some_and(|earlier| earlier.bytes != offset) {
+            return Err(invalid("snapshot part is out of order"));
+        }
+        let (store, meta) = (self.store.clone(), SnapshotMeta::from_form(meta)?);
+        let (content, segments) = (body.slice(start..), Arc::clone(&self.segments));
+        let is_last = offset + u64::from(content_bytes) >= total_bytes;
+        let (incoming, whole) = E::blocking(move || {
+            let mut incoming = match earlier {
+                Some(earlier) => earlier,
+                None => {
+                    let encoded = encode(&meta)?;
+                    let file = store.begin(GroupId::META, &encoded).map_err(io::Error::other)?;
+                    Incoming { meta, file, bytes: 0 }
+                }
+            };
+            incoming.file.write_all(&content)?;
+            incoming.bytes += content.len() as u64;
+            if !is_last {
+                return Ok((Some(incoming), None));
+            }
+            let snapshot = segments.complete(incoming.file.finish().map_err(io::Error::other)?)?;
+            Ok((None, Some(Snapshot { meta: incoming.meta, snapshot })))
+        })
+        .await?;
+        if let Some(incoming) = incoming {
+            // A transfer that started meanwhile takes precedence.
+            lock(&self.snapshots).entry(from).or_insert(incoming);
+        }
+        Ok(whole.map(|snapshot| (vote, snapshot)))
+    }
+}
+
+fn invalid(text: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, text.to_owned())
+}

@@ -1,0 +1,167 @@
+//! Applies a new access policy to existing sessions.
+//!
+//! New ACLs apply immediately to every publish, delivery and subscribe. Disconnecting clients and
+//! removing subscriptions takes longer, so it runs in batches between the driver's other work.
+
+use std::sync::Arc;
+
+use broker_policy::Policy;
+use broker_policy::external_user::LoginEnd;
+
+use super::Engine;
+use super::close::WillAction;
+use super::connect::recheck;
+use super::reason::Fault;
+use crate::codec::ReasonCode;
+use crate::incremental_scan::{BATCH_BUDGET, Scan};
+use crate::session::SessionSlot;
+use crate::types::{ConnectionId, Millis};
+
+/// Sessions that still need a recheck, with their serial numbers.
+pub(super) type Unchecked = Vec<(SessionSlot, u32)>;
+
+impl Engine {
+    /// Disconnects an external user. The session is kept for the next login.
+    pub fn end_login(&mut self, now: Millis, connection: ConnectionId, end: LoginEnd) {
+        let state = self.connections.get(connection);
+        if state.is_some_and(|state| !state.is_open() && !state.is_closing()) {
+            // Accepted from the cache, but no CONNACK yet. A retry gets the current result.
+            return self.refuse_connect(now, connection, ReasonCode::ServerUnavailable);
+        }
+        // The will uses the login's permissions, so it is dropped if those may be revoked.
+        let will =
+            if end == LoginEnd::Expired { WillAction::Published } else { WillAction::Dropped };
+        self.close(now, connection, Some(Fault::Login(end)), will);
+    }
+
+    /// Disconnects a client with a revoked certificate (0x98), and drops its will.
+    pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
+        self.close(now, connection, Some(Fault::Revoked), WillAction::Dropped);
+    }
+
+    /// Applies a new policy and rechecks the affected sessions.
+    ///
+    /// A client whose user is deleted or suspended, or whose credential is no longer valid, is
+    /// disconnected with 0x98 and its will is dropped, as in Mosquitto. Other clients stay
+    /// connected. All sessions, including offline ones, lose unauthorised subscriptions.
+    ///
+    /// A deleted or suspended user's sessions are removed, but a password change keeps them. Queued
+    /// messages are authorised again when they are sent.
+    pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
+        self.begin_policy(now, policy);
+        while self.continue_policy(now) {}
+    }
+
+    /// Like [`set_policy`](Self::set_policy), but in batches: the policy is fully enforced once
+    /// [`continue_policy`](Self::continue_policy) returns `false`.
+    ///
+    /// Forbidden messages are blocked from the start, and users whose records changed are handled
+    /// immediately. A newer policy may start meanwhile, and takes over the remaining sessions.
+    pub fn begin_policy(&mut self, now: Millis, policy: Arc<Policy>) {
+        let earlier = std::mem::replace(&mut self.policy, policy);
+        self.follow_bans(now);
+        let policy = Arc::clone(&self.policy);
+        let mut renewal = policy.renewal_since(&earlier);
+        if renewal.is_empty() {
+            return;
+        }
+        let slots = self.sessions.concerned_by(&renewal);
+        if renewal.concerns_admission() {
+            // Restart the scan.
+            self.unchecked.clear();
+        }
+        let mut urgent = Vec::new();
+        for slot in slots {
+            let Some(session) = self.sessions.get_mut(slot) else { continue };
+            let username = session.identity.username.as_ref();
+            let renewed =
+                renewal.renew(&session.authorizer, username, || session.client_id.to_shared());
+            let is_named = renewal.names(username.map(AsRef::as_ref));
+            let is_changed = renewed.is_some();
+            let is_unchecked = session.has_unchecked_filters;
+            if let Some(authorizer) = renewed {
+                session.authorizer = authorizer;
+                session.is_recheck_due = true;
+                session.has_unchecked_filters = true;
+            }
+            // Retained delivery in progress does not recheck its subscription, so do it now.
+            if is_named || is_changed && !session.retained_cursors.is_empty() {
+                urgent.push(slot);
+            } else if is_changed && !is_unchecked || renewal.concerns_admission() {
+                self.unchecked.push((slot, session.serial));
+            }
+        }
+        // Routes cache publish and receive permissions.
+        self.router.forget_routes();
+        for slot in urgent {
+            self.look_again(now, slot, &earlier);
+        }
+    }
+
+    /// Rechecks the next batch of affected sessions. Returns `false` when all are done.
+    pub fn continue_policy(&mut self, now: Millis) -> bool {
+        if self.continue_bans(now) {
+            return true;
+        }
+        let policy = Arc::clone(&self.policy);
+        let scan = Scan::new(0..self.unchecked.len()).advance(BATCH_BUDGET, |_| {
+            let Some((slot, serial)) = self.unchecked.pop() else { return 0 };
+            let session = self.sessions.get(slot).filter(|session| session.serial == serial);
+            let Some(work) = session.map(|session| session.subscriptions.len()) else { return 0 };
+            // Users whose records changed have already been handled.
+            self.look_again(now, slot, &policy);
+            work
+        });
+        scan.cursor().is_some()
+    }
+
+    /// Removes the session, its connection or its subscriptions if no longer authorised.
+    fn look_again(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
+        let Some(session) = self.sessions.get(slot) else { return };
+        let (identity, client_id) = (&session.identity, &session.client_id);
+        let verdict = recheck(&self.policy, earlier, identity, client_id);
+        if verdict.is_err()
+            && let Some(id) = self.connections.of(session).map(|c| c.id)
+        {
+            match self.is_user_gone(slot, earlier) {
+                true => self.expel(now, id),
+                false => self.kick(now, id),
+            }
+        }
+        if self.is_user_gone(slot, earlier) {
+            if let Some(session) = self.sessions.get_mut(slot) {
+                self.durable.drop_will(session);
+            }
+            self.end_session(now, slot);
+            return;
+        }
+        self.set_rate_limit(slot);
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        if !std::mem::take(&mut session.has_unchecked_filters) {
+            return;
+        }
+        self.readers.permissions_changed(slot);
+        for at in (0..session.subscriptions.len()).rev() {
+            let held = self.sessions.get(slot).map(|session| &session.subscriptions[at]);
+            if held.is_some_and(|it| !self.sessions.may_subscribe(slot, &it.filter, it.options.qos))
+            {
+                self.remove_subscription(now, slot, at);
+            }
+        }
+    }
+
+    /// Whether the session's user has been deleted or suspended.
+    fn is_user_gone(&self, slot: SessionSlot, earlier: &Policy) -> bool {
+        let Some(session) = self.sessions.get(slot) else { return false };
+        let username = session.identity.username.as_deref();
+        let is_deleted = username.is_some_and(|name| {
+            earlier.client(name).is_some() && self.policy.client(name).is_none()
+        });
+        is_deleted || self.policy.admits(username, session.client_id.as_str()).is_err()
+    }
+
+    fn expel(&mut self, now: Millis, id: ConnectionId) {
+        let fault = Some(ReasonCode::AdministrativeAction.into());
+        self.close(now, id, fault, WillAction::Dropped);
+    }
+}

@@ -1,0 +1,145 @@
+//! Topic rewrites and automatic subscriptions.
+
+use std::sync::Arc;
+
+use broker_policy::realm::name_of;
+
+use super::listener_restrictions::ListenerRules as _;
+use super::subscribe::Added;
+use super::{Engine, EngineConfig, InterestSeq, ListenerMqtt};
+use crate::codec::packet::{SubscribeFilter, SubscriptionOptions};
+use crate::session::{RetainedCursor, SessionSlot, Subscription, SubscriptionState};
+use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
+use crate::types::Millis;
+
+/// A subscription added at CONNECT for every client that is authorised for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AutoSubscription {
+    /// Topic Filter, with `%c` for the client ID and `%u` for the username.
+    pub filter: Arc<str>,
+    /// The subscription options. Retained messages are sent when it is added.
+    pub options: SubscriptionOptions,
+}
+
+impl AutoSubscription {
+    /// Expands the filter for a client. `None` if a required username is missing, or if a
+    /// substituted value contains wildcards.
+    fn filter_for(&self, client_id: &str, username: Option<&str>) -> Option<String> {
+        let mut text = self.filter.to_string();
+        for (place, name) in [("%c", Some(client_id)), ("%u", username)] {
+            if self.filter.contains(place) {
+                let name = name.filter(|name| !name.is_empty() && !name.contains(['+', '#']))?;
+                text = text.replace(place, name);
+            }
+        }
+        Some(text)
+    }
+}
+
+impl Engine {
+    /// The automatic subscriptions that a client is authorised for.
+    pub(super) fn auto_subscriptions_of(
+        &self,
+        options: &ListenerMqtt,
+        client_id: &str,
+        username: Option<&str>,
+    ) -> Vec<SubscriptionState> {
+        if self.config.auto_subscriptions.is_empty() {
+            return Vec::new();
+        }
+        let authorizer = self.policy.authorizer(username, client_id);
+        let given = self.config.auto_subscriptions.iter().filter_map(|auto| {
+            let own = auto.filter_for(client_id, name_of(username))?;
+            let text = self.config.own_filter(options, &own).unwrap_or(own);
+            TopicFilter::parse(&text, LEVELS_MAX).ok()?;
+            let qos = auto.options.qos.min(options.qos_max());
+            let options = SubscriptionOptions { qos, ..auto.options };
+            let may = authorizer.allows_subscription(&text, qos);
+            may.then(|| SubscriptionState { filter: text.into(), options, id: None })
+        });
+        given.collect()
+    }
+
+    /// Starts retained delivery for a durable session's automatic subscriptions, if it is new.
+    pub(super) fn begin_auto_subscriptions(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        session_present: bool,
+    ) {
+        let Some(session) = self.sessions.get(slot).filter(|_| !session_present) else { return };
+        let username = session.identity.username.as_deref();
+        let options = self.listeners().options_of_session(slot);
+        let given = self.auto_subscriptions_of(options, session.client_id.as_str(), username);
+        let cursors: Vec<_> = given
+            .into_iter()
+            .filter_map(|SubscriptionState { filter, options, id }| {
+                let subscription = Subscription { filter, options, id };
+                Added { subscription, is_new: true, seq: InterestSeq(0) }.cursor()
+            })
+            .collect();
+        self.begin_searches(now, slot, cursors);
+    }
+
+    /// Serves automatic Subscriptions with retained messages, including those being committed.
+    fn begin_searches(&mut self, now: Millis, slot: SessionSlot, cursors: Vec<RetainedCursor>) {
+        if cursors.is_empty() {
+            return;
+        }
+        self.welcome(now, slot, &cursors);
+        cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
+        if let Some(session) = self.sessions.get_mut(slot) {
+            session.retained_cursors.extend(cursors);
+        }
+    }
+
+    /// Adds the automatic subscriptions that the session does not have yet.
+    pub(super) fn auto_subscribe(&mut self, now: Millis, slot: SessionSlot) {
+        for at in 0..self.config.auto_subscriptions.len() {
+            let AutoSubscription { options, .. } = self.config.auto_subscriptions[at];
+            let Some(session) = self.sessions.get(slot) else { return };
+            let username = name_of(session.identity.username.as_deref());
+            let is_new = |filter: &String| {
+                let whole =
+                    self.config.own_filter(self.listeners().options_of_session(slot), filter);
+                session.subscription(whole.as_ref().unwrap_or(filter)).is_none()
+            };
+            let own = self.config.auto_subscriptions[at]
+                .filter_for(session.client_id.as_str(), username)
+                .filter(is_new);
+            let Some(filter) = own else { continue };
+            let filter = SubscribeFilter { filter: &filter, options };
+            // Unauthorised subscriptions are skipped.
+            let cursor = match self.subscribe_one(now, slot, &filter, None) {
+                Ok(added) => added.cursor(),
+                Err(_) => None,
+            };
+            self.begin_searches(now, slot, cursor.into_iter().collect());
+        }
+    }
+}
+
+impl EngineConfig {
+    /// The rewritten topic, if a rule matches. For `$delayed`, pass the real topic.
+    pub(super) fn rewritten_topic(&self, topic: &str) -> Option<String> {
+        rewrite(&self.rewrites, RewriteAction::Publish, topic)
+    }
+
+    /// A client's filter after the mount point and rewrites, if they change it.
+    pub(super) fn own_filter(&self, options: &ListenerMqtt, text: &str) -> Option<String> {
+        match options.mounted_filter(text) {
+            None => self.rewritten_filter(text),
+            Some(mounted) => Some(self.rewritten_filter(&mounted).unwrap_or(mounted)),
+        }
+    }
+
+    /// The rewritten filter, if a rule matches. A share name is preserved.
+    fn rewritten_filter(&self, text: &str) -> Option<String> {
+        if self.rewrites.is_empty() {
+            return None;
+        }
+        let filter = TopicFilter::parse_unbounded(text).ok()?.filter();
+        let made = rewrite(&self.rewrites, RewriteAction::Subscribe, filter)?;
+        Some(format!("{}{made}", &text[..text.len() - filter.len()]))
+    }
+}

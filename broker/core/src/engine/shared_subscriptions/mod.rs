@@ -1,0 +1,381 @@
+//! Selects the shared subscription member that receives a message. Spec: MQTT 5.0 section 4.8.2.
+//!
+//! All engines order a group's members identically. The publisher's engine selects a position: a
+//! local session, or a destination and a position there. Connected members take priority.
+//!
+//! Durable members come first in that order, and receive QoS 1 and 2 through the replicated state.
+//! If one is selected, the proposal carries the selection rule, which is evaluated against the
+//! current members when the entry is applied.
+
+mod member_ranking;
+mod sticky;
+
+use self::member_ranking::Readiness;
+use super::outgoing::Outgoing;
+use super::publish::{Publisher, Scope};
+use super::random::scale;
+use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
+use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
+use crate::engine::trace::TracedDrop;
+use crate::forward_batch_format::{HOPS_MAX, Shared};
+use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
+use crate::state::{DurableGroup, Pick};
+use crate::types::{Millis, QoS};
+
+/// The selected recipient.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Choice<'a> {
+    Here(&'a Target),
+    There(Destination, u32),
+    /// A durable member, selected by the replicated state when it applies the message.
+    State(Pick),
+}
+
+/// A position in a group's member order.
+#[derive(Debug, Clone, Copy)]
+enum Position {
+    /// Among the durable members.
+    Kept(Pick),
+    /// Among the in-memory members.
+    Other(u32),
+}
+
+/// The inputs for selecting a member of one group.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Candidates<'a> {
+    group: &'a SharedRoute,
+    /// The group's durable members, if any, when the message would be stored durably.
+    durable: Option<&'a DurableGroup>,
+    qos: QoS,
+    /// The input of hash-based strategies.
+    hash: u64,
+}
+
+impl<'a> Candidates<'a> {
+    fn new(group: &'a SharedRoute, route: &'a Route, qos: QoS, hash: u64) -> Self {
+        let kept = qos != QoS::AtMostOnce;
+        let durable = route.durable.groups.iter().find(|known| kept && known.key == group.key);
+        Self { group, durable, qos, hash }
+    }
+
+    /// The number of connected durable members.
+    fn kept(&self) -> u32 {
+        self.durable.map_or(0, DurableGroup::connected)
+    }
+
+    /// The class of connected members that engines deliver this message to directly.
+    const fn present(&self) -> Presence {
+        match self.qos {
+            QoS::AtMostOnce => Presence::Connected,
+            _ => Presence::Live,
+        }
+    }
+}
+
+impl Engine {
+    /// Delivers a forwarded message to a local member, or forwards it again if none is left.
+    pub(super) fn receive_shared(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        shared: Shared<'_>,
+        route: &Route,
+    ) {
+        let (publish, no_member) = (outgoing.publish, TracedDrop::NoMember(shared.filter));
+        if outgoing.expires_at <= now {
+            self.counters.dropped.count(DropReason::Expired);
+            return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
+        }
+        self.frames.clear();
+        let Some(group) = route.groups.iter().find(|group| *group.key == *shared.filter) else {
+            self.counters.dropped.count(DropReason::NoSharedMember);
+            return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
+        };
+        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
+        let choice = self.choose_here(draw, shared.position, shared.hops);
+        if choice.is_none() {
+            self.outputs().tap(|tap| tap.lost(None, publish, no_member));
+        }
+        match choice {
+            Some(choice) => self.sharing().hand_to(now, outgoing, group, choice, shared.hops + 1),
+            None if group.denied > 0 => self.counters.dropped.receive_denied += 1,
+            None => self.counters.dropped.count(DropReason::NoSharedMember),
+        }
+    }
+
+    /// Selects a local member starting at `position`, or a remote one if no local member is
+    /// connected and able to accept the message.
+    ///
+    /// A message that was already re-forwarded prefers a local offline member that can queue it,
+    /// because remote membership may be stale. Forwarding stops at `HOPS_MAX`.
+    fn choose_here<'a>(
+        &mut self,
+        draw: Candidates<'a>,
+        position: u32,
+        hops: u8,
+    ) -> Option<Choice<'a>> {
+        let present = draw.present();
+        let [connected, offline] = [present, Presence::Offline].map(|presence| {
+            let offset = self.sharing().stuck_to(draw.group, presence).unwrap_or(position);
+            self.deliveries().ready(draw, offset, presence)
+        });
+        let useful = |found: &Option<(Readiness, &'a Target)>| {
+            found.filter(|(readiness, _)| *readiness > Readiness::None).map(|(_, target)| target)
+        };
+        let elsewhere = |presence| Self::choose_elsewhere(draw, presence);
+        let choice = useful(&connected)
+            .map(Choice::Here)
+            .or_else(|| elsewhere(present).filter(|_| hops == 0))
+            .or_else(|| useful(&offline).map(Choice::Here))
+            .or_else(|| elsewhere(present).filter(|_| hops < HOPS_MAX))
+            .or_else(|| elsewhere(Presence::Offline).filter(|_| hops < HOPS_MAX))
+            .or_else(|| draw.durable.map(|_| Choice::State(Pick::Next)))
+            .or_else(|| connected.or(offline).map(|(_, target)| Choice::Here(target)))?;
+        if let Choice::Here(target) = choice {
+            self.sharing().remember(draw.group.group, target);
+        }
+        Some(choice)
+    }
+
+    fn choose_elsewhere<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
+        let position = scale(draw.hash, draw.group.elsewhere(presence));
+        match draw.group.locate_elsewhere(position, presence)? {
+            MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
+            MemberPlace::Here(_) | MemberPlace::State => None,
+        }
+    }
+}
+
+impl Sharing<'_> {
+    /// Delivers to one member of each group on the route. Returns `false` if there is none.
+    pub(super) fn share(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        publisher: Publisher,
+        scope: Scope<'_>,
+        route: &Route,
+    ) -> bool {
+        if outgoing.expires_at <= now {
+            self.counters.dropped.expired += route.groups.len() as u64;
+            return true;
+        }
+        if route.targets.is_empty() {
+            self.frames.clear();
+        }
+        let (qos, hash) = (outgoing.publish.qos, self.deliveries().hash_of(publisher, route));
+        let mut is_wanted = false;
+        for group in &route.groups {
+            if scope.is_served(&group.key) {
+                is_wanted = true;
+                continue;
+            }
+            let choice = self.choose(Candidates::new(group, route, qos, hash));
+            is_wanted |= choice.is_some();
+            if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
+                outgoing.for_state.has_member(&group.key);
+            }
+            match choice {
+                Some(choice) => self.hand_to(now, outgoing, group, choice, 0),
+                None => {
+                    self.counters.dropped.receive_denied += u64::from(group.denied > 0);
+                    let (publish, lost) = (outgoing.publish, TracedDrop::NoMember(&group.key));
+                    self.deliveries().outputs().tap(|tap| tap.lost(None, publish, lost));
+                }
+            }
+        }
+        if qos != QoS::AtMostOnce {
+            // Only the replicated state knows durable groups with no connected member.
+            let is_known = |key: &str| route.groups.iter().any(|group| *group.key == *key);
+            for known in &route.durable.groups {
+                if !scope.is_served(&known.key) && !is_known(&known.key) {
+                    let pick = self.pick_away(hash);
+                    outgoing.for_state.choose_member(&known.key, pick, false);
+                    is_wanted = true;
+                }
+            }
+        }
+        is_wanted
+    }
+
+    /// Delivers a group message that the replicated state has delegated to in-memory members.
+    pub(super) fn share_left(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        key: &str,
+        route: &Route,
+    ) -> bool {
+        self.frames.clear();
+        let qos = outgoing.publish.qos;
+        let Some(group) = route.groups.iter().find(|group| *group.key == *key) else {
+            let known = route.durable.groups.iter().find(|known| *known.key == *key);
+            if let Some(known) = known {
+                outgoing.for_state.choose_member(&known.key, Pick::Next, false);
+            }
+            return known.is_some();
+        };
+        let draw = Candidates::new(group, route, qos, route.hash);
+        // The replicated state has already tried its connected members.
+        let among = Candidates { durable: None, ..draw };
+        match (self.choose(among), draw.durable) {
+            (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
+            (None, Some(known)) => outgoing.for_state.choose_member(&known.key, Pick::Next, false),
+            (None, None) => return false,
+        }
+        true
+    }
+
+    /// Redispatches a stored message within its group; `false` if there is no member. It hashes the
+    /// topic, because the publisher is no longer known.
+    pub(super) fn share_again(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        group: &SharedRoute,
+        route: &Route,
+    ) -> bool {
+        self.frames.clear();
+        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
+        let Some(choice) = self.choose(draw) else { return false };
+        self.hand_to(now, outgoing, group, choice, 0);
+        true
+    }
+
+    fn hand_to(
+        &mut self,
+        now: Millis,
+        outgoing: &mut Outgoing<'_>,
+        group: &SharedRoute,
+        choice: Choice<'_>,
+        hops: u8,
+    ) {
+        match choice {
+            Choice::Here(target) => {
+                outgoing.share = Some(group.key.clone());
+                self.deliveries().deliver_one(now, outgoing, target);
+            }
+            Choice::There(destination, position) => {
+                let shared = Shared { filter: &group.key, position, hops };
+                let (publish, expires_at) = (outgoing.publish, outgoing.expires_at);
+                if self.forwards.push_shared(publish, expires_at, shared, destination) {
+                    self.counters.forwards_sent += 1;
+                }
+            }
+            Choice::State(pick) => {
+                let has_live = group.total(Presence::Live) > 0;
+                outgoing.for_state.choose_member(&group.key, pick, has_live);
+            }
+        }
+    }
+
+    /// Selects among all local and remote members.
+    fn choose<'a>(&mut self, draw: Candidates<'a>) -> Option<Choice<'a>> {
+        let present = draw.present();
+        let presence = match draw.kept() + draw.group.total(present) {
+            0 if draw.durable.is_some() => return Some(Choice::State(self.pick_away(draw.hash))),
+            0 => Presence::Offline,
+            _ => present,
+        };
+        if presence == Presence::Offline && draw.qos == QoS::AtMostOnce {
+            return None;
+        }
+        let place = match self.config.mqtt.shared_subscription_strategy {
+            Strategy::Sticky => self.stick(draw, presence)?,
+            _ => match self.position(draw, presence)? {
+                Position::Kept(pick) => return Some(Choice::State(pick)),
+                Position::Other(position) => draw.group.locate(position, presence)?,
+            },
+        };
+        let offset = match place {
+            MemberPlace::There(destination, position) => {
+                return Some(Choice::There(destination, position));
+            }
+            MemberPlace::State => return Some(Choice::State(Pick::Sticky)),
+            MemberPlace::Here(offset) => offset,
+        };
+        let (readiness, target) = self.deliveries().ready(draw, offset, presence)?;
+        let elsewhere = draw.group.elsewhere(presence);
+        if readiness < self.config.wanted_readiness() && elsewhere > 0 && presence == present {
+            // No local member can accept it, so try a remote one.
+            let position = self.registry().turn(draw.group.group) % elsewhere;
+            if let Some(MemberPlace::There(destination, position)) =
+                draw.group.locate_elsewhere(position, presence)
+            {
+                return Some(Choice::There(destination, position));
+            }
+        }
+        self.remember(draw.group.group, target);
+        Some(Choice::Here(target))
+    }
+
+    /// Applies the strategy to the durable members followed by those with this `presence`.
+    fn position(&mut self, draw: Candidates<'_>, presence: Presence) -> Option<Position> {
+        let (kept, others) = (draw.kept(), draw.group.total(presence));
+        let total = kept + others;
+        if total == 0 {
+            return None;
+        }
+        let (position, pick) = match self.config.mqtt.shared_subscription_strategy {
+            Strategy::HashClient | Strategy::HashTopic => {
+                let position = scale(draw.hash, total);
+                (position, Pick::At(position))
+            }
+            Strategy::Random => {
+                let position = self.random.below(total);
+                (position, Pick::At(position))
+            }
+            Strategy::RoundRobin | Strategy::Sticky => {
+                (self.registry().turn(draw.group.group) % total, Pick::Next)
+            }
+            Strategy::LocalFirst => {
+                let (turn, node) = (self.registry().turn(draw.group.group), self.config.node);
+                let (first, near) = draw.group.positions_on(node, presence);
+                let kept_near = draw.durable.map_or(0, |known| known.connected_to(node));
+                match near + kept_near {
+                    0 => (turn % total, Pick::Next),
+                    count if turn % count < kept_near => (0, Pick::Near(node)),
+                    count => (kept + first + turn % count - kept_near, Pick::Next),
+                }
+            }
+        };
+        Some(match position.checked_sub(kept) {
+            None => Position::Kept(pick),
+            Some(position) => Position::Other(position),
+        })
+    }
+
+    /// The selection rule for the replicated state when no member is connected.
+    fn pick_away(&mut self, hash: u64) -> Pick {
+        match self.config.mqtt.shared_subscription_strategy {
+            Strategy::HashClient | Strategy::HashTopic => Pick::At((hash >> 32) as u32),
+            Strategy::Random => Pick::At(self.random.below(u32::MAX)),
+            Strategy::Sticky => Pick::Sticky,
+            Strategy::RoundRobin | Strategy::LocalFirst => Pick::Next,
+        }
+    }
+}
+
+impl Registry<'_> {
+    /// Advances the group's round-robin counter.
+    fn turn(&mut self, group: GroupIndex) -> u32 {
+        let Some(turn) = self.router.turn(group) else { return 0 };
+        turn.next = turn.next.wrapping_add(1);
+        turn.next
+    }
+}
+
+impl Deliveries<'_> {
+    /// The input of hash-based strategies.
+    fn hash_of(&self, publisher: Publisher, route: &Route) -> u64 {
+        if self.config.mqtt.shared_subscription_strategy != Strategy::HashClient {
+            return route.hash;
+        }
+        match publisher {
+            Publisher::Gone(hash) => hash,
+            Publisher::Session(slot) => {
+                self.sessions.get(slot).map_or(0, |session| hash_topic(session.client_id.as_str()))
+            }
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! Batched fan-out of a message to very many durable sessions. Pure.
+//!
+//! The publishing entry only appends the message to a list. Later entries from the leader
+//! distribute the oldest broadcast, in shard and client ID order. A session receives its pending
+//! broadcasts before any other message or subscription change, so each queue ends up as if fan-out
+//! were immediate. Every step depends only on the Raft log.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::bulk_cleanup::Cursor;
+use super::is_indexed;
+use super::record::SessionRecord;
+use super::shard::{Incoming, KeepCount, entry, terms};
+use super::subscription_index::IndexEntry;
+use crate::cluster_state::Feature;
+use crate::codec::packet::SubscriptionOptions;
+use crate::message_store::StoredMessage;
+use crate::router::Message;
+use crate::session::DeliveryState;
+use crate::sorted_list::Sorted;
+use crate::state::apply_cost::{LOOK, MESSAGE, copy_of};
+use crate::state::{Applier, SHARDS, SessionKey, shard_of};
+use crate::topic::matches;
+use crate::types::{ClientId, SubscriptionId};
+
+/// Maximum recipients per batch. Must be equal on all brokers.
+pub const SESSIONS_AT_ONCE: u64 = 10_000;
+
+/// Sessions served between checks of the work budget.
+const PORTION: u64 = 256;
+
+/// Maximum pending broadcasts. Another is rejected as queue-full, unless one batch can finish the
+/// oldest.
+pub(super) const BROADCASTS_MAX: usize = 1_024;
+
+/// The broadcasts not yet fully distributed. Persisted in snapshots.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::state) struct Broadcasts {
+    /// The oldest first.
+    waiting: Vec<Broadcast>,
+    /// The number of the newest.
+    last: u64,
+    /// The progress of the oldest broadcast.
+    cursor: Cursor,
+    /// The bytes that they will add to all queues, at most.
+    owed_bytes: u64,
+    /// Sessions served ahead of the cursor, each with the last broadcast that it received.
+    served: Sorted<(SessionKey, u64)>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Broadcast {
+    number: u64,
+    message: Arc<Message>,
+    /// The handle that all queues share, so that the message is stored once.
+    #[serde(skip)]
+    stored: Option<StoredMessage>,
+    /// The durable session that published it.
+    publisher: Option<ClientId>,
+    /// An upper bound on the remaining recipients.
+    owed: u64,
+}
+
+impl Broadcasts {
+    pub(in crate::state) const fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// The bytes that they will add to all queues.
+    pub(in crate::state) const fn owed_bytes(&self) -> u64 {
+        self.owed_bytes
+    }
+
+    pub(in crate::state) fn session_ended(&mut self, session: &SessionKey) {
+        self.served.take(session);
+    }
+
+    /// The index of a session's first pending broadcast.
+    fn first_owed(&self, session: &SessionKey) -> usize {
+        let (id, cursor) = (session.as_str(), &self.cursor);
+        let is_passed = (shard_of(id), Some(id)) <= (cursor.shard, cursor.passed());
+        let had = self.served.value(session).copied().unwrap_or(0);
+        self.waiting.partition_point(|one| one.number <= had).max(is_passed.into())
+    }
+
+    /// A session's pending broadcast messages.
+    pub(in crate::state) fn owed_to(
+        &self,
+        record: &SessionRecord,
+    ) -> impl Iterator<Item = DeliveryState> {
+        self.waiting.iter().skip(self.first_owed(&record.client_id)).filter_map(|one| {
+            let (message, is_own) =
+                (Arc::clone(&one.message), one.publisher.as_ref() == Some(&record.client_id));
+            let (qos, retain, subscription_ids) =
+                terms(is_own, message.qos(), message.retain(), matching(record, message.topic()))?;
+            Some(DeliveryState { message, qos, retain, subscription_ids, share: None })
+        })
+    }
+}
+
+impl Applier<'_> {
+    /// The largest fan-out that the next message may have without batching.
+    pub(in crate::state) fn receivers_max(&self) -> u64 {
+        if !self.store.has_feature(Feature::Broadcasts) {
+            return u64::MAX;
+        }
+        // Many medium fan-outs cost as much as one large fan-out.
+        let is_spent = self.control.totals.sessions > self.store.at_once
+            && self.control.work.of_entry() >= self.store.slice();
+        // Each recipient may first need all pending broadcasts.
+        let each = 1 + self.control.broadcasts.waiting.len() as u64;
+        (self.store.at_once / each.max(if is_spent { 10 } else { 1 })).max(1)
+    }
+
+    /// Queues a message as a broadcast to this many subscriptions.
+    pub(in crate::state) fn broadcast(
+        &mut self,
+        incoming: &Incoming<'_>,
+        body: &Arc<Message>,
+        owed: u64,
+    ) -> KeepCount {
+        while self.control.broadcasts.waiting.len() >= BROADCASTS_MAX {
+            let left = self.control.broadcasts.waiting[0].owed;
+            if left > self.store.at_once {
+                return KeepCount { full: owed, ..KeepCount::default() };
+            }
+            self.spread((left + 1) * (LOOK + MESSAGE));
+        }
+        let all = &mut self.control.broadcasts;
+        let (message, stored) = (Arc::clone(body), Some(incoming.message.clone()));
+        all.last += 1;
+        all.owed_bytes += owed * message.bytes() as u64;
+        let publisher = incoming.publisher.map(ClientId::new);
+        all.waiting.push(Broadcast { number: all.last, message, stored, publisher, owed });
+        KeepCount { sessions: owed, ..KeepCount::default() }
+    }
+
+    /// Cancels the pending broadcasts on these topics.
+    pub(in crate::state) fn forget_broadcasts(&mut self, is_meant: impl Fn(&str) -> bool) {
+        for at in (0..self.control.broadcasts.waiting.len()).rev() {
+            if is_meant(self.control.broadcasts.waiting[at].message.topic()) {
+                self.end_broadcast(at);
+            }
+        }
+    }
+
+    fn end_broadcast(&mut self, at: usize) {
+        let all = &mut self.control.broadcasts;
+        let ended = all.waiting.remove(at);
+        all.owed_bytes -= ended.owed * ended.message.bytes() as u64;
+        if all.is_empty() {
+            let served = std::mem::take(all).served;
+            self.control.garbage.push(Box::new(served));
+        } else if at == 0 {
+            all.cursor = Cursor::default();
+        }
+    }
+
+    /// Delivers all pending broadcasts to the sessions of these subscriptions.
+    pub(in crate::state) fn catch_up_all(&mut self, holdings: &[IndexEntry]) {
+        if self.control.broadcasts.is_empty() {
+            return;
+        }
+        let key = |&IndexEntry { place, .. }: &IndexEntry| {
+            Some(
+                self.store
+                    .sessions
+                    .shard_at(place.shard())
+                    .table
+                    .at(place.slot())?
+                    .client_id
+                    .clone(),
+            )
+        };
+        let mut keys: Vec<SessionKey> = holdings.iter().filter_map(key).collect();
+        // The order of slots differs between brokers.
+        keys.sort_unstable();
+        keys.iter().for_each(|key| self.catch_up(key.as_str()));
+    }
+
+    /// Delivers all pending broadcasts to a session.
+    pub(in crate::state) fn catch_up(&mut self, client_id: &str) {
+        let all = &mut self.control.broadcasts;
+        if all.is_empty() {
+            return;
+        }
+        let Some(key) =
+            self.store.sessions.shard(client_id).get(client_id).map(|it| it.client_id.clone())
+        else {
+            return;
+        };
+        let owed = all.first_owed(&key)..all.waiting.len();
+        if !owed.is_empty() {
+            all.served.set(&key, all.last);
+        }
+        owed.for_each(|at| self.serve(at, std::slice::from_ref(&key)));
+    }
+
+    /// Distributes broadcasts within the `work` budget.
+    pub(in crate::state) fn spread(&mut self, work: u64) {
+        let end = self.control.work.total + work;
+        while self.control.work.total < end
+            && let Some(oldest) = self.control.broadcasts.waiting.first()
+        {
+            let Broadcasts { cursor, served, .. } = &self.control.broadcasts;
+            let count =
+                (end - self.control.work.total).div_ceil(LOOK + MESSAGE).min(PORTION) as usize;
+            let shard = self.store.sessions.shard_at(cursor.shard);
+            let (topic, among) = (oldest.message.topic(), (cursor.shard, &shard.table));
+            let slots =
+                self.store.sessions.read_index().receivers(topic, among, cursor.passed(), count);
+            let records = slots.iter().filter_map(|slot| shard.table.at(*slot));
+            let copies = records.clone().map(|it| copy_of(it)).sum::<u64>();
+            let mut keys: Vec<SessionKey> = records.map(|it| it.client_id.clone()).collect();
+            drop(shard);
+            let last = keys.last().cloned();
+            keys.retain(|key| served.value(key).is_none_or(|had| *had < oldest.number));
+            self.control.work.total += copies + (slots.len() - keys.len()) as u64 * MESSAGE;
+            self.serve(0, &keys);
+            self.control.broadcasts.cursor.pass(last);
+            if self.control.broadcasts.cursor.shard == SHARDS {
+                self.end_broadcast(0);
+            }
+        }
+    }
+
+    /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
+    fn serve(&mut self, at: usize, keys: &[SessionKey]) {
+        self.control.work.total += keys.len() as u64 * LOOK;
+        let all = &mut self.control.broadcasts;
+        let one = &mut all.waiting[at];
+        let keep = || self.store.messages().keep(Arc::clone(&one.message));
+        one.stored.take_if(|stored| stored.is_crowded());
+        let message = one.stored.get_or_insert_with(keep).clone();
+        let incoming = Incoming {
+            topic: one.message.topic(),
+            publisher: one.publisher.as_ref().map(ClientId::as_str),
+            ..Incoming::addressed(&message, &self.limits, self.context.log_index, self.now)
+        };
+        let mut kept = KeepCount::default();
+        for key in keys {
+            let mut shard = self.store.sessions.shard(key.as_str());
+            let record = shard.get(key.as_str());
+            if let Some(entry) =
+                record.and_then(|it| entry(key, &incoming, matching(it, incoming.topic)))
+            {
+                kept.add(shard.give(key.as_str(), entry, &incoming, &mut self.applied));
+            }
+        }
+        let settled = one.owed.min(kept.sessions + kept.full);
+        one.owed -= settled;
+        all.owed_bytes -= settled * one.message.bytes() as u64;
+        self.count_kept(kept, message.bytes() as u64);
+        self.count_full(kept.full);
+    }
+}
+
+/// A session's subscriptions that match a broadcast.
+fn matching(
+    record: &SessionRecord,
+    topic: &str,
+) -> impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)> {
+    let all = record.subscriptions.iter();
+    all.filter(|one| is_indexed(one) && matches(&one.filter, topic))
+        .map(|one| (one.options, one.id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster_state::FEATURE_LEVEL_MAX;
+    use crate::state::testing::*;
+    use crate::state::{Operation, OperationOutcome};
+    use crate::types::QoS;
+
+    const QOS: QoS = QoS::AtLeastOnce;
+
+    /// Thirty devices with one common filter and one of their own. A step may serve four.
+    fn fleet(level: u16) -> Machine {
+        let mut machine = Machine::new();
+        machine.store.at_once = 4;
+        machine.store.set_feature_level(level);
+        for id in (0..30).map(|number| format!("d{number}")) {
+            let session = session(&id, machine.attach(&id));
+            machine.subscribe(session, "all/#", QOS);
+            machine.subscribe(session, &id, QOS);
+        }
+        machine
+    }
+
+    /// The messages that each step queues, until nothing is due.
+    fn steps(machine: &mut Machine) -> Vec<u64> {
+        let mut steps = Vec::new();
+        while machine.store.next_due().is_some() {
+            let before = machine.store.totals().messages;
+            machine.one(Operation::Expire { sessions_max: 1 });
+            steps.push(machine.store.totals().messages - before);
+            machine.restore();
+        }
+        steps
+    }
+
+    #[test]
+    fn a_message_to_all_is_given_in_slices_and_ahead_of_later_messages() {
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        assert_eq!(machine.publish("all/x", "first", QOS), OperationOutcome::Done);
+        assert_eq!(machine.store.totals().messages, 0);
+        machine.publish("d7", "second", QOS);
+        assert_eq!(machine.payloads("d7"), ["first", "second"]);
+        let steps = steps(&mut machine);
+        assert_eq!((steps.iter().max(), steps.iter().sum()), (Some(&4), 29));
+        assert_eq!(machine.payloads("d7"), ["first", "second"]);
+        assert_eq!(machine.payloads("d8"), ["first"]);
+    }
+
+    #[test]
+    fn all_get_a_message_at_once_while_older_brokers_apply_the_log() {
+        let mut machine = fleet(6);
+        machine.publish("all/x", "first", QOS);
+        assert_eq!((machine.store.totals().messages, machine.store.next_due()), (30, None));
+    }
+
+    #[test]
+    fn what_waits_counts_towards_the_bytes_of_all_queues_and_is_limited_in_number() {
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        for _ in 0..BROADCASTS_MAX {
+            assert_eq!(machine.publish("all/x", "x", QOS), OperationOutcome::Done);
+        }
+        assert_eq!(machine.publish("all/x", "x", QOS), OperationOutcome::Full);
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        machine.limits.bytes_total_max = 30 * message("all/x", "x", QOS).bytes() as u64;
+        let outcomes = [(); 2].map(|()| machine.publish("all/x", "x", QOS));
+        assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Full]);
+    }
+
+    #[test]
+    fn a_burst_to_few_sessions_is_not_refused_however_many_wait() {
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        for id in ["a", "b", "c"] {
+            let session = session(id, machine.attach(id));
+            machine.subscribe(session, "few", QOS);
+        }
+        machine.store.at_once = 2;
+        let payloads: Vec<_> = (0..BROADCASTS_MAX + 9).map(|number| number.to_string()).collect();
+        for payload in &payloads {
+            assert_eq!(machine.publish("few", payload, QOS), OperationOutcome::Done);
+            machine.store.at_once = 4;
+        }
+        machine.settle(|_| 0);
+        assert_eq!(machine.payloads("b"), payloads);
+    }
+
+    #[test]
+    fn an_erased_message_goes_to_no_further_session() {
+        let mut machine = fleet(FEATURE_LEVEL_MAX);
+        machine.publish("all/ann", "hers", QOS);
+        machine.publish("all/bob", "his", QOS);
+        machine.one(Operation::Forget { username: "ann", topics: vec!["all/ann"] });
+        steps(&mut machine);
+        assert_eq!(machine.payloads("d1"), ["his"]);
+    }
+}

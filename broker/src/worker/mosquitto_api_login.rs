@@ -1,0 +1,135 @@
+//! Authenticates and authorises Mosquitto HTTP API requests like MQTT clients of the listener.
+
+use std::sync::Arc;
+
+use broker_config::Listener;
+use broker_core::engine::{AuthOutcome, AuthRequest};
+use broker_core::types::ProtocolVersion;
+use broker_logins::{Permissions, ProviderRequest};
+use broker_policy::external_user::in_realm;
+use broker_policy::{Action, PasswordHash, Policy, RefusalReason};
+use zeroize::Zeroizing;
+
+use super::WorkerShared;
+use super::authentication::{
+    AuthMethods, Decision, decide, is_for_password_sources, without_token,
+};
+use broker_cluster::inter_thread::ListenerId;
+use broker_cluster::raft::RaftGroup;
+use broker_services::login::{Login, Logins, PasswordPool};
+
+/// Credentials from the `Authorization` header.
+pub(crate) struct Credentials {
+    pub(crate) username: Arc<str>,
+    pub(crate) password: Zeroizing<Vec<u8>>,
+}
+
+impl Credentials {
+    pub(crate) fn name_for_audit(&self) -> &str {
+        without_token(&self.username)
+    }
+}
+
+/// The users and their password verifiers.
+pub(crate) struct HttpLogins {
+    meta: RaftGroup,
+    passwords: Arc<PasswordPool>,
+    sources: Arc<Logins>,
+}
+
+impl HttpLogins {
+    /// The client identifier of every request, as in Mosquitto.
+    pub(crate) const CLIENT_ID: &str = "http-api";
+
+    pub(crate) fn new(shared: &WorkerShared, meta: &RaftGroup) -> Self {
+        let (passwords, sources) = (Arc::clone(&shared.passwords), Arc::clone(&shared.logins));
+        Self { meta: meta.clone(), passwords, sources }
+    }
+
+    /// Whether the caller may receive `topic`.
+    ///
+    /// # Errors
+    /// Authentication failed.
+    pub(crate) async fn may_read(
+        &self,
+        id: ListenerId,
+        listener: &Listener,
+        credentials: Option<&Credentials>,
+        topic: &str,
+    ) -> Result<bool, RefusalReason> {
+        let policy = self.meta.policy().borrow().policy.clone();
+        let (proofs, request) = (AuthMethods::of(listener), request(&policy, credentials));
+        let realm = listener.policy.as_ref().map(|policy| &*policy.realm);
+        let decision = decide(proofs, realm, &request);
+        if self.sources.serves(id) && is_for_password_sources(proofs, realm, &request, &decision) {
+            let question = ProviderRequest {
+                username: request.username.as_deref().unwrap_or_default().to_owned(),
+                client_id: Self::CLIENT_ID.to_owned(),
+                password: credentials.map(|own| own.password.clone()).filter(|own| !own.is_empty()),
+                access: None,
+            };
+            match self.sources.by_password(id, question).await {
+                Err(RefusalReason::UnknownUser) => {}
+                login => return outside_may_read(&policy, realm, &login?, topic).await,
+            }
+        }
+        let username = match (decision, credentials) {
+            (Decision::Refused(reason), _) => return Err(reason),
+            (Decision::Done(AuthOutcome::Accepted { username, .. }), _) => username,
+            (Decision::Password { username, hash }, Some(credentials)) => {
+                self.verify(hash, &credentials.password).await?;
+                Some(username)
+            }
+            _ => return Err(RefusalReason::CredentialMissing),
+        };
+        Ok(policy.authorizer(username.as_deref(), Self::CLIENT_ID).allows(Action::Receive, topic))
+    }
+
+    async fn verify(
+        &self,
+        hash: PasswordHash,
+        password: &Zeroizing<Vec<u8>>,
+    ) -> Result<(), RefusalReason> {
+        if self.passwords.remembers(&hash, password) {
+            return Ok(());
+        }
+        let verdict = self.passwords.verify(hash, password.clone());
+        match verdict.map_err(|_| RefusalReason::SourceUnavailable)?.await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(RefusalReason::WrongPassword),
+        }
+    }
+}
+
+fn request(policy: &Arc<Policy>, credentials: Option<&Credentials>) -> AuthRequest {
+    AuthRequest {
+        policy: Arc::clone(policy),
+        client_id: HttpLogins::CLIENT_ID.into(),
+        version: ProtocolVersion::V5,
+        username: credentials.map(|own| Arc::clone(&own.username)),
+        password: credentials.map(|own| own.password.as_slice().into()),
+        certificate_name: None,
+        clean_start: true,
+        keep_alive_seconds: 0,
+        certificate_valid_from: 0,
+    }
+}
+
+async fn outside_may_read(
+    policy: &Policy,
+    realm: Option<&str>,
+    login: &Login,
+    topic: &str,
+) -> Result<bool, RefusalReason> {
+    let (username, client_id) = (in_realm(realm, login.stored_name()), HttpLogins::CLIENT_ID);
+    policy.admits(Some(&username), client_id)?;
+    let client = policy.authorizer(Some(&username), client_id);
+    Ok(match (login.permissions(), login.topic_checks(client_id)) {
+        _ if !client.is_asked(Action::Receive, topic) => client.allows(Action::Receive, topic),
+        (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
+        (_, Some(checks)) => {
+            checks.decide(Action::Receive, topic.into()).await.is_ok_and(|answer| answer.is_allowed)
+        }
+        (_, None) => false,
+    })
+}

@@ -1,0 +1,237 @@
+//! The CAs of certificate-based identity providers. IO: files only.
+//!
+//! A handshake trusts them in addition to the listener's CA. The issuer is determined again
+//! afterwards, so that an external certificate cannot impersonate a built-in user.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use arc_swap::ArcSwap;
+use broker_admin_api::ReloadError;
+use broker_certificates::CertificateFields;
+use broker_certificates::name::name_of;
+use broker_config::{Authentication, CertificateSource, Config, ProviderKind};
+use broker_policy::Digest;
+use rustls::pki_types::CertificateDer;
+
+use super::ca_bundle::CaBundle;
+use super::client_auth::ClientTrust;
+use super::client_identity::username;
+use super::context::TlsContext;
+use super::crl;
+use super::error::TlsError;
+use super::expiry::Expiry;
+use super::files::FilesMark;
+use super::revocation_checks::RevocationChecker;
+use super::store::report;
+use broker_process::poison_free_lock::lock;
+
+/// One provider's files, and the indices of the listeners that use it.
+#[derive(Debug, Clone)]
+pub(super) struct ExternalCaFiles {
+    name: String,
+    source: CertificateSource,
+    listeners: Vec<u8>,
+}
+
+impl ExternalCaFiles {
+    pub(super) fn of(config: &Config) -> Vec<Self> {
+        let sources = config.authentication.iter().filter_map(|source| {
+            let ProviderKind::Certificates(files) = &source.kind else { return None };
+            let listeners = (0u8..).zip(&config.listeners).filter_map(|(number, listener)| {
+                (listener.asks(source) && listener.allows(Authentication::X509)).then_some(number)
+            });
+            Some(Self {
+                name: source.name.clone(),
+                source: files.clone(),
+                listeners: listeners.collect(),
+            })
+        });
+        sources.collect()
+    }
+
+    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
+    }
+
+    /// Reads the trusted CAs and their fingerprints.
+    fn read(
+        &self,
+        checker: &Arc<RevocationChecker>,
+        expiry: &Expiry,
+    ) -> Result<(ClientTrust, Vec<String>), TlsError> {
+        let mut authorities = CaBundle::default();
+        authorities.add(&self.source.ca_file)?;
+        let mut intake = authorities.intake();
+        let lists = crl::read_lists(self.source.crl_file.as_deref(), &mut intake)?;
+        let trusted = ClientTrust::listed(&authorities.certificates)
+            .map_err(|reason| TlsError::Anchor { path: self.source.ca_file.clone(), reason })?;
+        checker.admit(intake)?;
+        checker.trust(&authorities.certificates, &lists);
+        authorities.note_in(expiry);
+        let fingerprints = authorities.certificates.iter().map(|ca| Digest::of(ca).to_string());
+        Ok((trusted.checked_by(checker), fingerprints.collect()))
+    }
+}
+
+/// One provider's active CA.
+pub(super) struct ExternalCa {
+    files: ExternalCaFiles,
+    pub(super) trusted: ArcSwap<ClientTrust>,
+    fingerprints: Mutex<Vec<String>>,
+    pub(super) checker: Arc<RevocationChecker>,
+    surroundings: TlsContext,
+    state: Mutex<(FilesMark, Option<ReloadError>)>,
+}
+
+impl ExternalCa {
+    /// A cluster member can start without the files, because their Secret may be created later.
+    pub(super) fn load(
+        files: ExternalCaFiles,
+        surroundings: &TlsContext,
+    ) -> Result<Arc<Self>, TlsError> {
+        let mark = FilesMark::of(files.paths());
+        let (scope, source) = (format!("source {}", files.name), &files.source);
+        let checker =
+            RevocationChecker::new(scope, &source.revocation, source.crl_file.as_deref(), None);
+        let ((trusted, fingerprints), error) = match files.read(&checker, &surroundings.expiry) {
+            Ok(read) => (read, None),
+            Err(error) if surroundings.is_alone => return Err(error),
+            Err(error) => (Default::default(), Some(report("source", &error, surroundings.now()))),
+        };
+        Ok(Arc::new(Self {
+            files,
+            trusted: ArcSwap::from_pointee(trusted),
+            fingerprints: Mutex::new(fingerprints),
+            checker,
+            surroundings: surroundings.clone(),
+            state: Mutex::new((mark, error)),
+        }))
+    }
+
+    /// The fingerprints of the CAs in use, if they come from this file.
+    pub(super) fn loaded_from(&self, ca_file: &Path) -> Option<Vec<String>> {
+        (self.files.source.ca_file == ca_file).then(|| lock(&self.fingerprints).clone())
+    }
+
+    pub(super) fn error(&self) -> Option<ReloadError> {
+        lock(&self.state).1.clone()
+    }
+
+    /// Returns a snapshot of the files, and whether they changed since the last load.
+    pub(super) fn look(&self) -> (FilesMark, bool) {
+        let mark = FilesMark::of(self.files.paths());
+        let is_new = mark != lock(&self.state).0;
+        (mark, is_new)
+    }
+
+    /// As [`super::TlsStore::reload`].
+    pub(super) fn reload(&self, force: bool) {
+        let (mark, is_new) = self.look();
+        if force || is_new {
+            let read = self.files.read(&self.checker, &self.surroundings.expiry);
+            let read = read.map(|(trusted, fingerprints)| {
+                self.trusted.store(Arc::new(trusted));
+                *lock(&self.fingerprints) = fingerprints;
+                tracing::info!(
+                    source = self.files.name,
+                    "loaded an identity provider's trust anchors"
+                );
+            });
+            let error = read.err().map(|error| report("source", &error, self.surroundings.now()));
+            *lock(&self.state) = (mark, error);
+        }
+    }
+
+    /// Why [`Self::certify`] rejected a chain; `None` if this CA does not trust it.
+    pub(super) fn refusal(
+        &self,
+        listener: u8,
+        chain: &[CertificateDer<'_>],
+        now: i64,
+    ) -> Option<String> {
+        let leaf = chain.first().filter(|_| self.trusted.load().accepts(chain, now))?;
+        let (subject, provider) = (name_of(leaf), &self.files.name);
+        Some(match self.files.listeners.contains(&listener) {
+            true => format!(
+                "the client certificate \"{subject}\" contains no username for the identity \
+                 provider {provider}: compare its names with the provider's identity.field and \
+                 identity.pattern"
+            ),
+            false => format!(
+                "the client certificate \"{subject}\" belongs to the identity provider {provider}, \
+                 which this listener does not use: allow x509, and check the provider's listeners"
+            ),
+        })
+    }
+
+    /// Returns the certificate's identity, if this CA accepts it on this listener.
+    pub(super) fn certify(
+        self: &Arc<Self>,
+        listener: u8,
+        chain: &[CertificateDer<'static>],
+    ) -> Option<Box<ExternalCertificate>> {
+        let (trusted, now) = (self.trusted.load_full(), self.surroundings.now());
+        let leaf = chain
+            .first()
+            .filter(|_| self.files.listeners.contains(&listener) && trusted.accepts(chain, now))?;
+        let source = &self.files.source;
+        Some(Box::new(ExternalCertificate {
+            name: username(source.username_from, source.identity.as_ref(), leaf)?,
+            expires_at: CertificateFields::of(leaf)
+                .and_then(|facts| u64::try_from(facts.not_after + 1).ok()),
+            authority: Arc::clone(self),
+            verified_by: trusted,
+            chain: chain.to_vec(),
+        }))
+    }
+}
+
+/// A client certificate verified by an identity provider's CA.
+#[derive(Clone)]
+pub struct ExternalCertificate {
+    /// The username.
+    pub name: Arc<str>,
+    /// The first Unix second at which it is no longer valid.
+    pub expires_at: Option<u64>,
+    authority: Arc<ExternalCa>,
+    verified_by: Arc<ClientTrust>,
+    chain: Vec<CertificateDer<'static>>,
+}
+
+impl ExternalCertificate {
+    /// The provider name.
+    pub fn source(&self) -> &str {
+        &self.authority.files.name
+    }
+
+    /// Whether it certifies the key with this digest.
+    pub fn has_key(&self, key: &Digest) -> bool {
+        let leaf = self.chain.first().and_then(CertificateFields::of);
+        leaf.is_some_and(|facts| Digest::of(&facts.key) == *key)
+    }
+
+    /// Whether the provider accepts only built-in users with a pinned key.
+    pub fn is_pinned_only(&self) -> bool {
+        self.authority.files.source.pinned_only
+    }
+
+    /// Reverifies the certificate if the provider's files have changed.
+    pub fn is_still_trusted(&mut self) -> bool {
+        let trusted = self.authority.trusted.load_full();
+        let now = self.authority.surroundings.now();
+        let holds = Arc::ptr_eq(&trusted, &self.verified_by) || trusted.accepts(&self.chain, now);
+        if holds {
+            self.verified_by = trusted;
+        }
+        holds
+    }
+}
+
+/// The CAs that accept a client certificate. A listener and a provider may share a CA.
+pub struct Issuers {
+    /// Whether the listener's CA accepts it.
+    pub is_own: bool,
+    /// The first provider that accepts it.
+    pub outside: Option<Box<ExternalCertificate>>,
+}

@@ -1,0 +1,489 @@
+//! The state machine that syncs one cluster's access policy to its brokers. Pure.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+use broker_admin_api::RightsRecord;
+use broker_policy::records::{Owner, Ownership};
+use broker_policy::{Record, RecordKey, RecordSet, Revision};
+use jiff::Timestamp;
+use operator_api::MqttAcl;
+use operator_api::acl::RuleAction;
+use operator_api::latest::MqttCluster;
+
+use super::revoked::{Declared, ListSource};
+use super::{BrokerStatuses, Coverage, FailureKind, PushFailure, Report, RetrySchedule};
+use crate::cluster::ValidatedCluster;
+use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
+use crate::lenient_decode::unreadable;
+use crate::policy::{
+    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, OWNED_RECORDS_LEVEL,
+    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserCredential,
+    UserInput,
+};
+
+/// How long status writes wait for a change to propagate, so that an edit costs one write.
+const FRESH: Duration = Duration::from_secs(2);
+
+/// Whether the brokers are in sync with the compiled policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncState {
+    /// Every serving broker enforces it.
+    Enforced {
+        /// How long the brokers were behind; `None` unless they have just caught up.
+        took: Option<Duration>,
+    },
+    /// Brokers are reachable, but not all enforce it.
+    Behind,
+    /// No broker is reachable, or nothing is compiled.
+    Unknown,
+}
+
+/// Why pending objects are not enforced yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The reason in their conditions.
+    pub reason: &'static str,
+    /// The message in their conditions.
+    pub message: String,
+}
+
+/// Whether the last records of users and ACLs are known. After a start only the brokers have them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LastRecords {
+    Unknown,
+    /// Unknown, and an unreadable object must keep them.
+    Needed,
+    /// Read from the brokers, but not compiled yet.
+    Recalled,
+    Known,
+}
+
+/// The state machine of one cluster's access policy. The [module](super) lists its steps.
+#[derive(Debug)]
+pub struct Driver {
+    schedule: RetrySchedule,
+    compiler: Compiler,
+    last_records: LastRecords,
+    integrations: kinds::Compiler,
+    reports: Reports,
+    revoked: Declared,
+    list_source: Option<ListSource>,
+    home: OwningCluster,
+    /// The desired policy, without the records that others own.
+    compiled: Option<CompiledPolicy>,
+    /// The keys of those records.
+    foreign: BTreeMap<RecordKey, Owner>,
+    /// The policy with those records, while there are any.
+    whole: Option<CompiledPolicy>,
+    /// Whether the brokers can refuse certificates that are older than their user.
+    knows_dates: bool,
+    /// Whether `compiled` contains certificate cut-off dates.
+    is_dated: bool,
+    /// Whether an MqttAcl has the action `Replay`.
+    names_replay: bool,
+    /// Whether a user has a password hash that needs feature level 4.
+    has_foreign_hashes: bool,
+    /// Why the compiled policy lacks those hashes, if it does.
+    holds_back_hashes: Option<ProblemReason>,
+    enforced: EnforcedRecords,
+    /// The records of the last push, until every serving broker enforces them.
+    sent: Option<RecordSet>,
+    /// The result of the last status poll.
+    coverage: Option<Coverage>,
+    behind_since: Option<Instant>,
+    failure: Option<PushFailure>,
+    failures_in_a_row: u32,
+    retry_at: Option<Instant>,
+}
+
+impl Driver {
+    /// A driver with no state, as after an operator restart.
+    #[must_use]
+    pub fn new(schedule: RetrySchedule) -> Self {
+        Self {
+            schedule,
+            compiler: Compiler::default(),
+            last_records: LastRecords::Unknown,
+            integrations: kinds::Compiler::default(),
+            reports: Reports::default(),
+            revoked: Declared::default(),
+            list_source: None,
+            home: OwningCluster::default(),
+            compiled: None,
+            foreign: BTreeMap::new(),
+            whole: None,
+            knows_dates: false,
+            is_dated: false,
+            names_replay: false,
+            has_foreign_hashes: false,
+            holds_back_hashes: None,
+            enforced: EnforcedRecords::default(),
+            sent: None,
+            coverage: None,
+            behind_since: None,
+            failure: None,
+            failures_in_a_row: 0,
+            retry_at: None,
+        }
+    }
+
+    /// Compiles the desired policy. A push is due immediately, even during backoff.
+    pub fn compile<'a>(
+        &mut self,
+        cluster: &'a ValidatedCluster,
+        mut users: Vec<UserInput<'a>>,
+        acls: Vec<&'a MqttAcl>,
+    ) {
+        let mut all =
+            users.iter().map(|it| &it.user.metadata).chain(acls.iter().map(|it| &it.metadata));
+        self.last_records = match self.last_records {
+            LastRecords::Recalled | LastRecords::Known => LastRecords::Known,
+            _ if all.any(|metadata| unreadable(metadata).is_some()) => LastRecords::Needed,
+            _ => LastRecords::Unknown,
+        };
+        self.is_dated = self.wants_dates(cluster);
+        if !self.is_dated {
+            let undated = |UserInput { user, credential }| UserInput {
+                user,
+                credential: credential.undated(),
+            };
+            users = users.into_iter().map(undated).collect();
+        }
+        self.has_foreign_hashes = users.iter().any(|user| user.credential.has_foreign_hash());
+        self.holds_back_hashes = self.why_hashes_wait();
+        if let Some(reason) = self.holds_back_hashes {
+            // Such brokers would refuse the whole change, revocations included.
+            for user in users.iter_mut().filter(|user| user.credential.has_foreign_hash()) {
+                user.credential = UserCredential::HeldBack(reason);
+            }
+        }
+        self.home = OwningCluster {
+            namespace: cluster.namespace.clone(),
+            name: cluster.name.clone(),
+            editor: cluster.editor.clone(),
+        };
+        self.compiler.has_sources = !cluster.authentication.is_empty();
+        self.names_replay = acls
+            .iter()
+            .flat_map(|acl| &acl.spec.rules)
+            .any(|rule| rule.actions.contains(&RuleAction::Replay));
+        self.compiler.holds_back_replay = self.why_replay_waits();
+        let compiled = self.compiler.compile(&PolicyInput {
+            namespace: &cluster.namespace,
+            cluster: &cluster.name,
+            settings: &cluster.policy,
+            users,
+            acls,
+        });
+        self.want(compiled);
+    }
+
+    /// Compiles the declared objects if they have changed. Until the first call, those
+    /// on the brokers stay as they are.
+    pub fn integrate(&mut self, wanted: DesiredRecords) {
+        if self.integrations.want(wanted) {
+            self.want_again();
+        }
+    }
+
+    /// Loads the serial numbers in `spec.tls.revocation`, which apply even if the rest of the spec
+    /// is invalid. Call this before the first compilation, which would otherwise unrevoke them.
+    pub fn declare_revoked(&mut self, cluster: &MqttCluster) {
+        let spec = cluster.spec.tls.revocation.as_ref();
+        if self.revoked.want(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
+            self.want_again();
+        }
+    }
+
+    /// Whether the brokers are known to enforce a list of revoked certificates.
+    #[must_use]
+    pub fn can_revoke(&self) -> bool {
+        self.revoked.is_supported == Some(true)
+    }
+
+    /// The broker to query for the revocation list, as of the last poll.
+    #[must_use]
+    pub const fn list_source(&self) -> Option<&ListSource> {
+        self.list_source.as_ref()
+    }
+
+    /// Loads the brokers' integration records that a push would remove or must be compared with.
+    /// The desired revision changes if any must be kept.
+    pub fn recall(&mut self, running: Vec<Record>) {
+        self.integrations.recall(running);
+        // This is part of a push, so the backoff must continue.
+        let failures = self.failures_in_a_row;
+        self.want_again();
+        self.failures_in_a_row = failures;
+    }
+
+    /// Whether [`Self::recall_access`] must come before the next push.
+    #[must_use]
+    pub fn must_recall_access(&self) -> bool {
+        self.last_records == LastRecords::Needed
+    }
+
+    /// Loads the brokers' users, groups and roles that differ from the compiled ones. Recompile
+    /// before the next push.
+    pub fn recall_access(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
+        self.compiler.recall(running);
+        self.last_records = LastRecords::Recalled;
+    }
+
+    /// The copies of Secrets that the brokers need for sinks and bridges.
+    #[must_use]
+    pub fn copies(&self) -> Copies {
+        self.integrations.copies(self.enforced.is_settled())
+    }
+
+    /// The modules of the extensions in the policy.
+    #[must_use]
+    pub const fn stock(&self) -> &ModuleCache {
+        &self.integrations.stock
+    }
+
+    fn want_again(&mut self) {
+        if let Some(whole) = self.whole.take().or_else(|| self.compiled.take()) {
+            self.want(whole);
+        }
+    }
+
+    fn want(&mut self, mut whole: CompiledPolicy) {
+        self.integrations.add_to(&mut whole);
+        self.revoked.add_to(&mut whole);
+        self.foreign.retain(|key, _| whole.records.get(key).is_some());
+        let compiled;
+        (compiled, self.whole) = match self.foreign.is_empty() {
+            true => (whole, None),
+            false => (whole.without(&self.foreign), Some(whole)),
+        };
+        self.enforced.note(&compiled.records, false);
+        self.compiled = Some(compiled);
+        self.retry_now();
+    }
+
+    /// The keys omitted from the policy because other writers own them.
+    #[must_use]
+    pub fn foreign(&self) -> Vec<RecordKey> {
+        self.foreign.keys().cloned().collect()
+    }
+
+    /// Records that other writers own the keys in `owned`, and that the other `asked` keys are
+    /// free. A change of ownership changes the desired revision.
+    pub fn learn_owners(&mut self, asked: &[RecordKey], owned: &[Ownership]) {
+        let before = self.foreign.clone();
+        for key in asked {
+            self.foreign.remove(key);
+        }
+        self.foreign.extend(owned.iter().map(|owned| (owned.key.clone(), owned.owner)));
+        if self.foreign != before {
+            self.want_again();
+        }
+    }
+
+    /// The provenance of the desired records; `None` before the first compilation.
+    #[must_use]
+    pub fn provenances(&self) -> Option<Provenances<'_>> {
+        Some(Provenances::new(&self.home, self.compiled.as_ref()?))
+    }
+
+    /// Whether the policy must be compiled even if no user or rule has changed.
+    #[must_use]
+    pub fn must_compile(&self, cluster: &ValidatedCluster) -> bool {
+        self.compiled.is_none()
+            || self.last_records == LastRecords::Recalled
+            || self.is_dated != self.wants_dates(cluster)
+            || self.compiler.has_sources == cluster.authentication.is_empty()
+            || self.is_held_back_differently()
+    }
+
+    fn is_held_back_differently(&self) -> bool {
+        self.compiler.holds_back_replay != self.why_replay_waits()
+            || self.holds_back_hashes != self.why_hashes_wait()
+    }
+
+    fn why_hashes_wait(&self) -> Option<ProblemReason> {
+        self.integrations.why_below(OWNED_RECORDS_LEVEL).filter(|_| self.has_foreign_hashes)
+    }
+
+    fn why_replay_waits(&self) -> Option<ProblemReason> {
+        self.integrations.why_below(REPLAY_LEVEL).filter(|_| self.names_replay)
+    }
+
+    /// An external CA may have issued a certificate before its user existed, so it gets no cut-off
+    /// date.
+    fn wants_dates(&self, cluster: &ValidatedCluster) -> bool {
+        self.knows_dates && cluster.authority_secret.is_none()
+    }
+
+    /// Records the cluster's feature level, which never decreases. Returns `true` if that affects
+    /// certificate cut-off dates or `Replay`: recompile before the next push.
+    pub fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
+        let concerns_revoked = self.revoked.learn_level(survey);
+        if self.integrations.learn_level(survey) || concerns_revoked {
+            self.want_again();
+        }
+        let mut levels = survey.answers.values().map(|status| status.cluster_feature_level);
+        let is_news = !self.knows_dates && levels.any(|level| level >= DATED_CERTIFICATES_LEVEL);
+        self.knows_dates |= is_news;
+        is_news || self.is_held_back_differently()
+    }
+
+    /// Records the revisions that the brokers enforce.
+    pub fn observe(&mut self, survey: &BrokerStatuses, now: Instant) -> SyncState {
+        self.reports = Reports::of(survey);
+        self.list_source = ListSource::of(survey);
+        let Some(compiled) = &self.compiled else { return SyncState::Unknown };
+        if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
+            self.enforced.note(&compiled.records, true);
+            self.sent = None;
+            self.last_records = LastRecords::Known;
+            self.integrations.stock.is_complete = true;
+            self.forget_failure();
+            return SyncState::Enforced { took: self.behind_since.take().map(|since| now - since) };
+        }
+        // Under continuous edits the brokers never have the latest revision, but they do enforce
+        // the earlier edits.
+        if let Some(sent) = self.sent.take_if(|sent| survey.coverage(sent.revision()).is_complete())
+        {
+            self.enforced.note(&sent, true);
+            self.enforced.note(&compiled.records, false);
+            self.behind_since = None;
+        }
+        if survey.answers.is_empty() {
+            self.forget_failure();
+            return SyncState::Unknown;
+        }
+        self.mark_behind(now);
+        SyncState::Behind
+    }
+
+    /// Marks the brokers as behind since `now`, unless they already are. [`Self::observe`] does so
+    /// only if a broker responds.
+    pub fn mark_behind(&mut self, now: Instant) {
+        self.behind_since.get_or_insert(now);
+    }
+
+    /// The records to push; `None` before the first compilation and during backoff.
+    #[must_use]
+    pub fn due(&self, now: Instant) -> Option<&RecordSet> {
+        let compiled = self.compiled.as_ref()?;
+        self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
+    }
+
+    /// Stores the keys where the leader's policy differed from the compiled one. After an operator
+    /// restart this proves all other records enforced, provided that every serving broker enforced
+    /// the leader's policy.
+    pub fn compared(&mut self, survey: &BrokerStatuses, differing: &HashSet<RecordKey>) {
+        if survey.applied().is_some_and(|applied| survey.coverage(applied).is_complete()) {
+            self.enforced.note_differing(differing);
+        }
+    }
+
+    /// Records that the brokers have committed the compiled policy.
+    pub fn pushed(&mut self) {
+        self.sent = self.compiled.as_ref().map(|compiled| compiled.records.clone());
+        self.integrations.stock.is_complete = true;
+        self.forget_failure();
+    }
+
+    /// Records a failed push and starts the backoff. `random`, from 0 to 1, sets the jitter.
+    pub fn push_failed(&mut self, failure: PushFailure, now: Instant, random: f64) {
+        self.retry_at =
+            Some(now + self.schedule.delay(failure.kind, self.failures_in_a_row, random));
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
+        // Brokers that are not serving yet cannot accept a policy, so this failure is expected.
+        let is_expected = failure.kind == FailureKind::NoBroker && self.is_unserved();
+        self.failure = (!is_expected).then_some(failure);
+    }
+
+    /// Cancels the backoff, because the failure's cause may be resolved.
+    pub fn retry_now(&mut self) {
+        (self.failures_in_a_row, self.retry_at) = (0, None);
+    }
+
+    fn forget_failure(&mut self) {
+        self.failure = None;
+        self.retry_now();
+    }
+
+    fn is_unserved(&self) -> bool {
+        self.coverage.as_ref().is_some_and(Coverage::is_empty)
+    }
+
+    /// The desired policy; `None` before the first compilation.
+    #[must_use]
+    pub fn compiled(&self) -> Option<&CompiledPolicy> {
+        self.compiled.as_ref()
+    }
+
+    /// The desired revision; `None` before the first compilation.
+    #[must_use]
+    pub fn revision(&self) -> Option<Revision> {
+        self.compiled().map(CompiledPolicy::revision)
+    }
+
+    /// The number of brokers that enforced the desired revision at the last poll.
+    #[must_use]
+    pub fn enforced_by(&self) -> usize {
+        self.coverage.as_ref().map_or(0, |coverage| coverage.enforced.len())
+    }
+
+    /// The failure of the last push, if it is worth reporting.
+    #[must_use]
+    pub fn failure(&self) -> Option<&PushFailure> {
+        self.failure.as_ref()
+    }
+
+    /// The time until the next push is due.
+    #[must_use]
+    pub fn retry_in(&self, now: Instant) -> Duration {
+        self.retry_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
+
+    /// How long the brokers have been behind; `None` if they aren't.
+    #[must_use]
+    pub fn behind_for(&self, now: Instant) -> Option<Duration> {
+        self.behind_since.map(|since| now - since)
+    }
+
+    /// Whether the brokers have been behind for long enough to report it in statuses.
+    #[must_use]
+    pub fn is_overdue(&self, now: Instant) -> bool {
+        self.behind_for(now).is_some_and(|behind| behind >= FRESH)
+    }
+
+    /// Why pending objects wait. Only the cluster's condition names brokers that lag: each change of this message costs a
+    /// write for every pending object.
+    #[must_use]
+    pub fn obstacle(&self) -> Obstacle {
+        if self.is_unserved() {
+            return Obstacle {
+                reason: "NoBrokerServes",
+                message: "no broker is serving yet".into(),
+            };
+        }
+        if let Some(failure) = &self.failure {
+            return Obstacle { reason: failure.reason, message: failure.summary.clone() };
+        }
+        let mut message = "not every serving broker enforces it yet".to_owned();
+        if let Some(coverage) = &self.coverage
+            && !coverage.silent.is_empty()
+        {
+            message.push_str("; no response from ");
+            message.push_str(&coverage.silent.join(", "));
+        }
+        Obstacle { reason: "Propagating", message }
+    }
+
+    /// The statuses as of `now`; `None` before the first compilation. Costs one look at each pending record.
+    #[must_use]
+    pub fn report(&self, now: Timestamp) -> Option<Report<'_>> {
+        let compiled = self.compiled.as_ref()?;
+        let Obstacle { reason, message } = self.obstacle();
+        let revision = compiled.revision().short();
+        let progress = Progress { pending: self.enforced.pending(), revision, reason, message };
+        Some(Report { compiled, reports: &self.reports, progress, now, skips_waiting: false })
+    }
+}

@@ -1,0 +1,166 @@
+//! Converts the ACLs of one role to equivalent MqttAcl rules.
+
+use std::collections::BTreeMap;
+
+use broker_policy::{Acl, AclType, DefaultAccess, Role, Substitution, bad_placeholders};
+use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
+use operator_core::policy::check_topic;
+
+use crate::Difference::{Gap, Wider};
+use crate::Report;
+use crate::acl_placeholders::{has_name, map_levels};
+
+/// Maximum number of topics per rule.
+const TOPICS_MAX: usize = 32;
+/// Longest topic of a rule, in characters.
+const TOPIC_LENGTH_MAX: usize = 512;
+
+/// Whether each user needs separate rules, because `%u` is only part of a level.
+pub(super) fn is_personal(role: &Role) -> bool {
+    let mut levels = role.acls.iter().flat_map(|acl| acl.topic.split('/'));
+    role.substitution == Substitution::Anywhere
+        && levels.any(|level| level != "%u" && level.contains("%u"))
+}
+
+/// The rules in the order of their evaluation, with priorities from 0 downwards.
+pub(super) fn rules(
+    role: &Role,
+    username: Option<&str>,
+    defaults: DefaultAccess,
+    report: &mut Report,
+) -> Vec<AclRule> {
+    if !role.allow_wildcard_subscriptions {
+        let text = "There is no allowwildcardsubs. Users of these roles may subscribe with wildcards where a rule allows it";
+        report.about(Wider, text, &role.name);
+    }
+    // Deny wins at equal priority, so a Deny that follows an Allow starts a new tier.
+    let mut tiers: BTreeMap<RuleAction, (i32, bool)> = BTreeMap::new();
+    let mut actions: BTreeMap<_, Vec<RuleAction>> = BTreeMap::new();
+    for acl in &role.acls {
+        let (action, is_default) = action(acl.acl_type, defaults);
+        let Some((topic, is_literal)) = topic(role, acl, username, is_default, report) else {
+            continue;
+        };
+        if action == RuleAction::Subscribe && acl.allow {
+            report.add(
+                Wider,
+                "Permission to subscribe to a filter includes its shared subscriptions",
+            );
+        }
+        if action == RuleAction::Subscribe && !acl.allow {
+            report.add(Gap, "The denial of a filter includes its shared subscriptions");
+        }
+        let (tier, allowed) = tiers.entry(action).or_default();
+        *tier += i32::from(*allowed && !acl.allow);
+        *allowed = acl.allow;
+        let own = actions.entry(((*tier, acl.allow, is_literal), topic)).or_default();
+        if !own.contains(&action) {
+            own.push(action);
+        }
+    }
+    let mut topics: BTreeMap<_, Vec<String>> = BTreeMap::new();
+    for ((kind, topic), actions) in actions {
+        topics.entry((kind, actions)).or_default().push(topic);
+    }
+    let mut rules = Vec::new();
+    for (((tier, allows, is_literal), actions), topics) in topics {
+        rules.extend(topics.chunks(TOPICS_MAX).map(|topics| AclRule {
+            effect: if allows { Effect::Allow } else { Effect::Deny },
+            actions: actions.clone(),
+            topics: topics.to_vec(),
+            match_: if is_literal { TopicMatch::Literal } else { TopicMatch::Pattern },
+            priority: -tier,
+        }));
+    }
+    rules
+}
+
+/// The action, and whether it is allowed by default.
+fn action(acl_type: AclType, defaults: DefaultAccess) -> (RuleAction, bool) {
+    match acl_type {
+        AclType::PublishClientSend => (RuleAction::Publish, defaults.publish_client_send),
+        AclType::PublishClientReceive => (RuleAction::Receive, defaults.publish_client_receive),
+        AclType::SubscribeLiteral | AclType::SubscribePattern => {
+            (RuleAction::Subscribe, defaults.subscribe)
+        }
+        AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => {
+            (RuleAction::Unsubscribe, defaults.unsubscribe)
+        }
+        AclType::Replay => (RuleAction::Replay, false),
+    }
+}
+
+/// The rule's topic, and whether it is a literal. Without an exact equivalent, a permission is
+/// omitted and a denial is widened.
+fn topic(
+    role: &Role,
+    acl: &Acl,
+    username: Option<&str>,
+    is_default: bool,
+    report: &mut Report,
+) -> Option<(String, bool)> {
+    if acl.allow && bad_placeholders::foreign(&acl.topic).is_some() {
+        // The file's reader has reported it. In an MqttAcl it could begin to grant access.
+        return None;
+    }
+    let is_literal = acl.acl_type.is_literal();
+    let substitution = if is_literal { Substitution::Nowhere } else { role.substitution };
+    let (mut is_exact, mut needs_user) = (true, false);
+    let mut topic = map_levels(&acl.topic, |level| {
+        if substitution != Substitution::Nowhere && matches!(level, "%u" | "%c") {
+            return level.to_owned();
+        }
+        let is_personal = substitution == Substitution::Anywhere && level.contains("%u");
+        needs_user |= is_personal;
+        let level = if is_personal {
+            level.replace("%u", username.unwrap_or_default())
+        } else {
+            level.to_owned()
+        };
+        is_exact &= !has_name(&level);
+        map_levels(&level, |part| if has_name(part) { "+" } else { part }.to_owned())
+    });
+    if needs_user && username.is_none() {
+        return None;
+    }
+    if let Some((end, _)) = topic.char_indices().nth(TOPIC_LENGTH_MAX) {
+        is_exact = false;
+        topic.truncate(end);
+        topic.pop();
+        topic.truncate(topic.rfind('/').map_or(0, |slash| slash + 1));
+        topic.push('#');
+    }
+    let item = format!("{}: {}", role.name, acl.topic);
+    if check_topic(&topic).is_err() || acl.topic.starts_with('$') != topic.starts_with('$') {
+        let is_closed =
+            !is_default && acl.topic.starts_with("$SYS") || acl.topic.starts_with("$CONTROL");
+        if acl.allow {
+            report.about(
+                Gap,
+                "An MqttAcl cannot refer to $SYS, $CONTROL or $share. These permissions are omitted",
+                item,
+            );
+        } else if !is_closed {
+            report.about(
+                Wider,
+                "An MqttAcl cannot refer to $SYS or $share. These denials are omitted",
+                item,
+            );
+        }
+        return None;
+    }
+    if is_exact {
+        return Some((topic, is_literal));
+    }
+    let limits = "In an MqttAcl, %u and %c are placeholders for whole levels, and a topic has at most 512 characters";
+    if acl.allow {
+        report.about(Gap, &format!("{limits}. These permissions are omitted"), item);
+        return None;
+    }
+    report.about(
+        Gap,
+        &format!("{limits}. These denials now cover more"),
+        format!("{item} is now {topic}"),
+    );
+    Some((topic, false))
+}

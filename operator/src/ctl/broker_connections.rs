@@ -1,0 +1,233 @@
+//! Connections to a cluster's brokers: port-forwards on Kubernetes, loopback in local mode.
+
+use std::cmp::Reverse;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use broker_admin_api::latest::BrokerStatus;
+use broker_admin_api::{BrokerState, RaftStatus, Reason};
+use futures::future::{BoxFuture, join_all};
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, ResourceExt as _};
+use operator_api::latest::MqttCluster;
+use operator_core::cluster::names::{ADMIN_PORT, ClusterNames, REPLICAS_MAX};
+use operator_pki::SecretData;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::admin_certificate;
+use super::command_context::Session;
+use super::object_source::{Platform, in_time};
+use crate::broker_admin::{
+    AdminError, AdminIdentity, BrokerAdmin as _, BrokerEndpoint, Dial, HttpsAdmin, Tcp, Wire,
+};
+
+/// A leader that has not heard from a quorum for this long is considered to have lost it.
+const QUORUM_SILENT_MS_MAX: u64 = 3_000;
+
+/// Errors that are the same on every broker, so messages omit the broker name.
+const ALIKE_EVERYWHERE: [Reason; 4] =
+    [Reason::InvalidField, Reason::Forbidden, Reason::AlreadyExists, Reason::FeatureLevelTooLow];
+
+/// Connects to a broker's pod through the API server. It opens no local port.
+#[derive(Debug)]
+struct PortForward(Api<Pod>);
+
+impl Dial for PortForward {
+    fn dial<'a>(&'a self, broker: &'a BrokerEndpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>> {
+        Box::pin(async move {
+            let forward = in_time(self.0.portforward(&broker.name, &[broker.port])).await;
+            // The forward's task lives until the stream is dropped.
+            let stream = forward.map_err(io::Error::other)?.take_stream(broker.port);
+            Ok(Box::new(stream.ok_or(io::ErrorKind::NotConnected)?) as Box<dyn Wire>)
+        })
+    }
+
+    fn detour(&self) -> Duration {
+        Duration::from_secs(6)
+    }
+}
+
+pub(super) fn dial(session: &Session) -> Result<Arc<dyn Dial>> {
+    match &session.platform {
+        Platform::Kubernetes(client) => {
+            Ok(Arc::new(PortForward(Api::namespaced(client.clone(), &session.namespace))))
+        }
+        // Another process may have reused a stopped cluster's ports.
+        Platform::Local(dir) => match dir.stopped() {
+            Some(stopped) => bail!(stopped),
+            None => Ok(Arc::new(Tcp)),
+        },
+    }
+}
+
+/// A port of a broker. Every broker's certificate has the name `localhost`.
+pub(super) fn endpoint(name: String, port: u16) -> BrokerEndpoint {
+    BrokerEndpoint { name, host: "127.0.0.1".into(), port, server_name: "localhost".into() }
+}
+
+/// The desired brokers, plus any that are still running.
+pub(super) fn broker_names(cluster: &MqttCluster) -> Vec<String> {
+    let names = ClusterNames::new(cluster.name_any());
+    let reported = || cluster.status.iter().flat_map(|status| &status.brokers);
+    let exists = |ordinal: &u16| {
+        i32::from(*ordinal) < cluster.spec.replicas
+            || reported().any(|broker| broker.name == names.broker(*ordinal))
+    };
+    (0..REPLICAS_MAX).filter(exists).map(|ordinal| names.broker(ordinal)).collect()
+}
+
+/// Whether the broker is a leader with a quorum.
+pub(super) fn leads(raft: &RaftStatus) -> bool {
+    raft.quorum_acknowledged_ms_ago.is_some_and(|ago| ago <= QUORUM_SILENT_MS_MAX)
+}
+
+/// The admin APIs of one cluster.
+pub(super) struct Brokers {
+    pub(super) admin: HttpsAdmin,
+    /// By ordinal.
+    pub(super) all: Vec<BrokerEndpoint>,
+}
+
+impl Brokers {
+    pub(super) async fn of(session: &Session, cluster: &MqttCluster) -> Result<Self> {
+        Self::with(session, cluster, admin_certificate::best(session, &cluster.name_any())).await
+    }
+
+    pub(super) async fn with(
+        session: &Session,
+        cluster: &MqttCluster,
+        certificate: impl Future<Output = Result<SecretData>>,
+    ) -> Result<Self> {
+        let (namespace, name) = (&session.namespace, cluster.name_any());
+        let dial = dial(session)?;
+        let identity = AdminIdentity::from_secret_data(&certificate.await?)?;
+        let admin = HttpsAdmin::with_dial(identity, dial);
+        let all = broker_names(cluster).into_iter().filter_map(|broker| {
+            let port = match &session.platform {
+                Platform::Kubernetes(_) => ADMIN_PORT,
+                Platform::Local(dir) => dir.admin_port(namespace, &name, &broker)?,
+            };
+            Some(endpoint(broker, port))
+        });
+        Ok(Self { admin, all: all.collect() })
+    }
+
+    pub(super) fn named(&self, name: &str) -> Result<&BrokerEndpoint> {
+        let found = self.all.iter().find(|broker| broker.name == name);
+        found.with_context(|| format!("{name} has not been started yet"))
+    }
+
+    pub(super) async fn statuses(&self) -> Vec<(&BrokerEndpoint, Result<BrokerStatus>)> {
+        let answers = join_all(self.all.iter().map(|broker| self.admin.status(broker))).await;
+        self.all.iter().zip(answers.into_iter().map(|answer| answer.map_err(plain))).collect()
+    }
+
+    /// The brokers that have the cluster's state, the newest copy first. There is at least one.
+    /// `caught_up` alone would not do: it is false without a quorum, and often under load.
+    pub(super) async fn current(&self) -> Result<Vec<(&BrokerEndpoint, RaftStatus)>> {
+        let answers = self.statuses().await.into_iter().map(|(broker, status)| {
+            let BrokerStatus { state, raft, ready_message, .. } = status?;
+            let has_joined = matches!(state, BrokerState::Serving | BrokerState::Draining);
+            ensure!(
+                has_joined || raft.caught_up,
+                "{} has not caught up: {ready_message}",
+                broker.name
+            );
+            Ok((broker, raft))
+        });
+        let mut current = Responses::of(answers)?.given;
+        current.sort_by_key(|(_, raft)| Reverse((leads(raft), raft.last_applied_index)));
+        Ok(current)
+    }
+
+    /// The broker with the newest copy of the cluster's state.
+    pub(super) async fn newest(&self) -> Result<&BrokerEndpoint> {
+        Ok(self.current().await?[0].0)
+    }
+
+    pub(super) async fn read<T: DeserializeOwned>(
+        &self,
+        broker: &BrokerEndpoint,
+        path: &str,
+    ) -> Result<T> {
+        self.admin.get(broker, path).await.map_err(plain)
+    }
+
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        broker: &BrokerEndpoint,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<T> {
+        self.admin.post(broker, path, body).await.map_err(plain)
+    }
+
+    /// Queries all brokers concurrently. Returns each response with its broker's name.
+    pub(super) async fn ask_all<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Responses<(String, T)>> {
+        let asked = self.all.iter().map(|broker| async move {
+            Ok((broker.name.clone(), self.ask(broker, path, body).await?))
+        });
+        Responses::of(join_all(asked).await)
+    }
+}
+
+/// Responses from several brokers.
+pub(super) struct Responses<T> {
+    pub(super) given: Vec<T>,
+    /// The errors of the brokers that did not respond.
+    pub(super) missing: Vec<String>,
+}
+
+impl<T> Responses<T> {
+    /// Fails if no broker answered.
+    pub(super) fn of(all: impl IntoIterator<Item = Result<T>>) -> Result<Self> {
+        let (mut given, mut missing) = (Vec::new(), Vec::new());
+        for answer in all {
+            match answer {
+                Ok(answer) => given.push(answer),
+                Err(error) => missing.push(format!("{error:#}")),
+            }
+        }
+        missing.dedup();
+        match (&*given, &*missing) {
+            ([], []) => bail!("no broker has been started yet"),
+            ([], _) => bail!(missing.join("\n")),
+            _ => Ok(Self { given, missing }),
+        }
+    }
+}
+
+fn plain(error: AdminError) -> anyhow::Error {
+    match error {
+        AdminError::Refused { broker, body, .. } if body.reason == Reason::NotFound => anyhow!(
+            "broker {broker} is too old for this command: upgrade the cluster (spec.version)"
+        ),
+        AdminError::Refused { body, .. } if ALIKE_EVERYWHERE.contains(&body.reason) => {
+            anyhow!(body.message)
+        }
+        error => anyhow!(error.chain()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker_admin_api::ErrorBody;
+
+    use super::*;
+
+    #[test]
+    fn a_broker_that_lacks_a_route_is_called_too_old() {
+        let (message, path) = ("no such route".to_owned(), "/v1/clients".to_owned());
+        let body = ErrorBody { reason: Reason::NotFound, message, leader: None, revision: None };
+        let error = AdminError::Refused { broker: "fleet-0".into(), path, body: Box::new(body) };
+        let said = plain(error).to_string();
+        assert!(said.contains("fleet-0 is too old for this command: upgrade"), "{said}");
+    }
+}

@@ -1,0 +1,182 @@
+//! The `why` command: explains why an object is not ready.
+
+use anyhow::{Context as _, Result, bail, ensure};
+use broker_admin_api::{AccessRequest, LoginDiagnosis};
+use jiff::Timestamp;
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttUser, kinds};
+use operator_core::diagnosis::{Dependent, Evidence, Why};
+use serde_json::json;
+
+use super::access_check::{explain, identity_facts};
+use super::args::WhyArgs;
+use super::broker_connections::broker_names;
+use super::command_context::Session;
+use super::diagnostics;
+use super::object_source::{dependent, is_optional};
+use super::output::{CommandOutput, columns, facts, relative, sections};
+use super::status::{backup_line, broker_table, numbered, plan_table, summary};
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Cluster,
+    Broker,
+    Dependent(&'static kinds::Kind),
+}
+
+/// Each kind with its singular names.
+fn kinds() -> Vec<(Kind, [String; 3])> {
+    let own = [
+        (Kind::Cluster, ["cluster", "mqttcluster", "mqc"]),
+        (Kind::Broker, ["broker", "pod", "po"]),
+    ];
+    let dependents = Dependent::kinds().into_iter().map(|kind| {
+        (Kind::Dependent(kind), [kind.word(), kind.name().to_lowercase(), kind.short.to_owned()])
+    });
+    own.map(|(kind, words)| (kind, words.map(str::to_owned)))
+        .into_iter()
+        .chain(dependents)
+        .collect()
+}
+
+/// The kinds in a sentence, with `joint` before the last one.
+pub(super) fn kind_words(joint: &str) -> String {
+    let mut words: Vec<_> = kinds().into_iter().map(|(_, [word, ..])| word).collect();
+    let last = words.pop().unwrap_or_default();
+    format!("{} {joint} {last}", words.join(", "))
+}
+
+enum Object {
+    Cluster(MqttCluster),
+    Broker(MqttCluster, String),
+    Dependent(Dependent),
+    OutsideUser(String, LoginDiagnosis),
+}
+
+pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<CommandOutput> {
+    match resolve(session, &args.object.join("/")).await? {
+        Object::Cluster(cluster) => {
+            let seen = look(session, cluster).await;
+            let plan = seen.cluster.status.iter().flat_map(|status| &status.plan);
+            let details = sections([summary(&seen), plan_table(plan)]);
+            Ok(answer(&Why::cluster(&seen), details))
+        }
+        Object::Broker(cluster, name) => {
+            let seen = look(session, cluster).await;
+            let broker = seen.brokers.iter().find(|broker| broker.name == name);
+            let broker = broker.with_context(|| format!("{name} has not been started yet"))?;
+            let plan = seen.cluster.status.iter().flat_map(|status| &status.plan);
+            let plan = plan_table(plan.filter(|step| step.broker.as_ref() == Some(&name)));
+            let details = sections([broker_table(&seen, std::slice::from_ref(broker)), plan]);
+            Ok(answer(&Why::broker(&seen, broker), details))
+        }
+        Object::Dependent(dependent) => {
+            let seen = match session.get(&dependent.cluster).await? {
+                Some(cluster) => Some(look(session, cluster).await),
+                None => None,
+            };
+            let user = dependent.user.iter().filter(|user| user.spec.suspended);
+            let user =
+                user.map(|_| ("Suspended", "its clients are refused (spec.suspended)".into()));
+            let backup = dependent.backup.iter().map(|backup| ("Backup", backup_line(backup)));
+            let details = facts(user.chain(backup));
+            Ok(answer(&Why::dependent(seen.as_ref(), &dependent, Timestamp::now()), details))
+        }
+        Object::OutsideUser(name, found) => {
+            let login = found.refusal.as_ref().map(|why| format!("refused: {why}"));
+            let lines = [("User", name), ("Login", login.unwrap_or("accepted".to_owned()))];
+            let text = facts(lines.into_iter().chain(identity_facts(&found.identity)));
+            Ok(CommandOutput { text, json: json!(found), is_yes: !found.waits })
+        }
+    }
+}
+
+async fn look(session: &Session, cluster: MqttCluster) -> Evidence {
+    let (evidence, gaps) = diagnostics::collect(session, cluster).await;
+    gaps.tell(session);
+    evidence
+}
+
+fn answer(why: &Why<'_>, details: String) -> CommandOutput {
+    let Why { object, waits, symptoms, conditions } = why;
+    let rows = conditions.iter().cloned().map(|one| {
+        let changed = relative(one.last_transition_time.0.as_second());
+        [one.type_, one.status, one.reason, changed, one.message]
+    });
+    let text = sections([
+        format!(
+            "{object} is {}\n",
+            if *waits { "waiting because:" } else { "not waiting for anything" }
+        ),
+        numbered(symptoms.iter()),
+        columns(["CONDITION", "STATUS", "REASON", "CHANGED", "MESSAGE"], rows),
+        details,
+    ]);
+    CommandOutput { text, json: json!(why), is_yes: !waits }
+}
+
+async fn resolve(session: &Session, text: &str) -> Result<Object> {
+    if text.is_empty() {
+        return Ok(Object::Cluster(session.cluster(None).await?));
+    }
+    let (mut kinds, mut name) = (kinds(), text);
+    if let Some((kind, rest)) = text.split_once('/') {
+        let word = kind.split('.').next().unwrap_or(kind).to_ascii_lowercase();
+        kinds.retain(|(_, words)| {
+            words.iter().any(|own| *own == word || own == word.trim_end_matches('s'))
+        });
+        ensure!(!kinds.is_empty(), "unknown kind {kind:?}: use {}", kind_words("or"));
+        name = rest;
+    }
+    let (mut found, mut names) = (Vec::new(), Vec::new());
+    for &(kind, ref words) in &kinds {
+        let object = match find(session, kind, name).await {
+            Err(_) if kinds.len() > 1 && matches!(kind, Kind::Dependent(it) if is_optional(it)) => {
+                None
+            }
+            object => object?,
+        };
+        if let Some(object) = object {
+            found.push(object);
+            names.push(format!("{}/{name}", words[0]));
+        }
+    }
+    // Also accept usernames, which logs and `clients` show. Object names take precedence.
+    if found.is_empty() && kinds.iter().any(|(_, words)| words[0] == "user") {
+        found.extend(match session.user(name).await? {
+            Some(user) => {
+                Some(Object::Dependent(dependent(kinds::Kind::of::<MqttUser>(), &json!(user))?))
+            }
+            None => outside_user(session, name).await?,
+        });
+    }
+    if found.len() > 1 {
+        bail!("several objects have this name: specify {}", names.join(" or "));
+    }
+    found.pop().with_context(|| format!("namespace {} has no {text:?}", session.namespace))
+}
+
+/// Looks up an external user at the cluster's identity providers.
+async fn outside_user(session: &Session, name: &str) -> Result<Option<Object>> {
+    let cluster = session.cluster(None).await.ok();
+    let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {
+        return Ok(None);
+    };
+    let decision = explain(session, &cluster, &AccessRequest::login_of(name)).await?;
+    Ok(decision.login(name).map(|found| Object::OutsideUser(name.to_owned(), found)))
+}
+
+async fn find(session: &Session, kind: Kind, name: &str) -> Result<Option<Object>> {
+    Ok(match kind {
+        Kind::Cluster => session.get(name).await?.map(Object::Cluster),
+        Kind::Broker => {
+            let cluster = session.get(name.rsplit_once('-').unwrap_or_default().0).await?;
+            let cluster = cluster.filter(|one| broker_names(one).iter().any(|own| own == name));
+            cluster.map(|cluster| Object::Broker(cluster, name.to_owned()))
+        }
+        Kind::Dependent(kind) => {
+            let found = session.platform.value(&kind.resource, &session.namespace, name).await?;
+            found.map(|it| dependent(kind, &it)).transpose()?.map(Object::Dependent)
+        }
+    })
+}

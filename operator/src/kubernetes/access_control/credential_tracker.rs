@@ -1,0 +1,277 @@
+//! Tracks the credentials of a cluster's users, and selects those to reconcile next.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_revocation::List;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt;
+use kube::runtime::reflector::ObjectRef;
+use operator_api::MqttUser;
+use operator_api::cluster::AuthenticationMethod;
+use operator_api::user::CertificateReport;
+use operator_core::backup::IdentityImport;
+use operator_core::cert_manager::user::offer;
+use operator_core::cluster::ValidatedCluster;
+use operator_core::lenient_decode::unreadable;
+use operator_core::policy::{Problem, UserCredential};
+use operator_core::user::batch::next_batch;
+use operator_core::user::credentials::uri;
+
+use super::super::apply::ensure_controlled_by;
+use super::super::cluster::admin_client_registry::PreparedCluster;
+use super::super::cluster::data_of;
+use super::super::scope::Scope;
+use super::cert_manager::issuer_of;
+use super::finalizer::has_finalizer;
+use crate::reconcile::credentials::kept;
+use crate::reconcile::revocation::is_listed;
+
+/// How long the cache may lag behind a write.
+const CACHE_LAG: Duration = Duration::from_secs(10);
+
+/// The state of one user's credentials.
+#[derive(Clone, Debug)]
+pub(super) struct Credentials {
+    /// The credential that is sent to the brokers.
+    pub(super) credential: UserCredential,
+    /// `None` if the user's Secret is complete.
+    pub(super) problem: Option<Problem>,
+    /// Its certificate, where it has one.
+    pub(super) certificate: Option<CertificateReport>,
+    /// When to reconcile them again; `None` to wait for a change.
+    pub(super) renew_at: Option<Timestamp>,
+    /// The inputs that they were issued from.
+    pub(super) inputs: Inputs,
+    /// The generation of the user that they were last compared with.
+    pub(super) generation: Option<i64>,
+    /// When the Secret and the finalizer were written.
+    pub(super) written_at: Timestamp,
+}
+
+/// The inputs of a user's credentials. Unchanged inputs mean unchanged credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Inputs {
+    uid: Option<String>,
+    /// A hash of the relevant spec fields.
+    asked: u64,
+    /// The version of the user's own Secret.
+    pub(super) own: Option<String>,
+    given: Option<String>,
+    /// Whether the cluster offers the issuer that the user references.
+    is_offered: bool,
+    pub(super) uri: Arc<str>,
+    root: Arc<str>,
+    /// The archive that they are restored from.
+    archive: Option<Arc<str>>,
+}
+
+impl Inputs {
+    /// Whether the credentials were made with this handover, if there is one.
+    pub(super) fn is_of(&self, handover: Option<&IdentityImport>) -> bool {
+        handover.is_none_or(|handover| self.archive.as_deref() == Some(&handover.archive))
+    }
+}
+
+/// A user whose credentials need reconciling.
+#[derive(Debug)]
+pub(super) struct DueUser {
+    pub(super) user: Arc<MqttUser>,
+    pub(super) inputs: Inputs,
+    /// The user's current credential.
+    pub(super) before: Option<UserCredential>,
+    /// The restore that is under way.
+    pub(super) handover: Option<Arc<IdentityImport>>,
+    /// The brokers' list of revoked certificates.
+    pub(super) revoked: Arc<List>,
+}
+
+impl DueUser {
+    /// Whether the user references a Secret that is not in the cache.
+    pub(super) fn lacks_given_secret(&self) -> bool {
+        self.user.given_secret().is_some() && self.inputs.given.is_none()
+    }
+}
+
+/// The credential inputs shared by all users of a cluster.
+struct Common {
+    cluster: Arc<ValidatedCluster>,
+    archive: Option<Arc<str>>,
+    root: Arc<str>,
+    /// The URI for clients with a password.
+    password_uri: Arc<str>,
+    /// The URI for clients with a certificate.
+    x509_uri: Arc<str>,
+}
+
+/// The credentials of a cluster's users, by name.
+#[derive(Debug, Default)]
+pub(super) struct AllCredentials(HashMap<String, Credentials>);
+
+impl AllCredentials {
+    /// The user's up-to-date credentials; `None` if they must be reconciled first.
+    pub(super) fn of(&self, user: &MqttUser) -> Option<&Credentials> {
+        let known = self.0.get(name(user)).filter(|known| known.inputs.uid == user.metadata.uid)?;
+        let is_same = known.generation == user.metadata.generation;
+        (is_same || known.inputs.asked == asked(user)).then_some(known)
+    }
+
+    /// Seeds credentials from the Secrets of users that the brokers may have had before the
+    /// operator started. These apply until the users are reconciled.
+    pub(super) fn adopt(&mut self, scope: &Scope, users: &[Arc<MqttUser>]) {
+        let none: Arc<str> = Arc::from("");
+        for user in users {
+            let own = scope.caches.own_secrets.get(&own_secret(user));
+            let uid = user.metadata.uid.as_deref().unwrap_or_default();
+            let own = own.filter(|own| ensure_controlled_by(&**own, uid).is_ok());
+            if own.is_none() && !has_finalizer(user) {
+                continue;
+            }
+            let inputs = Inputs {
+                uid: user.uid(),
+                asked: 0,
+                own: None,
+                given: None,
+                is_offered: false,
+                uri: Arc::clone(&none),
+                root: Arc::clone(&none),
+                archive: None,
+            };
+            let credentials = Credentials {
+                credential: kept(user, None, own.map(|own| data_of(&own)).as_ref()),
+                problem: None,
+                certificate: None,
+                renew_at: Some(Timestamp::UNIX_EPOCH),
+                inputs,
+                generation: None,
+                written_at: Timestamp::UNIX_EPOCH,
+            };
+            self.0.entry(name(user).to_owned()).or_insert(credentials);
+        }
+    }
+
+    /// The user's credential for the policy. `None` for a new user that awaits its credentials. An
+    /// existing user keeps its credential until it is reconciled.
+    pub(super) fn in_policy(&self, user: &MqttUser) -> Option<UserCredential> {
+        if let Some(known) = self.of(user) {
+            return Some(known.credential.clone());
+        }
+        let known = self.0.get(name(user)).filter(|known| known.inputs.uid == user.metadata.uid)?;
+        Some(kept(user, Some(known.credential.clone()), None))
+    }
+
+    /// Selects the next users to reconcile, skipping those whose inputs are unchanged.
+    pub(super) fn next_batch(
+        &mut self,
+        scope: &Scope,
+        prepared: &PreparedCluster,
+        users: &[Arc<MqttUser>],
+        handover: Option<&Arc<IdentityImport>>,
+        revoked: &Arc<List>,
+    ) -> Vec<DueUser> {
+        let names: HashSet<&str> = users.iter().map(|user| name(user)).collect();
+        self.0.retain(|name, _| names.contains(name.as_str()));
+        let common = Common {
+            cluster: Arc::clone(&prepared.cluster),
+            archive: handover.map(|handover| handover.archive.as_str().into()),
+            root: prepared.authority.mark_for_users().into(),
+            password_uri: uri(&prepared.cluster, AuthenticationMethod::Password).into(),
+            x509_uri: uri(&prepared.cluster, AuthenticationMethod::X509).into(),
+        };
+        let now = scope.now();
+        let staying = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
+        let due = staying.filter_map(|user| {
+            let inputs = inputs(scope, &common, user);
+            let mut known = self.0.get_mut(name(user));
+            if let Some(known) = &mut known
+                && known.is_current(user, &inputs, now)
+            {
+                known.generation = user.metadata.generation;
+                return None;
+            }
+            let before = known.filter(|known| known.inputs.uid == inputs.uid);
+            let before = before.map(|known| known.credential.clone());
+            let (handover, revoked) = (handover.cloned(), Arc::clone(revoked));
+            Some(DueUser { user: Arc::clone(user), inputs, before, handover, revoked })
+        });
+        let is_new = |due: &DueUser| due.inputs.own.is_none();
+        next_batch(due.collect(), |due| &due.user, is_new)
+    }
+
+    /// Marks users with a revoked certificate for reconciliation.
+    pub(super) fn expire_revoked(&mut self, list: &List) {
+        for known in self.0.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
+        {
+            known.renew_at = Some(Timestamp::UNIX_EPOCH);
+        }
+    }
+
+    /// Records the results of a batch. Returns whether they affect the policy.
+    pub(super) fn note(&mut self, made: Vec<(String, Credentials)>) -> bool {
+        let mut is_news = false;
+        for (name, made) in made {
+            let credential = made.credential.clone();
+            let before = self.0.insert(name, made);
+            is_news |= before.is_none_or(|before| before.credential != credential);
+        }
+        is_news
+    }
+}
+
+impl Credentials {
+    fn is_current(&self, user: &MqttUser, inputs: &Inputs, now: Timestamp) -> bool {
+        if self.renew_at.is_some_and(|renew_at| now >= renew_at) {
+            return false;
+        }
+        // A recent write may not be in the cache yet.
+        let may_lag = now.duration_since(self.written_at).unsigned_abs() < CACHE_LAG;
+        let is_held = has_finalizer(user) || may_lag;
+        let is_same = self.inputs == *inputs
+            || may_lag
+                && inputs.own.is_none()
+                && self.inputs == Inputs { own: self.inputs.own.clone(), ..inputs.clone() };
+        is_held && is_same
+    }
+}
+
+fn name(user: &MqttUser) -> &str {
+    user.metadata.name.as_deref().unwrap_or_default()
+}
+
+/// Hashes the spec fields that credentials depend on. Suspension is not one of them.
+fn asked(user: &MqttUser) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    format!("{:?}", user.spec.authentication).hash(&mut hasher);
+    (user.username(), user.secret_name(), &user.spec.cluster_ref.name).hash(&mut hasher);
+    unreadable(&user.metadata).hash(&mut hasher);
+    hasher.finish()
+}
+
+/// A reference to the user's Secret.
+pub(crate) fn own_secret(user: &MqttUser) -> ObjectRef<Secret> {
+    ObjectRef::new(&user.secret_name()).within(&user.namespace().unwrap_or_default())
+}
+
+fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
+    let version = |secret: Arc<Secret>| secret.resource_version();
+    let given = user.given_secret().and_then(|given| {
+        let namespace = user.namespace().unwrap_or_default();
+        scope.caches.given_secrets.get(&ObjectRef::new(&given.name).within(&namespace))
+    });
+    Inputs {
+        uid: user.uid(),
+        asked: asked(user),
+        own: scope.caches.own_secrets.version(&own_secret(user)),
+        given: given.and_then(version),
+        is_offered: issuer_of(user).is_some_and(|issuer| offer(&common.cluster, issuer).is_ok()),
+        uri: match user.spec.authentication.x509 {
+            Some(_) => Arc::clone(&common.x509_uri),
+            None => Arc::clone(&common.password_uri),
+        },
+        root: Arc::clone(&common.root),
+        archive: common.archive.clone(),
+    }
+}

@@ -1,0 +1,197 @@
+//! Writes a cluster's status when it changes, and emits Events for the changes. IO.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use operator_api::latest::MqttCluster;
+use operator_api::{Condition, MqttClusterStatus};
+use operator_core::capacity::QUEUES_FIT;
+use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
+use operator_core::cluster::disk_clock_conditions::new_entries;
+use operator_core::cluster::failure_status;
+use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
+use operator_core::cluster::workload_faults::POD_NOT_CREATED;
+use operator_core::condition::{Finding, is_stalled, keep_transition_times, set_conditions, stall};
+
+use super::super::apply::write_status;
+use super::super::error::Error;
+use super::super::events;
+use super::super::scope::{ClusterKey, Scope};
+use super::apply::Outcome;
+use super::effective_spec::EffectiveSpec;
+use super::plan::Plan;
+
+/// How often client counts are written when nothing else changes.
+const COUNTERS_EVERY: Duration = Duration::from_secs(60);
+
+/// A cluster's reconcile problems, other than the planners' waits.
+pub(super) struct Problems {
+    /// The effective spec, and why the latest one was rejected.
+    pub(super) in_effect: EffectiveSpec,
+    /// Certificate errors.
+    pub(super) certificates: Vec<Error>,
+    /// Objects that could not be applied.
+    pub(super) applied: Outcome,
+    /// A volume or pod problem that blocks readiness.
+    pub(super) hindrance: Option<Finding>,
+}
+
+impl Problems {
+    /// Whether there are any problems.
+    fn are_any(&self) -> bool {
+        !self.in_effect.problems.is_empty()
+            || !self.certificates.is_empty()
+            || !self.applied.problems.is_empty()
+            || self.applied.not_grown.is_some()
+            || self.hindrance.is_some()
+    }
+
+    /// Whether the cluster awaits manual action. A rejected pod's creation triggers a reconcile.
+    pub(super) fn may_rest(&self, is_settled: bool) -> bool {
+        let lacks_pod =
+            self.hindrance.as_ref().is_some_and(|found| found.reason == POD_NOT_CREATED);
+        lacks_pod || is_settled && self.are_any()
+    }
+
+    /// Whether an API server request failed and must be retried.
+    pub(super) fn are_of_api_server(&self) -> bool {
+        self.applied.not_grown.is_some()
+            || self.certificates.iter().chain(&self.applied.problems).any(Error::is_tried_again)
+    }
+
+    /// Builds the status from the observed state and these problems.
+    pub(super) fn status(
+        &self,
+        plan: &Plan,
+        cluster: &MqttCluster,
+        before: &MqttClusterStatus,
+        now: Timestamp,
+    ) -> MqttClusterStatus {
+        let certificates = messages(&self.certificates, None);
+        let mut after = plan.status(&self.in_effect.cluster, before, &certificates, now);
+        let generation = cluster.metadata.generation;
+        // A failed rollout stays stalled, whichever reason `Ready` reports.
+        let needs_person = is_stalled(&after.conditions)
+            || self.certificates.iter().any(Error::is_lost_ca)
+            || self.hindrance.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
+        if let Some(larger) = &plan.larger_volumes {
+            add_to_ready(&mut after, larger);
+        }
+        if let Some(first) = self.applied.problems.first() {
+            let message = messages(&self.applied.problems, None).join("; ");
+            failure_status::refuse(&mut after, first.as_str(), &message, generation, now);
+        }
+        // Problems that the user can fix immediately come first.
+        if let Some(message) = &self.applied.not_grown {
+            failure_status::refuse(&mut after, "VolumeNotGrown", message, generation, now);
+        }
+        set_conditions(&mut after.conditions, self.hindrance.as_slice(), generation, now);
+        if let Some(obstacles) = &plan.obstacles {
+            failure_status::refuse(
+                &mut after,
+                obstacles.reason(),
+                &obstacles.message,
+                generation,
+                now,
+            );
+        }
+        if !self.in_effect.problems.is_empty() {
+            failure_status::refuse_spec(&mut after, &self.in_effect.problems, generation, now);
+        }
+        if needs_person {
+            stall(&mut after.conditions);
+        }
+        keep_transition_times(&mut after.conditions, &before.conditions);
+        after
+    }
+}
+
+/// Formats the errors; uses `last` only if there are no others.
+pub(super) fn messages(problems: &[Error], last: Option<&Error>) -> Vec<String> {
+    let last = last.filter(|_| problems.is_empty());
+    problems.iter().chain(last).map(Error::chain).collect()
+}
+
+/// Reports a failed reconcile and its cause.
+pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) {
+    let before = cluster.status.clone().unwrap_or_default();
+    let mut after = before.clone();
+    let generation = cluster.metadata.generation;
+    failure_status::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
+    if let Err(error) = write(scope, cluster, &before, &after).await {
+        tracing::debug!(error = error.chain(), "cannot record the reconcile failure in the status");
+    }
+}
+
+/// Writes the status when it differs.
+pub(super) async fn write(
+    scope: &Scope,
+    cluster: &MqttCluster,
+    before: &MqttClusterStatus,
+    after: &MqttClusterStatus,
+) -> Result<(), Error> {
+    write_passing(scope, cluster, before, after, &[]).await
+}
+
+/// Like [`write`], but the `passing` condition types cause no Warning Events.
+pub(super) async fn write_passing(
+    scope: &Scope,
+    cluster: &MqttCluster,
+    before: &MqttClusterStatus,
+    after: &MqttClusterStatus,
+    passing: &[String],
+) -> Result<(), Error> {
+    if before == after {
+        return Ok(());
+    }
+    let Some(key) = ClusterKey::of(cluster) else { return Ok(()) };
+    let differs = differs_beyond_counters(before, after);
+    if !differs && !scope.counters_due(&key, COUNTERS_EVERY) {
+        return Ok(());
+    }
+    write_status(scope, cluster, after).await?;
+    for condition in &after.conditions {
+        let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
+        let faults = new_entries(&before.conditions, condition);
+        for fault in &faults {
+            events::host_fault(scope, cluster, &condition.reason, fault).await;
+        }
+        let is_news = match was {
+            _ if !faults.is_empty() => false,
+            // It repeats `Ready`.
+            _ if condition.type_ == operator_core::condition::STALLED => false,
+            // Each of its certificates has an Event of its own.
+            _ if condition.type_ == CERTIFICATES_RENEWED && condition.status == "False" => false,
+            Some(was) => {
+                // For certificates, the message identifies the Secret.
+                let is_another = condition.type_ == "CertificatesValid"
+                    && condition.status == "False"
+                    && was.message != condition.message;
+                was.status != condition.status || was.reason != condition.reason || is_another
+            }
+            None if condition.type_ == QUEUES_FIT => condition.status == "False",
+            // For a new cluster, only `Ready` warrants an Event.
+            None => condition.type_ == "Ready",
+        };
+        if is_news {
+            say(scope, cluster, condition, passing.contains(&condition.type_)).await;
+        }
+    }
+    Ok(())
+}
+
+async fn say(scope: &Scope, cluster: &MqttCluster, condition: &Condition, is_passing: bool) {
+    let is_good = match condition.type_.as_str() {
+        "Upgrading" | "Paused" => {
+            !matches!(&*condition.reason, "BrokerNotReady" | "ClientsRefused")
+        }
+        "Reverted" => condition.reason == "NotReverted",
+        _ => condition.status == "True" || is_passing,
+    };
+    let note = format!("{} is {}: {}", condition.type_, condition.status, condition.message);
+    if is_good {
+        events::normal(scope, cluster, None, &condition.reason, &note).await;
+    } else {
+        events::warning(scope, cluster, None, &condition.reason, &note).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! The files through which manual backups and restores communicate with the local operator. IO.
+
+use std::path::{Path, PathBuf};
+
+use kube::ResourceExt as _;
+use operator_api::latest::MqttCluster;
+use operator_api::{MqttBackup, MqttUser};
+use operator_core::backup::{Failure, IdentityImport, Reason};
+use operator_core::user::SecretData;
+
+use super::manifest::{Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped};
+use super::state_directory::{Session, StateDir, StateError, write_private};
+use super::store::Store;
+pub(crate) use super::store::read_secret;
+use crate::backup::archive::pack;
+
+impl From<StateError> for Failure {
+    fn from(error: StateError) -> Self {
+        Reason::DestinationFailed.because(error.to_string())
+    }
+}
+
+/// The file with a cluster's handover, or its receipt.
+pub(super) fn handover_path(state: &StateDir, scoped_name: &str) -> PathBuf {
+    state.path(format!("clusters/{scoped_name}/restored"))
+}
+
+/// The file that replaces an MqttBackup's `run` annotation in local mode.
+pub(super) fn request_path(state: &StateDir, namespace: &str, name: &str) -> PathBuf {
+    state.path("backup-requests").join(scoped(namespace, name))
+}
+
+pub(super) fn identity(kind: Kind, namespace: &str, name: &str) -> Identity {
+    Identity { kind, namespace: namespace.to_owned(), name: name.to_owned() }
+}
+
+/// Reads a generated Secret, falling back to the manifests.
+pub(crate) fn secret(
+    state: &Path,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<SecretData>, Failure> {
+    let state = StateDir::new(state)?;
+    Ok(Store::new(&state).secret(namespace, name).or_else(|| {
+        let Session { inputs, manifests, .. } = state.session()?;
+        let inputs = inputs.or_else(|| Some(Inputs::open(&[manifests.into()]).ok()?.0))?;
+        let objects = Loader::new(inputs).read(&Objects::new(), jiff::Timestamp::now()).objects;
+        match &objects.get(&identity(Kind::Secret, namespace, name))?.object {
+            ManifestObject::Secret(secret) => Some(secret.1.clone()),
+            _ => None,
+        }
+    }))
+}
+
+pub(crate) fn backup(
+    state: &Path,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<MqttBackup>, Failure> {
+    Ok(Store::new(&StateDir::new(state)?).read(&identity(Kind::Backup, namespace, name)))
+}
+
+/// The users of a cluster with their Secrets.
+pub(crate) fn users(
+    state: &Path,
+    namespace: &str,
+    cluster: &str,
+) -> Result<Vec<(MqttUser, SecretData)>, Failure> {
+    let store = Store::new(&StateDir::new(state)?);
+    let mut objects = store.load_kind(Kind::User);
+    objects
+        .retain(|id, stored| id.namespace == namespace && stored.object.cluster() == Some(cluster));
+    let users = objects.values().filter_map(|stored| {
+        let ManifestObject::User(user) = &stored.object else { return None };
+        Some((MqttUser::clone(user), store.secret(namespace, &user.secret_name())?))
+    });
+    Ok(users.collect())
+}
+
+/// Asks the operator for one run of an MqttBackup.
+pub(crate) fn request(
+    state: &Path,
+    namespace: &str,
+    name: &str,
+    request: &str,
+) -> Result<(), Failure> {
+    Ok(write_private(&request_path(&StateDir::new(state)?, namespace, name), request.as_bytes())?)
+}
+
+pub(crate) fn hand_over(
+    state: &Path,
+    cluster: &MqttCluster,
+    handover: &IdentityImport,
+) -> Result<(), Failure> {
+    let name = scoped(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
+    Ok(write_private(&handover_path(&StateDir::new(state)?, &name), &pack(handover))?)
+}
