@@ -17,7 +17,7 @@ use super::client::{CONNACK, Client, connect};
 use super::eventually;
 use super::metrics::number_in;
 use super::node::policy;
-use super::process::{PROGRAM, Process, admin, config, connection, request, write_config};
+use super::process::{Process, admin, binary, config, connection, request, write_config};
 
 /// Reason Code: no leader has granted the Client Identifier in time.
 const SERVER_UNAVAILABLE: u8 = 0x88;
@@ -38,7 +38,7 @@ impl Broker {
         let dir = Arc::new(tempfile::tempdir().unwrap());
         let pki = Arc::new(Pki::new(dir.path(), 1));
         let raw = config(&pki);
-        Self::spawn(Path::new(PROGRAM), &dir, &pki, raw, 0)
+        Self::spawn(&binary(), &dir, &pki, raw, 0)
     }
 
     fn spawn(
@@ -65,7 +65,7 @@ impl Broker {
 
     /// The same, with another configuration.
     pub(crate) fn cluster_with(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Self> {
-        Self::cluster_of(Path::new(PROGRAM), size, change)
+        Self::cluster_of(&binary(), size, change)
     }
 
     /// The same, with another binary.
@@ -79,7 +79,7 @@ impl Broker {
 
     /// The same, but the last brokers remain learners.
     pub(crate) fn cluster_with_voters(size: usize, voters: usize) -> Vec<Self> {
-        Self::founded_from(Self::unfounded(Path::new(PROGRAM), size, |_| {}), voters)
+        Self::founded_from(Self::unfounded(&binary(), size, |_| {}), voters)
     }
 
     /// A cluster, and a further broker that it has not admitted yet.
@@ -87,14 +87,14 @@ impl Broker {
         size: usize,
         change: impl Fn(&mut RawConfig),
     ) -> (Vec<Self>, Self) {
-        let mut brokers = Self::unfounded(Path::new(PROGRAM), size + 1, change);
+        let mut brokers = Self::unfounded(&binary(), size + 1, change);
         let newcomer = brokers.remove(size);
         (Self::founded_from(brokers, size), newcomer)
     }
 
     /// Bootstraps the first broker with `found`, and promotes the others to voters.
     pub(crate) fn cluster_founded_by(size: usize, found: impl FnOnce(&Self)) -> Vec<Self> {
-        let brokers = Self::unfounded(Path::new(PROGRAM), size, |_| {});
+        let brokers = Self::unfounded(&binary(), size, |_| {});
         found(&brokers[0]);
         Self::admit_all(&brokers, size);
         brokers
