@@ -1,11 +1,10 @@
 //! TLS file paths, PEM file reading and change detection.
 
 use std::io::Read as _;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use broker_certificates::pem::{FILE_BYTES_MAX, damage, plain};
-use broker_config::{ClusterTlsPaths, Config, TlsPaths};
+use broker_config::{ClusterTlsPaths, Config, FileVersion, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
@@ -117,35 +116,14 @@ pub(super) fn warn_of_damage(path: &Path, text: &[u8]) {
     }
 }
 
-/// Metadata that identifies a file version, following symlinks. Kubernetes updates a mounted Secret
-/// by swapping the `..data` link, which changes the inode of every path at once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct FileMark {
-    device: u64,
-    inode: u64,
-    length: u64,
-    changed: (i64, i64),
-}
-
-/// A metadata snapshot of several files; `None` marks a missing file.
+/// A metadata snapshot of several files, following symlinks; `None` marks a missing file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct FilesMark(Vec<Option<FileMark>>);
+pub(super) struct FilesMark(Vec<Option<FileVersion>>);
 
 impl FilesMark {
     /// Takes a snapshot of the files.
     pub(super) fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
-        Self(
-            paths
-                .into_iter()
-                .map(|path| {
-                    std::fs::metadata(path).ok().map(|meta| FileMark {
-                        device: meta.dev(),
-                        inode: meta.ino(),
-                        length: meta.len(),
-                        changed: (meta.mtime(), meta.mtime_nsec()),
-                    })
-                })
-                .collect(),
-        )
+        let version = |path| std::fs::metadata(path).ok().as_ref().map(FileVersion::of);
+        Self(paths.into_iter().map(version).collect())
     }
 }

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use broker_config::FileVersion;
 use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -18,8 +19,8 @@ const SETTLE: Duration = Duration::from_millis(10);
 /// The polling interval.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Path, modification time and size of each file.
-type Listing = BTreeSet<(PathBuf, Option<SystemTime>, u64)>;
+/// Path and version of each file.
+type Listing = BTreeSet<(PathBuf, FileVersion)>;
 
 /// Watches files and directories.
 #[derive(Debug)]
@@ -97,7 +98,7 @@ fn listing(paths: &[PathBuf]) -> Listing {
     let entries = paths.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let files = entries.map(|entry| entry.path()).chain(paths.to_vec()).filter_map(|path| {
         let file = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
-        Some((path, file.modified().ok(), file.len()))
+        Some((path, FileVersion::of(&file)))
     });
     files.collect()
 }
@@ -120,6 +121,19 @@ mod tests {
         }
         watch.changed().await;
         assert!(!watch.is_settling);
+    }
+
+    #[test]
+    fn a_replacement_with_the_same_size_and_modification_time_is_a_change() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, draft) = (dir.path().join("a.yaml"), dir.path().join("draft"));
+        let [before, after] = ["Allow", "Deny "].map(|text| {
+            std::fs::write(&draft, text).unwrap();
+            std::fs::File::open(&draft).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+            std::fs::rename(&draft, &file).unwrap();
+            listing(&[dir.path().into()])
+        });
+        assert_ne!(before, after);
     }
 
     /// Waits as `local up` does, which cancels the wait ten times a second.

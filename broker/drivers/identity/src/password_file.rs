@@ -1,9 +1,8 @@
 //! The `file` identity provider, which reads a mosquitto-go-auth password file.
 
 use std::collections::HashMap;
-use std::time::SystemTime;
 
-use broker_config::FileSource;
+use broker_config::{FileSource, FileVersion};
 use broker_logins::{Identity, ProviderRequest, ProviderResponse};
 use futures::future::BoxFuture;
 use tokio::sync::Mutex;
@@ -22,8 +21,7 @@ pub(crate) struct PasswordFile {
 
 #[derive(Default)]
 struct Loaded {
-    /// The file's modification time and size when it was read.
-    version: Option<(SystemTime, u64)>,
+    version: Option<FileVersion>,
     hashes: HashMap<String, String>,
 }
 
@@ -37,7 +35,7 @@ impl PasswordFile {
         let path = &self.config.path;
         let file =
             tokio::fs::metadata(path).await.map_err(|e| Failure::from(e).at(path.display()))?;
-        let version = Some((file.modified()?, file.len()));
+        let version = Some(FileVersion::of(&file));
         let mut loaded = self.loaded.lock().await;
         if loaded.version != version {
             *loaded = Loaded { version, hashes: parse(&secret_files::text(path).await?) };

@@ -18,6 +18,7 @@ mod enrolment;
 mod error;
 mod extension;
 mod file_paths;
+mod file_version;
 mod go_auth;
 mod integrations;
 mod key_path;
@@ -82,6 +83,7 @@ pub use extension::{
     ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, http_server,
 };
 pub use file_paths::{PolicyPaths, TlsPaths};
+pub use file_version::FileVersion;
 pub use go_auth::GoAuthPolicy;
 pub use integrations::{
     ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,

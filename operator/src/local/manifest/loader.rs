@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
+use broker_config::FileVersion;
 use jiff::Timestamp;
 
 use super::alias_limits::Anchors;
@@ -38,7 +38,7 @@ pub(crate) struct Loader {
 /// A cached file.
 #[derive(Debug)]
 struct File {
-    stamp: Option<(SystemTime, u64)>,
+    stamp: Option<FileVersion>,
     documents: Vec<Read>,
     /// Why it could not be read.
     problem: Option<String>,
@@ -99,12 +99,12 @@ impl Loader {
 
     fn refresh(&mut self, name: &str, path: &Path, before: &Objects, now: Timestamp) {
         let metadata = std::fs::metadata(path).ok();
-        let stamp = metadata.and_then(|meta| Some((meta.modified().ok()?, meta.len())));
+        let stamp = metadata.as_ref().map(FileVersion::of);
         let known = self.files.get(name);
         if known.is_some_and(|file| file.stamp.is_some() && file.stamp == stamp) {
             return;
         }
-        let is_too_large = stamp.is_some_and(|(_, bytes)| bytes > FILE_BYTES_MAX);
+        let is_too_large = stamp.is_some_and(|version| version.bytes > FILE_BYTES_MAX);
         let text = match std::fs::read_to_string(path) {
             _ if is_too_large => {
                 Err(format!("the file has more than {FILE_BYTES_MAX} bytes: split it"))

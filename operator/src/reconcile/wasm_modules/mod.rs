@@ -11,9 +11,10 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use broker_backoff::Backoff;
+use broker_config::FileVersion;
 use operator_core::kinds::extension::{DIGEST_MISMATCH, FETCH_FAILED, MODULE_PENDING};
 use operator_core::kinds::{FindModule, Module, ModuleCache, ModuleRequest, Source};
 use operator_core::policy::{Problem, ProblemReason};
@@ -38,8 +39,8 @@ pub(crate) struct Modules {
     pub(crate) wake: Arc<Notify>,
 }
 
-/// The time and the size of a module's file.
-type Stamp = Option<(SystemTime, u64)>;
+/// The version of a module's file.
+type Stamp = Option<FileVersion>;
 
 /// One extension's module request and its result.
 struct Slot {
@@ -132,7 +133,7 @@ impl Modules {
     fn stamp(&self, order: &ModuleRequest) -> Stamp {
         let Source::File(file) = &order.source else { return None };
         let found = std::fs::metadata(self.directories.get(&order.spec.name)?.join(file)).ok()?;
-        Some((found.modified().ok()?, found.len()))
+        Some(FileVersion::of(&found))
     }
 }
 

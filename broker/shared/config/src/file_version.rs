@@ -1,0 +1,26 @@
+//! Detects a changed file from its metadata. Pure.
+
+use std::os::unix::fs::MetadataExt;
+
+/// Identifies a version of a file. Size and modification time are not enough, because `cp -p`, Nix
+/// and reproducible archives preserve that time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FileVersion {
+    /// The file's size.
+    pub bytes: u64,
+    inode: (u64, u64),
+    modified: (i64, i64),
+    status_changed: (i64, i64),
+}
+
+impl FileVersion {
+    /// The version that has this metadata.
+    pub fn of(file: &impl MetadataExt) -> Self {
+        Self {
+            bytes: file.size(),
+            inode: (file.dev(), file.ino()),
+            modified: (file.mtime(), file.mtime_nsec()),
+            status_changed: (file.ctime(), file.ctime_nsec()),
+        }
+    }
+}
