@@ -134,7 +134,13 @@ impl<E: Environment> RaftGroup<E> {
             if is_disk_low || is_erased && status.phase == RaftPhase::Serving {
                 let reason =
                     if is_erased { "personal data was erased" } else { "disk space is low" };
-                is_known = self.on_disk(move |it| it.clear_quarantine(reason)).await.is_err();
+                let erased_at = match self.messages().erasures() {
+                    _ if status.phase != RaftPhase::Serving => 0,
+                    0 => self.machine.trail.borrow().last_erasure().unwrap_or(0),
+                    _ => u64::MAX,
+                };
+                is_known =
+                    self.on_disk(move |it| it.clear_quarantine(reason, erased_at)).await.is_err();
             } else if !is_erased {
                 checked = snapshot;
             }

@@ -81,20 +81,26 @@ impl<E: Environment> RaftGroup<E> {
     /// and fetches the leader's. The only voter has no other source, and continues.
     pub fn rebuild(&self, part: Part, reason: &str) {
         if !self.directory.checkpoint.get(|it| it.is_only_voter) {
-            self.discard(part, reason);
+            self.restart_empty(part, reason, matches!(part, Part::State));
         }
     }
 
-    /// Like [`Self::rebuild`], even for a node that considers itself the only voter.
+    /// Like [`Self::rebuild`], for a replica that may be ahead, even if it was the only voter.
     pub(super) fn discard(&self, part: Part, reason: &str) {
+        self.restart_empty(part, reason, true);
+    }
+
+    fn restart_empty(&self, part: Part, reason: &str, has_diverged: bool) {
+        let erased_at = self.machine.trail.borrow().last_erasure().unwrap_or(0);
         self.health.damaged(part, "", reason);
         let note = format!("{} {reason}", part.as_str());
         self.restart(reason, move |directory| {
             let flagged = directory.set_rebuilding(true);
+            let marked = if has_diverged { directory.mark_diverged(erased_at) } else { Ok(()) };
             directory.set(Marker::Discard, true)?;
             // The next process reports the reason again, unless the disk is too full for it.
             let _ = directory.marker(Marker::Discard).write_atomically(note.as_bytes());
-            flagged
+            flagged.and(marked)
         });
     }
 

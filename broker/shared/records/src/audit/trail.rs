@@ -110,7 +110,17 @@ impl Trail {
     pub fn may_have_erased(&self) -> bool {
         let Ring { entries, bytes } = &self.changes;
         let is_nearly_full = entries.size() > ENTRIES_MAX / 2 || *bytes > BYTES_MAX / 2;
-        is_nearly_full || entries.values().any(|it| it.note.detail.starts_with(Erasure::NOTE))
+        is_nearly_full || self.last_erasure().is_some()
+    }
+
+    /// The time of the latest erasure that is still in the trail, in milliseconds.
+    #[must_use]
+    pub fn last_erasure(&self) -> Option<u64> {
+        let entries = self.changes.entries.values();
+        entries
+            .filter(|it| it.note.detail.starts_with(Erasure::NOTE))
+            .map(|it| it.time_millis)
+            .max()
     }
 
     fn put(&mut self, entry: Arc<AuditEntry>) {
