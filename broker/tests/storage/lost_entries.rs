@@ -159,7 +159,8 @@ fn the_only_voter_keeps_the_entries_after_a_hole_and_names_the_lost_one() {
     assert_eq!(replay(&broker).numbers(4), [70, 71, 73, 74]);
     let loss = broker.status().health.repairs.remove(0);
     assert_eq!(loss.state, RepairState::Lost);
-    assert!(loss.detail.starts_with("1 Raft log entries written between Unix time"), "{loss:?}");
+    assert!(loss.detail.starts_with("1 Raft log entries written between"), "{loss:?}");
+    assert!(loss.detail.contains(" ms and "), "{loss:?}");
 }
 
 #[test]

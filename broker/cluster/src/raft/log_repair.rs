@@ -21,6 +21,9 @@ use crate::storage_health::Part;
 /// More entries than a checkpoint can lag behind the log.
 const UNRECORDED_MAX: u64 = 1 << 20;
 
+/// A cluster time, and its offset from Unix time if an earlier time mark is in the log.
+type Time = (u64, Option<i64>);
+
 /// The intact part of a log, after its snapshot.
 #[derive(Default)]
 struct Survey {
@@ -153,7 +156,15 @@ pub(super) fn keep_intact_entries(
         base = Some(write_empty_snapshot(directory, gap.end - 1, alone.clone(), config)?);
     }
     let log = begin(directory, base)?;
-    let mut filler = Filler { log, copies, copied_from, last: base, has_gap: false, times: [0; 2] };
+    let mut filler = Filler {
+        log,
+        copies,
+        copied_from,
+        last: base,
+        has_gap: false,
+        times: [(0, None); 2],
+        offset: None,
+    };
     survey.read(directory, |record| filler.take(&record))?;
     filler.fill(end)?;
     if config.is_standalone {
@@ -179,13 +190,18 @@ fn gaps(all: Range<u64>, present: &BTreeSet<u64>) -> Vec<Range<u64>> {
 fn describe(
     lost: &[Range<u64>],
     open_end: Option<u64>,
-    times: [u64; 2],
+    times: [Time; 2],
     has_records: bool,
 ) -> String {
     let ranges = lost.iter().map(|gap| format!("{} to {}", gap.start, gap.end - 1));
     let ranges: Vec<_> = ranges.chain(open_end.map(|end| format!("any from {end} on"))).collect();
-    let [after, before] = [(times[0], "the last snapshot"), (times[1], "this start")]
-        .map(|(at, bound)| if at == 0 { bound.to_owned() } else { format!("Unix time {at} ms") });
+    let [after, before] = [(times[0], "the last snapshot"), (times[1], "this start")].map(
+        |(time, bound)| match time {
+            (0, _) => bound.to_owned(),
+            (at, Some(offset)) => format!("Unix time {} ms", at.saturating_add_signed(offset)),
+            (at, None) => format!("cluster time {at} ms"),
+        },
+    );
     let content = match has_records {
         true => "messages and acknowledgements, but no users, ACLs, sessions or subscriptions",
         false => "messages, sessions and records that no policy file defines",
@@ -204,8 +220,10 @@ struct Filler<'a> {
     copied_from: u64,
     last: Option<LogId>,
     has_gap: bool,
+    /// The offset in the latest time mark.
+    offset: Option<i64>,
     /// The latest time before the first lost entry, and the earliest after the last; or 0.
-    times: [u64; 2],
+    times: [Time; 2],
 }
 
 impl Filler<'_> {
@@ -216,10 +234,13 @@ impl Filler<'_> {
         if let EntryPayload::Normal(batch) = &entry.payload {
             for command in batch.decode().map_err(io::Error::other)?.1 {
                 needs_copy |= command.changes_configuration();
+                if let Command::MarkTime(mark) = &command {
+                    self.offset = Some(mark.offset);
+                }
                 if let Command::Sessions(batch) = command
-                    && self.times[1] == 0
+                    && self.times[1].0 == 0
                 {
-                    self.times[usize::from(self.has_gap)] = batch.now.0;
+                    self.times[usize::from(self.has_gap)] = (batch.now.0, self.offset);
                 }
             }
         }
@@ -234,7 +255,7 @@ impl Filler<'_> {
             if let Some(copy) = self.copies.remove(&index) {
                 self.push(&decode("log entry", &copy.payload)?)?;
             } else {
-                (self.has_gap, self.times[1]) = (true, 0);
+                (self.has_gap, self.times[1]) = (true, (0, None));
                 self.push(&Entry::new_blank(self.next_id()?))?;
             }
         }
@@ -274,4 +295,15 @@ fn write_empty_snapshot(
     let detail = format!("all state up to Raft log entry {index}");
     directory.health.lost(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
     Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_is_dated_in_unix_time_only_where_the_offset_is_known() {
+        let detail = describe(&[], Some(4), [(100, None), (200, Some(-30))], true);
+        assert!(detail.contains("between cluster time 100 ms and Unix time 170 ms"), "{detail}");
+    }
 }
