@@ -61,7 +61,7 @@ impl Drop for Erasures {
 
 impl StateCopy {
     fn new(last: LogId, state: StateSnapshot, erasures: Erasures) -> Self {
-        let state = state.restart_orphans().with_repairs(Arc::new(Repairs));
+        let state = state.for_backup().with_repairs(Arc::new(Repairs));
         Self { log_index: last.index, log_term: last.leader_id.term, state, _erasures: erasures }
     }
 

@@ -148,10 +148,11 @@ impl StateSnapshot {
         self.write_to(&mut Sink::new(out)).map_err(|source| SnapshotError::Write { source })
     }
 
-    /// Restarts the retention of orphans, which would otherwise expire as soon as an old backup is
-    /// restored.
+    /// Makes the backup's whole age count towards deadlines after a restore. Only the retention of
+    /// orphans restarts, as they would otherwise expire at once.
     #[must_use]
-    pub fn restart_orphans(mut self) -> Self {
+    pub fn for_backup(mut self) -> Self {
+        self.records.calendar.clear_mark();
         self.sessions.orphans.restart();
         self
     }

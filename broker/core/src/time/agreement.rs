@@ -11,7 +11,10 @@ pub(super) const DRIFT_MILLIS_MAX: u64 = 1_000;
 /// The largest gradual correction per round. It must stay well within the margin of a read lease.
 const SLEW_MILLIS_MAX: i64 = 20;
 
-/// The longest downtime that counts towards deadlines if only one system clock attests it.
+/// The longest downtime for which a single system clock is trusted: a long weekend.
+const PLAUSIBLE_GAP_MILLIS_MAX: u64 = 4 * 24 * 60 * 60_000;
+
+/// How much of a longer downtime counts towards deadlines, since the clock may have jumped.
 pub(super) const UNCONFIRMED_GAP_MILLIS_MAX: u64 = 15 * 60_000;
 
 /// Intervals between marks, which bound the time from below after a restart. A single broker writes
@@ -119,7 +122,7 @@ impl Round<'_> {
         }
         let system = system.filter(|_| self.is_leader)?;
         let measured = self.measured(calendar);
-        let time = measured.unwrap_or_else(|| self.after_gap(calendar.latest, system));
+        let time = measured.unwrap_or_else(|| self.after_gap(calendar, system));
         let time = if is_near(time, guess) { guess } else { time }.max(calendar.latest);
         step(time, Some(TimeMark { follows_gap: measured.is_none(), ..self.mark(time, system) }))
     }
@@ -155,12 +158,15 @@ impl Round<'_> {
     }
 
     /// The earliest plausible time after all brokers were down: no deadline may pass early.
-    fn after_gap(&self, latest: Millis, system: Interval) -> Millis {
+    fn after_gap(&self, calendar: &Calendar, system: Interval) -> Millis {
+        let latest = calendar.latest;
         // A clock that is behind the Raft log is certainly wrong.
         let is_behind = latest.since(unsigned(system.low)) > DRIFT_MILLIS_MAX;
         let time = unsigned(if is_behind { system.high } else { system.low });
-        match self.is_alone() && latest != Millis(0) {
-            true => time.min(latest.plus(UNCONFIRMED_GAP_MILLIS_MAX)),
+        // New and restored states have no mark, and may be of any age.
+        let is_suspect = calendar.mark.is_some() && time.since(latest) > PLAUSIBLE_GAP_MILLIS_MAX;
+        match self.is_alone() && is_suspect {
+            true => latest.plus(UNCONFIRMED_GAP_MILLIS_MAX),
             false => time,
         }
     }

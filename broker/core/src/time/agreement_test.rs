@@ -177,7 +177,24 @@ fn when_all_clocks_jump_dates_follow_and_messages_keep_their_age() {
 }
 
 #[test]
-fn after_a_reboot_a_single_clock_attests_only_a_short_downtime() {
+fn a_single_broker_counts_a_night_a_weekend_and_the_whole_age_of_a_backup() {
+    for (downtime, is_restore) in [(DAY / 2, false), (3 * DAY, false), (400 * DAY, true)] {
+        let mut world = World::new(&[0], 1);
+        if is_restore {
+            let mut calendar = world.brokers[0].time.calendar();
+            calendar.clear_mark();
+            world.brokers[0].time.install(calendar);
+        }
+        world.boot = 1;
+        world.restart_all(downtime.unsigned_abs());
+        world.run(1);
+        assert!(is_close(difference(world.now(0), world.truth), 0), "{downtime}");
+        assert!(is_close(world.date_error(0), 0), "{downtime}");
+    }
+}
+
+#[test]
+fn after_a_reboot_a_large_jump_of_a_single_clock_counts_as_a_short_downtime() {
     for error in ERRORS {
         let mut world = World::new(&[0], 1);
         let marked = world.brokers[0].time.calendar().latest;

@@ -55,6 +55,11 @@ impl Calendar {
         self.dates.last()
     }
 
+    /// Makes the next start count the whole downtime, however long it is.
+    pub(crate) const fn clear_mark(&mut self) {
+        self.mark = None;
+    }
+
     pub(crate) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
