@@ -49,6 +49,9 @@ impl<E: Environment> Streams<E> {
         mut streams: Vec<StreamSpec>,
     ) -> Result<(), FeedError> {
         streams.sort_by(|a, b| a.name.cmp(&b.name));
+        if !self.state.has_feature(Feature::ClusterTime) {
+            streams = streams.iter().map(StreamSpec::with_dates_as_ids).collect();
+        }
         if streams == self.state.declared_streams() {
             return Ok(());
         }

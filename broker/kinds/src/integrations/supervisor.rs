@@ -161,7 +161,8 @@ impl Supervisor {
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
             match (&unit.planned.definition, &streams, feeds) {
                 (Definition::Stream(spec), Ok(in_effect), _) => {
-                    unit.is_declared = in_effect.contains(spec);
+                    unit.is_declared =
+                        in_effect.contains(spec) || in_effect.contains(&spec.with_dates_as_ids());
                     if unit.is_declared {
                         unit.health.enter(IntegrationState::Running);
                     }

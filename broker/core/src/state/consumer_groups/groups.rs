@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_config::StreamGroup;
+use broker_config::stream_address::Start;
 use serde::{Deserialize, Serialize};
 
 use super::work_queue::{Job, MEMBERS_MAX, Tally, WorkQueue};
@@ -144,9 +145,8 @@ impl Groups {
                 let least_id = match declared.start {
                     GroupStart::New => None,
                     GroupStart::First => Some(0),
-                    GroupStart::Ago(millis) => {
-                        Some(streams.time.first_id(Millis(now.0.saturating_sub(millis))))
-                    }
+                    GroupStart::Ago(millis) => streams.time.least_id(Start::Ago(millis), now),
+                    GroupStart::At(micros) => streams.time.least_id(Start::At(micros), now),
                     GroupStart::From(id) => Some(id),
                 };
                 let offset = least_id.and_then(|id| streams.seek(&spec.name, id)).unwrap_or(end);

@@ -22,6 +22,20 @@ pub struct StreamSpec {
     pub groups: Vec<GroupSpec>,
 }
 
+impl StreamSpec {
+    /// The form below feature level 9, where message IDs equal dates.
+    #[must_use]
+    pub fn with_dates_as_ids(&self) -> Self {
+        let mut spec = self.clone();
+        for group in &mut spec.groups {
+            if let GroupStart::At(micros) = group.start {
+                group.start = GroupStart::From(micros);
+            }
+        }
+        spec
+    }
+}
+
 /// A consumer group's declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSpec {
@@ -47,6 +61,8 @@ pub enum GroupStart {
     Ago(u64),
     /// The first one with this identifier or a higher one.
     From(u64),
+    /// The first one at or after this date, in Unix microseconds. Requires feature level 9.
+    At(u64),
 }
 
 /// An operation on streams. Messages are appended by the publish operations instead.

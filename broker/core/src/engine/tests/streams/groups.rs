@@ -5,6 +5,7 @@ use crate::codec::ReasonCode;
 use crate::engine::SessionsOutcome;
 use crate::state::streams::{GroupSpec, GroupStart};
 use crate::state::{ConsumerOperation, GroupStatus};
+use crate::time::TimeMark;
 use crate::types::NodeId;
 
 pub(super) const GROUP: &str = "$share/g/$stream/s/#";
@@ -36,6 +37,23 @@ fn a_group_keeps_its_backlog_without_members_and_shares_what_comes() {
     let idle =
         GroupStatus { name: "g".into(), is_declared: true, members: 2, ..Default::default() };
     assert_eq!(status(&rig), idle);
+}
+
+#[test]
+fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() {
+    let mut rig = broker();
+    rig.append("t/a", 0..2);
+    rig.wait(1_000);
+    let since = rig.now;
+    rig.append("t/a", 2..5);
+    rig.wait(1_000);
+    let time = rig.store().time();
+    time.mark(TimeMark { at: rig.now, offset: 86_400_000, follows_gap: false, uptime: None });
+    let (name, start) = ("g".into(), GroupStart::At(time.date_of(since).0 * 1_000));
+    let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];
+    rig.declare_streams(vec![StreamSpec { groups, ..spec() }]);
+    let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    assert_eq!(rig.consume(member), [2, 3, 4]);
 }
 
 #[test]
