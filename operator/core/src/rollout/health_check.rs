@@ -100,12 +100,15 @@ impl<'a> Roll<'a> {
             let counters = |(old, _): (&Observed, _)| Some((old.name.clone(), old.connects()?));
             history.baseline = self.outdated().filter_map(counters).collect();
         }
-        let troubled = self.replaced().filter(|it| !it.has_disk_pressure()).filter_map(|broker| {
-            if self.turns_clients_away(broker, &history.baseline) {
+        let troubled = self.replaced().filter_map(|broker| {
+            // A broker that a full disk has stopped rejects clients in any version.
+            let is_full = broker.has_disk_pressure() && !broker.is_serving();
+            if !is_full && self.turns_clients_away(broker, &history.baseline) {
                 let what = "rejects clients that the old brokers accept".to_owned();
                 return Some((broker, HaltReason::ClientsRefused, what));
             }
-            Some((broker, HaltReason::BrokerNotReady, self.own_trouble(broker)?))
+            let what = self.own_trouble(broker).filter(|_| !broker.has_disk_pressure())?;
+            Some((broker, HaltReason::BrokerNotReady, what))
         });
         // Keep the same suspect while it is unhealthy, so that its grace period can expire.
         let is_other = |name: &str| before.as_ref().is_none_or(|before| before.broker != name);

@@ -279,3 +279,11 @@ fn disk_pressure_neither_causes_a_rollback_nor_blocks_a_rollout() {
     it.roll.cluster.brokers[2].matched = matched;
     assert_eq!(it.after(10), "restart b-1");
 }
+
+#[test]
+fn a_version_that_rejects_clients_is_rolled_back_under_disk_pressure_too() {
+    let mut it = with_clients((0, 40), (20, 1));
+    it.has_disk_pressure = true;
+    assert_eq!([it.after(10), it.after(30)], ["BrokerNotSettled", "restart b-2"]);
+    says(&it.reverted(), "True ClientsRefused");
+}
