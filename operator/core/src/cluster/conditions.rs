@@ -124,11 +124,11 @@ impl<'a> ConditionBuilder<'a> {
         if let Some(cause) = self.cannot_start() {
             return cause;
         }
-        // Full disks and a lost quorum come first, because they cause the other failures.
+        // A lost quorum and full disks come first, because they cause the other failures.
         let lost = others.iter().find(|finding| finding.reason == "QuorumLost");
-        let mut failing = disks
+        let mut failing = lost
             .into_iter()
-            .chain(lost)
+            .chain(disks)
             .chain(others)
             .filter(|finding| finding.verdict != true.into());
         // An unreachable broker is reported as not serving, unless it is being removed.

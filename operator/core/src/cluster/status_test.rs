@@ -441,3 +441,12 @@ fn each_repair_causes_one_event_even_across_a_restart() {
     let all = format!("repairs: [{}]", [1, 2, 3].map(repair).join(", "));
     assert_eq!([case.report_health(&all).len(), case.report_health(&all).len()], [2, 0]);
 }
+
+#[test]
+fn an_unreachable_brokers_disk_pressure_does_not_hide_a_lost_quorum() {
+    let mut case = well();
+    case.report_health("disk_pressure: true");
+    case.brokers[0].status = Err("connection refused".into());
+    case.brokers[2].status = Err("connection refused".into());
+    assert_eq!(condition(&case.status(), "Ready").reason, "QuorumLost");
+}
