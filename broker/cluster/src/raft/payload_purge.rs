@@ -18,6 +18,9 @@ use crate::storage::Sizes;
 /// The periodic interval is this multiple of [`RaftTiming::reclaim_delay`](super::RaftTiming).
 const PERIOD_DELAYS: u32 = 100;
 
+/// After a compaction, a small gain waits for this many delays.
+const COOLDOWN_DELAYS: u32 = 20;
+
 /// Under disk pressure, this factor shortens the delay and raises the acceptable cost.
 const URGENCY: u32 = 16;
 
@@ -37,6 +40,7 @@ struct Usage {
     log_bytes: u64,
     /// Whether this node or a peer is under disk pressure.
     is_urgent: bool,
+    is_cooling_down: bool,
 }
 
 impl Usage {
@@ -48,7 +52,9 @@ impl Usage {
             true => (self.removed_bytes + log) * u64::from(URGENCY),
             false => self.removed_bytes,
         };
-        gain > 0 && gain + log_segment_bytes / 8 >= cost
+        let small = log_segment_bytes / 8;
+        let gain_min = if self.is_cooling_down && !self.is_urgent { small } else { 0 };
+        gain > gain_min && gain + small >= cost
     }
 }
 
@@ -59,6 +65,7 @@ impl<E: Environment> RaftGroup<E> {
         // An earlier process may have stopped before it compacted.
         let mut peak = self.messages().stats().disk_bytes.load(Relaxed);
         let (mut compacted_at, mut worthwhile_at) = (InstantOf::<E>::now(), None::<InstantOf<E>>);
+        let mut cooldown = Duration::ZERO;
         loop {
             let live_bytes = self.live_bytes();
             peak = peak.max(live_bytes);
@@ -68,6 +75,7 @@ impl<E: Environment> RaftGroup<E> {
                 snapshot_bytes: self.machine.growth().snapshot_bytes,
                 log_bytes: self.log.bytes(),
                 is_urgent: peers.is_any_low() | *pressure.borrow_and_update(),
+                is_cooling_down: compacted_at.elapsed() < cooldown,
             };
             let is_worthwhile = usage.is_worthwhile(sizes.log_segment_bytes);
             worthwhile_at =
@@ -77,6 +85,7 @@ impl<E: Environment> RaftGroup<E> {
                 || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.time_for_size();
             if is_due && self.compact(sizes, delay).await.is_some() {
                 (peak, compacted_at, worthwhile_at) = (live_bytes, InstantOf::<E>::now(), None);
+                cooldown = delay * COOLDOWN_DELAYS;
                 continue;
             }
             E::Runtime::sleep(delay / CHECKS_PER_DELAY).await;
@@ -167,5 +176,13 @@ mod tests {
         assert!(is_worthwhile(9, 1, false) && !is_worthwhile(0, 0, true));
         assert!(is_worthwhile(900, 900, false) && !is_worthwhile(900, 100, false));
         assert!(is_worthwhile(900, 100, true) && !is_worthwhile(900, 10, true));
+    }
+
+    #[test]
+    fn a_small_gain_waits_for_the_cooldown_except_under_disk_pressure() {
+        let small = Usage { removed_bytes: 1, is_cooling_down: true, ..Usage::default() };
+        assert!(!small.is_worthwhile(800));
+        assert!(Usage { removed_bytes: 101, ..small }.is_worthwhile(800));
+        assert!(Usage { is_urgent: true, ..small }.is_worthwhile(800));
     }
 }
