@@ -12,6 +12,7 @@ use openraft::{AsyncRuntime, Instant};
 use super::RaftGroup;
 use super::disk_pressure::PeerDisks;
 use super::proposals::InstantOf;
+use super::snapshot_timing::SEGMENTS_PER_LOG;
 use crate::runtime_traits::Environment;
 use crate::storage::Sizes;
 
@@ -20,6 +21,9 @@ const PERIOD_DELAYS: u32 = 100;
 
 /// After a compaction, a small gain waits for this many delays.
 const COOLDOWN_DELAYS: u32 = 20;
+
+/// A purge waits for the slowest follower for at most this many delays.
+const FOLLOWER_DELAYS: u32 = 8;
 
 /// Under disk pressure, this factor shortens the delay and raises the acceptable cost.
 const URGENCY: u32 = 16;
@@ -58,6 +62,11 @@ impl Usage {
     }
 }
 
+/// Whether a follower needs entries up to `last`, and they cost less than a snapshot transfer.
+fn is_log_needed(slowest: Option<u64>, last: u64, log_bytes: u64, segment_bytes: u64) -> bool {
+    slowest.is_some_and(|index| index < last) && log_bytes < segment_bytes / SEGMENTS_PER_LOG
+}
+
 impl<E: Environment> RaftGroup<E> {
     /// Compacts periodically, and soon after much data was removed.
     pub(super) async fn reclaim(self, peers: Arc<PeerDisks>, sizes: Sizes, delay: Duration) {
@@ -83,7 +92,7 @@ impl<E: Environment> RaftGroup<E> {
             let wait = if usage.is_urgent { delay / URGENCY } else { delay };
             let is_due = worthwhile_at.is_some_and(|at| at.elapsed() >= wait)
                 || compacted_at.elapsed() >= delay * PERIOD_DELAYS + self.time_for_size();
-            if is_due && self.compact(sizes, delay).await.is_some() {
+            if is_due && self.compact(&peers, sizes, delay).await.is_some() {
                 (peak, compacted_at, worthwhile_at) = (live_bytes, InstantOf::<E>::now(), None);
                 cooldown = delay * COOLDOWN_DELAYS;
                 continue;
@@ -112,7 +121,7 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Replaces every file that may contain removed data. `None` if entries are not being applied.
-    async fn compact(&self, sizes: Sizes, delay: Duration) -> Option<()> {
+    async fn compact(&self, peers: &PeerDisks, sizes: Sizes, delay: Duration) -> Option<()> {
         self.status().hears_leader.then_some(())?;
         let (segments, pause) = (self.messages(), delay / CHECKS_PER_DELAY);
         // A new log file must not take the snapshot's space.
@@ -133,7 +142,23 @@ impl<E: Environment> RaftGroup<E> {
         while self.machine.growth().snapshot_index < Some(last) || started.elapsed() < grace() {
             E::Runtime::sleep(pause).await;
         }
+        let waiting_since = InstantOf::<E>::now();
+        while waiting_since.elapsed() < delay * FOLLOWER_DELAYS && self.awaits_follower(peers, last)
+        {
+            E::Runtime::sleep(pause).await;
+        }
         self.raft.trigger().purge_log(last).await.ok()
+    }
+
+    /// Whether the leader should keep the entries up to `last` for its slowest follower.
+    fn awaits_follower(&self, peers: &PeerDisks, last: u64) -> bool {
+        let is_urgent = peers.is_any_low() || *self.is_disk_low().borrow();
+        let (log_bytes, receiver) = (self.log.bytes(), self.raft.metrics());
+        let segment_bytes = self.messages().stats().disk_bytes.load(Relaxed);
+        let metrics = receiver.borrow_watched();
+        let matched = metrics.replication.iter().flatten();
+        let slowest = matched.map(|(_, id)| id.map_or(0, |id| id.index)).min();
+        !is_urgent && is_log_needed(slowest, last, log_bytes, segment_bytes)
     }
 
     /// On the leader, removes expired messages from the queues of offline sessions.
@@ -184,5 +209,11 @@ mod tests {
         assert!(!small.is_worthwhile(800));
         assert!(Usage { removed_bytes: 101, ..small }.is_worthwhile(800));
         assert!(Usage { is_urgent: true, ..small }.is_worthwhile(800));
+    }
+
+    #[test]
+    fn a_purge_waits_for_a_lagging_follower_unless_a_snapshot_is_cheaper() {
+        assert!(is_log_needed(Some(8), 9, 10, 900) && !is_log_needed(Some(8), 9, 500, 900));
+        assert!(!is_log_needed(Some(9), 9, 10, 900) && !is_log_needed(None, 9, 10, 900));
     }
 }

@@ -41,7 +41,7 @@ const LOG_BYTES_PER_MESSAGE: u64 = 48;
 
 /// A follower that falls behind a purge must copy all segments, so the leader first lets the log
 /// grow to this fraction of their size.
-const SEGMENTS_PER_LOG: u64 = 4;
+pub(super) const SEGMENTS_PER_LOG: u64 = 4;
 
 /// Interval between log size checks. Ten times shorter during a snapshot.
 const SNAPSHOT_CHECK: Duration = Duration::from_millis(500);
