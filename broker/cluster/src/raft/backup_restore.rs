@@ -37,17 +37,22 @@ pub struct StateCopy {
     _erasures: Erasures,
 }
 
-/// Triggers compaction after a state copy is dropped, because the copy pins erased messages in
+/// Triggers compaction after a state copy is dropped, because the copy pins removed messages in
 /// their segments.
 #[derive(Debug, Clone)]
 pub(super) struct Erasures {
     segments: Arc<Segments>,
     before: u64,
+    rewrites: u64,
 }
 
 impl Erasures {
     pub(super) fn new(segments: &Arc<Segments>) -> Self {
-        Self { segments: Arc::clone(segments), before: segments.erasures() }
+        Self {
+            segments: Arc::clone(segments),
+            before: segments.erasures(),
+            rewrites: segments.rewrites(),
+        }
     }
 }
 
@@ -55,6 +60,8 @@ impl Drop for Erasures {
     fn drop(&mut self) {
         if self.segments.erasures() != self.before {
             self.segments.erased();
+        } else if self.segments.rewrites() != self.rewrites {
+            self.segments.compact_all();
         }
     }
 }
@@ -223,5 +230,17 @@ mod tests {
             assert!(matches!(error, CheckError::OutOfRange { .. }), "{index} {term}: {error}");
         }
         assert!(matches!(check(LOG_NUMBER_MAX, LOG_NUMBER_MAX), CheckError::State(_)));
+    }
+
+    #[test]
+    fn a_compaction_during_a_backup_is_repeated_afterwards() {
+        let directory = tempfile::tempdir().unwrap();
+        let segments = Arc::new(Segments::open(&directory.path().into(), 1).unwrap());
+        drop(Erasures::new(&segments));
+        assert_eq!(segments.rewrites(), 0);
+        let backup = Erasures::new(&segments);
+        segments.compact_all();
+        drop(backup);
+        assert_eq!((segments.rewrites(), segments.erasures()), (2, 0));
     }
 }

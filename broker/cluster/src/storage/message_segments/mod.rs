@@ -137,6 +137,11 @@ impl Segments {
         Ok(table.row(id).bytes)
     }
 
+    /// How many full compactions this process has requested.
+    pub(crate) fn rewrites(&self) -> u64 {
+        self.rewrites.load(Relaxed)
+    }
+
     /// Requests snapshots that rewrite every segment that contains removed messages.
     pub(crate) fn compact_all(&self) {
         self.rewrites.fetch_add(1, Relaxed);
