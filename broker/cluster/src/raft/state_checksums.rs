@@ -21,7 +21,7 @@ use super::proposals::InstantOf;
 use super::rpc_client::kind;
 use super::type_config::LogId;
 use crate::runtime_traits::{Environment, PeerLinks};
-use crate::storage_health::Part;
+use crate::storage_health::{Health, Part};
 
 /// The interval is at least this multiple of the time that a checksum takes.
 const COST_FACTOR: u32 = 50;
@@ -70,6 +70,15 @@ impl Checksums {
     }
 }
 
+/// Reports or clears a divergence that no majority can resolve.
+fn report_agreement(health: &Health, agrees: bool) {
+    if agrees {
+        health.repaired(Part::State, "checksum");
+    } else {
+        health.damaged(Part::State, "checksum", "no checksum had a majority to rebuild from");
+    }
+}
+
 impl<E: Environment> RaftGroup<E> {
     /// The index of the last applied entry, and the state's checksum. Slow for a large state.
     #[must_use]
@@ -81,10 +90,9 @@ impl<E: Environment> RaftGroup<E> {
     pub(super) async fn propose_checksums(self, interval: Duration) {
         loop {
             E::Runtime::sleep(self.machine.checksums.interval(interval)).await;
-            if self.raft.is_leader()
-                && self.state().has_feature(Feature::StateChecksums)
-                && self.status().members.len() > 1
-            {
+            if self.status().members.len() <= 1 {
+                report_agreement(&self.health, true);
+            } else if self.raft.is_leader() && self.state().has_feature(Feature::StateChecksums) {
                 let _ = self.propose(&Command::Checksum).await;
             }
         }
@@ -130,8 +138,9 @@ impl<E: Environment> RaftGroup<E> {
             None if values.contains(&None) => return false,
             None if values.iter().any(|value| *value != Some(own.value)) => {
                 tracing::error!(log_index, "state checksums differ, and none has a majority");
+                report_agreement(&self.health, false);
             }
-            _ => {}
+            _ => report_agreement(&self.health, true),
         }
         true
     }
@@ -145,5 +154,21 @@ impl<E: Environment> RaftGroup<E> {
         let body = E::Runtime::timeout(REQUEST_TIMEOUT, request).await.ok()?.ok()?;
         let theirs = decode_form::<Option<Checksum>>("checksum", &body).ok()??;
         ((theirs.term, theirs.log_index) == (own.term, own.log_index)).then_some(theirs.value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn divergence_without_a_majority_is_reported_until_checksums_agree() {
+        use broker_admin_api::RepairState::{Repaired, Repairing};
+        let health = Health::default();
+        let states = [true, false, false, true].map(|agrees| {
+            report_agreement(&health, agrees);
+            Vec::from_iter(health.report().repairs.iter().map(|it| it.state))
+        });
+        assert_eq!(states, [vec![], vec![Repairing], vec![Repairing], vec![Repaired]]);
     }
 }

@@ -42,9 +42,10 @@ impl HostFault {
                 "Enlarge the volume, lower a stream's retention, or delete queued or orphaned data."
             }
             Self::DataLost => "Check the disk. Restore a backup if you need the lost data.",
-            Self::Diverged | Self::Repairing => {
-                "Keep the other brokers running until the repair completes."
+            Self::Diverged => {
+                "Keep the other brokers running. If no checksum has a majority, restore a backup."
             }
+            Self::Repairing => "Keep the other brokers running until the repair completes.",
             Self::ClockSkew => "Check time synchronisation (NTP) on the broker's node.",
             Self::Repaired => "Check the disk, and replace it if repairs recur.",
         }
@@ -73,6 +74,9 @@ impl HostReport {
     fn of_repair(broker: &str, repair: &Repair) -> Option<Self> {
         let Repair { part, name, .. } = repair;
         let (fault, verb) = match repair.state {
+            RepairState::Repairing if part == "state" && name == "checksum" => {
+                (HostFault::Diverged, "differs from other brokers in")
+            }
             RepairState::Repairing if part == "state" => {
                 (HostFault::Diverged, "has diverged and is rebuilding")
             }
