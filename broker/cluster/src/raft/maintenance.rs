@@ -183,6 +183,7 @@ pub(super) async fn keep_sessions<E: Environment>(
                 let due = state.next_due().map(|at| Duration::from_millis(at.since(now)));
                 let rest = E::Runtime::sleep(due.unwrap_or(REST_MAX).min(REST_MAX));
                 tokio::select! {
+                    biased;
                     _ = metrics.changed() => {}
                     () = rest => pause = Duration::ZERO,
                 }
