@@ -10,7 +10,7 @@ use broker_core::types::{Millis, NodeId};
 use broker_process::wall_clock::{self, DateSource};
 use futures::future::join_all;
 use openraft::AsyncRuntime;
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 
 use super::read_lease::numbers;
 use super::rpc_client::kind;
@@ -184,12 +184,13 @@ impl<E: Environment> RaftGroup<E> {
 pub(super) struct NodeTime<E: Environment> {
     clock: E::Clock,
     state: Arc<ReplicatedState>,
-    is_known: watch::Sender<bool>,
+    /// Not a watch channel, which would wake waiting proposals in random order.
+    known: Arc<SetOnce<()>>,
 }
 
 impl<E: Environment> NodeTime<E> {
     pub(super) fn new(clock: E::Clock, state: Arc<ReplicatedState>) -> Self {
-        Self { clock, state, is_known: watch::Sender::new(false) }
+        Self { clock, state, known: Arc::default() }
     }
 
     pub(super) fn now(&self) -> Millis {
@@ -197,13 +198,12 @@ impl<E: Environment> NodeTime<E> {
     }
 
     pub(super) fn is_known(&self) -> bool {
-        *self.is_known.borrow()
+        self.known.initialized()
     }
 
     /// Waits until the time is known.
     pub(super) async fn known(&self) {
-        let mut is_known = self.is_known.subscribe();
-        drop(is_known.wait_for(|is_known| *is_known).await);
+        self.known.wait().await;
     }
 
     fn adjust(&self, monotonic: Millis, adjustment: &Adjustment) {
@@ -215,7 +215,7 @@ impl<E: Environment> NodeTime<E> {
         self.state.time().adjust(monotonic, adjustment);
         if !self.is_known() {
             self.state.set_started_at(adjustment.time);
-            self.is_known.send_replace(true);
+            let _ = self.known.set(());
         } else if adjustment.is_step {
             tracing::warn!(step_millis, "this broker has resynchronised with the cluster time");
         }
