@@ -1,6 +1,6 @@
 //! Handles PUBACK, PUBREC, PUBREL and PUBCOMP from clients. Spec: MQTT 5.0 section 4.3.
 
-use super::output::AckPacket;
+use super::output_buffers::AckPacket;
 use super::reason::{self, Fault};
 use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;

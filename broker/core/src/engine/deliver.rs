@@ -3,7 +3,7 @@
 use broker_policy::Action;
 
 use super::outgoing::{Outgoing, Sent};
-use super::output::AckPacket;
+use super::output_buffers::AckPacket;
 use super::publish_frame_cache::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::sys::is_of_broker;
 use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};

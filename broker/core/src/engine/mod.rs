@@ -54,7 +54,7 @@ mod http_callers;
 mod inspector;
 mod listener_restrictions;
 mod outgoing;
-mod output;
+mod output_buffers;
 mod policy_update;
 mod publish;
 mod publish_frame_cache;

@@ -32,11 +32,11 @@ mod name;
 mod named_certificate;
 mod outbound_connection;
 mod parse;
+mod payload_schema;
 mod raw;
 mod raw_discovery;
 mod raw_listener;
 mod revocation_checks;
-mod schema;
 mod stream;
 pub mod stream_address;
 mod sys_redirect_delayed;
@@ -105,6 +105,10 @@ pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
 pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use outbound_connection::{RemoteTls, Secret, TlsMode, host_and_port};
+pub use payload_schema::{
+    Behaviour, Compatibility, FailureAction, OnFailure, ProtobufSchema, SchemaSpec, SchemaText,
+    SchemaVersion, SparkplugSchema,
+};
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
 pub use raw_discovery::{
     RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, SrvPeers, StaticPeer,
@@ -112,10 +116,6 @@ pub use raw_discovery::{
 pub use raw_listener::RawListener;
 pub use revocation_checks::{
     ClientOcsp, OcspStapling, RevocationChecks, WhenStale, is_revocation_url,
-};
-pub use schema::{
-    Behaviour, Compatibility, FailureAction, OnFailure, ProtobufSchema, SchemaSpec, SchemaText,
-    SchemaVersion, SparkplugSchema,
 };
 pub use stream::{RuleStream, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
 pub use sys_redirect_delayed::{Delayed, Redirect, Sys};

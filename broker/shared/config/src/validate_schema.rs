@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::schema::{
+use crate::payload_schema::{
     Behaviour, FailureAction, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion,
 };
 use crate::validate_helpers::{Checked, EntryError, Table};

@@ -13,14 +13,14 @@
 //! - A broker from another cluster is rejected, and blocks all other steps until it is gone.
 
 mod planner;
+mod planner_types;
 mod scale;
-mod step;
 mod voters;
 
 pub use planner::next_step;
 pub(crate) use planner::{RECOVERY_ADVICE, majority, newest_member};
+pub use planner_types::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 pub use scale::brokers_now;
-pub use step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 pub use voters::VOTER_AWAY_MAX;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Member, Role};
 
-use super::step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
+use super::planner_types::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 use super::voters::LeaderView;
 
 /// The remedy for a lost quorum while a broker still has data.

@@ -5,7 +5,7 @@ use broker_admin_api::{Member, PromoteRequest};
 use jiff::SignedDuration;
 
 use super::planner::{View, majority, ordinal, wait};
-use super::step::{Step, WaitReason};
+use super::planner_types::{Step, WaitReason};
 
 /// How long a voter may be down before a live learner replaces it. This exceeds a restart, a pod
 /// replacement or a brief node failure, to avoid needless membership changes.

@@ -3,11 +3,11 @@
 mod acl_rules;
 mod bridges;
 mod cluster;
-mod configuration;
 mod database_to_backup;
 mod go_auth;
 mod listener_selection;
 mod names;
+mod read_conf;
 mod read_users_acls;
 mod roles_to_acls;
 mod tls;
@@ -71,7 +71,7 @@ pub fn import(
     options: &ImportOptions<'_>,
 ) -> Result<Imported, Error> {
     let mut report = Report::default();
-    let (survey, is_whole) = configuration::read(path, files, &mut report)?;
+    let (survey, is_whole) = read_conf::read(path, files, &mut report)?;
     let kept = listener_selection::choose(&survey, &mut report);
     let database = database_to_backup::read(&survey, files, options, &mut report)?;
     let mut permissions = read_users_acls::read(&survey, &kept, is_whole, files, &mut report)?;

@@ -3,7 +3,7 @@
 //! It runs independently of the cluster controller and writes no status, so a missing CRD or
 //! permission, or a slow webhook, cannot delay a cluster or make it unready.
 
-mod observed_objects;
+mod object_sync;
 mod prometheus_crds;
 
 use std::collections::HashMap;
@@ -21,7 +21,7 @@ use super::error::{Error, told};
 use super::events;
 use super::scope::{ClusterKey, Scope};
 use crate::metrics::ClusterSample;
-use observed_objects::{Corrected, Live};
+use object_sync::{Corrected, Live};
 use prometheus_crds::Kinds;
 
 /// How often the caches are compared with the last reconcile. This needs no request.

@@ -1,6 +1,6 @@
 //! Proposes publishes to durable sessions, and tracks the inbound QoS 2 state of such sessions.
 
-use super::super::output::AckPacket;
+use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
 use super::{CommitLevel, Completion, DurableRecipients};

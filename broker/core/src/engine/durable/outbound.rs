@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::super::close::WillAction;
 use super::super::outgoing::Sent;
-use super::super::output::AckPacket;
+use super::super::output_buffers::AckPacket;
 use super::super::{DropReason, Engine};
 use super::outcomes::ProposalResult;
 use super::retry::is_lost;

@@ -1,7 +1,7 @@
 //! Handles the outcomes of proposed operations, and sends the responses that awaited them.
 
 use super::super::close::WillAction;
-use super::super::output::AckPacket;
+use super::super::output_buffers::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
 use super::attach::PendingAttach;
 use super::disk_pressure::DISK_FULL;

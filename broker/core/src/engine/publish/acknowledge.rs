@@ -2,7 +2,7 @@
 //!
 //! Spec: MQTT 5.0 sections 3.4, 3.5 and 4.6.
 
-use super::super::output::AckPacket;
+use super::super::output_buffers::AckPacket;
 use super::super::{Engine, Profile};
 use super::Outcome;
 use crate::codec::ReasonCode;

@@ -11,7 +11,7 @@ use crate::codec::{PacketType, ReasonCode};
 use crate::connection::{ConnectionSlot, slot_of};
 use crate::engine::EngineConfig;
 use crate::engine::connect::asked_expiry_seconds;
-use crate::engine::output::AckPacket;
+use crate::engine::output_buffers::AckPacket;
 use crate::engine::reason::Fault;
 use crate::types::{ConnectionId, PacketId, ProtocolVersion, QoS};
 

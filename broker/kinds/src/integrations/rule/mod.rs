@@ -6,7 +6,7 @@ mod crash_marker;
 mod dead_letter_replay;
 mod deliver;
 mod evaluate;
-mod parse_cache;
+mod parsed_message_cache;
 mod retry_queue;
 mod schemas;
 mod stream_source;
@@ -41,7 +41,7 @@ use evaluate::{EvalContext, Evaluator};
 use stream_source::Filler;
 
 pub use evaluate::with_sql_message;
-pub(crate) use parse_cache::ParseCache;
+pub(crate) use parsed_message_cache::ParseCache;
 
 /// Maximum concurrent batches of an unordered rule.
 const BATCHES_MAX: usize = 4;

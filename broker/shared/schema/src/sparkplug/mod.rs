@@ -3,9 +3,9 @@
 //! It requires only the fields that a host application needs, and allows extra ones. Rejecting an
 //! NDEATH would leave a dead edge node shown as online.
 
-mod metric;
 #[cfg(test)]
 mod tests;
+mod validate_metric;
 
 use std::any::Any;
 
@@ -13,7 +13,7 @@ use broker_config::{SchemaSpec, SparkplugSchema};
 use broker_sql::sparkplug::{self, CERTIFICATES, Fields, Item, Topic, Verb};
 use broker_sql::{Meter, Value};
 
-use self::metric::{Walk, inside};
+use self::validate_metric::{Walk, inside};
 use crate::format::{CanRead, CompileError, Format, ValidationError};
 
 /// A STATE has two short fields.

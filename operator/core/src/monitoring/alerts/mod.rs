@@ -1,6 +1,6 @@
 //! Alerting rules. Each has a section in `docs/reference/alerts.md`. Pure.
 
-mod declared;
+mod rules_schemas_streams;
 
 use std::time::Duration;
 
@@ -96,10 +96,10 @@ pub fn of_cluster(subject: &Subject<'_>, runbook: &str) -> Value {
     alerts.extend(messages());
     alerts.push(sources());
     alerts.extend(revocation_checks());
-    alerts.extend(declared::integrations());
-    alerts.extend(declared::schemas());
-    alerts.extend(declared::extensions());
-    alerts.extend(declared::streams());
+    alerts.extend(rules_schemas_streams::integrations());
+    alerts.extend(rules_schemas_streams::schemas());
+    alerts.extend(rules_schemas_streams::extensions());
+    alerts.extend(rules_schemas_streams::streams());
     let rules = alerts.into_iter().map(|alert| {
         let expression =
             alert.expression.replace("$brokers", &brokers).replace("$cluster", &cluster);
