@@ -296,7 +296,7 @@ spec:
                       format: "date-time"
                       type: "string"
                     bytes:
-                      description: "The archive size."
+                      description: "The bytes written: the archive and its new stream packs."
                       maximum: 9.223372036854775e+18
                       minimum: 0.0
                       type: "integer"

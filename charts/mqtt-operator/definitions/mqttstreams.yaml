@@ -61,7 +61,7 @@ spec:
           description: "Stores messages on selected topics in order, for clients and rules to replay."
           properties:
             spec:
-              description: "A stream's topics and retention. Deleting the object deletes its messages."
+              description: "A stream's topics and retention. By default, its messages outlive the object by 24 hours."
               properties:
                 clusterRef:
                   description: "The cluster that stores this stream."
