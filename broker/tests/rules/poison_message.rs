@@ -116,7 +116,7 @@ fn a_message_that_a_service_never_answers_does_not_block_the_rule() {
     assert_eq!(broker.until_problem("r", WAIT).dead_letters.unwrap().messages, 0);
     broker.publish("in", &["good"]);
     let [letter] = broker.dead_letters("r").try_into().unwrap();
-    assert!(letter.payload == "poison" && letter.reason.contains("no answer"), "{letter:?}");
+    assert!(letter.payload == "poison" && letter.reason.contains("no response"), "{letter:?}");
 }
 
 #[test]

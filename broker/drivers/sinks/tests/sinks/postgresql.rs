@@ -160,7 +160,7 @@ async fn a_repeated_batch_waits_for_the_synchronous_standby_although_it_changes_
         timeout_milliseconds: 2_000,
         ..patient()
     };
-    expect(&Sink::new(&hasty).unwrap(), &batch, &["Unavailable…no answer"]).await;
+    expect(&Sink::new(&hasty).unwrap(), &batch, &["Unavailable…no response"]).await;
     name_standby("");
     expect(&sink, &batch, &[OK]).await;
 }

@@ -184,7 +184,7 @@ fn connect_flags_must_agree() {
         }
     }
     let body = format!("{NAME} 04 42 003c 0000 0001 70");
-    refused(None, Client, MalformedPacket, &[(0x10, &body, "password needs a user name")]);
+    refused(None, Client, MalformedPacket, &[(0x10, &body, "password requires a username")]);
 }
 
 #[test]
