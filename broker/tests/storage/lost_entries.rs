@@ -105,6 +105,8 @@ fn until_restarted(broker: &Broker, reason: &str) {
 fn a_broker_that_contradicts_the_leader_rebuilds_itself_and_keeps_its_files_until_an_erasure() {
     let (mut brokers, earlier) = with_a_lagging_broker();
     roll_back(&brokers[1].raw.data_dir, &earlier);
+    // A stale start counter would restart this broker too, which has its own test.
+    fs::write(brokers[1].raw.data_dir.join("starts"), "100000").unwrap();
     brokers[1..].iter_mut().for_each(Broker::restart);
     until_healed(&brokers[1..]);
     publish(&brokers[2], "plant/a", 100..101);
