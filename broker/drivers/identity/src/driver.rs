@@ -101,7 +101,7 @@ impl Driver {
         self.traits
     }
 
-    /// Whether the provider handles [`access`](Question::access) requests. Others must not receive
+    /// Whether the provider handles [`ProviderRequest::access`] requests. Others must not receive
     /// them.
     pub fn decides_topics(&self) -> bool {
         self.client.decides_topics()

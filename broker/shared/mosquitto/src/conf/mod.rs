@@ -22,7 +22,7 @@ pub const LINES_MAX: usize = 100_000;
 
 /// File and network look-ups, provided by the caller. Errors are shown after the path.
 pub trait ConfSource {
-    /// Reads a file and decodes it with [`decode`](broker_config::text::decode).
+    /// Reads a file and decodes it with [`decode`](broker_config::text_decoding::decode).
     ///
     /// # Errors
     /// The file cannot be read.
