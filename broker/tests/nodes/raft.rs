@@ -59,6 +59,7 @@ fn has_user(node: &Node, name: &str) -> bool {
     node.meta.policy().borrow().policy.client(name).is_some()
 }
 
+/// Briefly false between each commit and its apply: wait for it, rather than assert it.
 fn is_serving(status: &GroupStatus) -> bool {
     status.phase == RaftPhase::Serving
 }
@@ -173,7 +174,7 @@ async fn a_node_with_a_lost_disk_joins_anew_and_its_old_id_is_removed() {
     assert_ne!(c.id, old);
     assert_eq!(c.meta.status().phase, RaftPhase::Uninitialised);
 
-    let leader = if leads(&a.meta.status()) { &a } else { &b };
+    let leader = if a.meta.status().role == RaftRole::Leader { &a } else { &b };
     step(leader, async || leader.meta.remove(old, None).await).await;
     join(leader, &c).await;
     let status = leader.meta.status();
@@ -225,7 +226,7 @@ async fn a_removed_node_serves_no_more_also_after_a_restart() {
     // It has no vote, and does not disrupt the others.
     add_user("tap", &b, &[&a, &b]).await;
     assert_ne!(c.meta.status().phase, RaftPhase::Serving);
-    assert!(leads(&a.meta.status()));
+    assert_eq!(a.meta.status().role, RaftRole::Leader);
 }
 
 #[tokio::test]
@@ -255,12 +256,12 @@ async fn a_leader_without_followers_stops_serving() {
 }
 
 #[tokio::test]
-async fn a_leader_of_one_serves_on_while_nothing_happens() {
+async fn an_idle_single_voter_keeps_its_quorum() {
     let cluster = Cluster::new(1);
     let a = cluster.start(0).await;
     found(&a).await;
     // Longer than a leader may go without being acknowledged.
-    let is_lost = a.meta.wait_for(Duration::from_secs(4), |s| !is_serving(s)).await;
+    let is_lost = a.meta.wait_for(Duration::from_secs(4), |s| !s.hears_leader).await;
     assert!(!is_lost, "{:?}", a.meta.status());
 }
 
