@@ -4,7 +4,7 @@
 
 pub mod extensions;
 pub mod integrations;
-mod queues;
+mod queue_consumer;
 pub mod registry;
 pub mod schemas;
 

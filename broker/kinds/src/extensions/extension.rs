@@ -20,7 +20,7 @@ use super::hook_result::message_of;
 use super::http_client::HttpClient;
 use super::publisher::PublishError;
 use super::shared_runtime::Platform;
-use crate::queues::loop_guard;
+use crate::queue_consumer::loop_guard;
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
 pub(super) const SLICE_FUEL: u64 = 100_000;

@@ -7,7 +7,7 @@ use broker_extension::Hook;
 
 use super::ActiveExtensions;
 use super::loader::Entry;
-use crate::queues::queue_status;
+use crate::queue_consumer::queue_status;
 
 impl ActiveExtensions {
     /// Lists extensions in execution order. `only` selects one, and includes its log.

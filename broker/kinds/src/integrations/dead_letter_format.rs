@@ -14,7 +14,7 @@ use broker_redact::Sensitive;
 use serde::{Deserialize, Serialize};
 
 use super::plan::Key;
-use crate::queues::{loop_guard, seconds};
+use crate::queue_consumer::{loop_guard, seconds};
 
 /// The note in the stamp of an announcement.
 const ANNOUNCEMENT: &str = "dead-letter";

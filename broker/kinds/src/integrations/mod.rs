@@ -32,7 +32,7 @@ use broker_records::Opaque;
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::queues::queue_status;
+use crate::queue_consumer::queue_status;
 use broker_cluster::feeds::Feeds;
 use broker_cluster::raft::RaftGroup;
 use health::Health;

@@ -8,7 +8,7 @@ use broker_core::cluster_state::Feature;
 
 use super::compiled::Entry;
 use super::{ActiveSchemas, review_feed};
-use crate::queues::queue_status;
+use crate::queue_consumer::queue_status;
 
 impl ActiveSchemas {
     /// Lists schemas by name, each with only its latest failure to keep the report small. `only`

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{CertificateId, IssuerId};
-use crate::key::KeyId;
+use crate::revoked_keys::KeyId;
 use crate::serial::Serial;
 
 /// How long an entry is kept after its certificate expires, to allow for clock skew.

@@ -10,18 +10,18 @@
 
 mod entry;
 mod id;
-mod key;
 mod list;
 mod revoke;
+mod revoked_keys;
 mod serial;
 mod shard;
 mod spent_token;
 
 pub use entry::{EXPIRY_GRACE_SECONDS, NotRevocable, Reason, Revocation};
 pub use id::{CertificateId, IssuerId};
-pub use key::KeyId;
 pub use list::{List, ListChanges, ListQuery, mark_of};
 pub use revoke::{REQUEST_ENTRIES_MAX, RevokeRequest, Revoked, revoke};
+pub use revoked_keys::KeyId;
 pub use serial::Serial;
 pub use shard::{DECLARED, SHARD_COUNT, Shard};
 pub use spent_token::SpentToken;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::{Reason, Revocation};
 use crate::id::CertificateId;
-use crate::key::KeyId;
+use crate::revoked_keys::KeyId;
 use crate::serial::Serial;
 use crate::shard::{DECLARED, SHARD_COUNT, Shard};
 

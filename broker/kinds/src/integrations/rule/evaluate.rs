@@ -19,7 +19,7 @@ use super::batch::{Batch, Origin, Outputs};
 use super::dead_letter_replay::Replay;
 use crate::integrations::dead_letter_format::DeadLetterWriter;
 use crate::integrations::plan::Key;
-use crate::queues::loop_guard;
+use crate::queue_consumer::loop_guard;
 
 /// A message that has passed this many rules and bridges is not published again.
 const HOPS_MAX: u8 = 8;
