@@ -50,6 +50,18 @@ fn an_orphaned_stream_keeps_its_messages_and_positions_through_a_restart() {
 }
 
 #[test]
+fn a_connected_member_continues_when_its_orphaned_group_is_adopted() {
+    let plant = table("plant", &format!("{ROOMY}\ngroups = [{{ name = 'billing' }}]"));
+    let (broker, group) = (single(&plant), "$share/billing/$stream/plant/#");
+    let mut member = Reader::of(&broker, "clerk", group);
+    broker.edit(&table("plant", ROOMY));
+    publish(&broker, "plant/a", 0..3);
+    assert_eq!(Reader::connect(&broker, Options::new("new")).subscribe(group, 1).0, 0x83);
+    broker.edit(&plant);
+    member.expect(0..3);
+}
+
+#[test]
 fn a_restored_orphan_gets_a_new_deadline_and_is_adopted() {
     let orphan = |broker: &Broker| -> Orphan {
         eventually("the stream is orphaned", || {

@@ -83,11 +83,27 @@ fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u6
 }
 
 impl Engine {
-    /// `None` if the stream is orphaned, unless the session already has this subscription.
-    fn streams_for(&self, slot: SessionSlot, name: &str, text: &str) -> Option<&StreamStore> {
-        let store = self.durable.store()?;
+    /// Rejects an orphaned stream or group, unless the session already has this subscription.
+    fn find_stream(
+        &self,
+        slot: SessionSlot,
+        address: &StreamAddress<'_>,
+        text: &str,
+    ) -> Result<(&StreamStore, StreamStats), String> {
+        let name = address.stream;
         let is_subscribed = || self.readers.of(slot).any(|reader| reader.tag.text() == text);
-        (!store.is_orphaned_stream(name) || is_subscribed()).then(|| store.streams())
+        let store =
+            self.durable.store().filter(|it| !it.is_orphaned_stream(name) || is_subscribed());
+        let Some((store, stats)) = store.and_then(|it| Some((it, it.streams().stats(name)?)))
+        else {
+            return Err(format!("there is no stream {name:?}: declare it, or correct the name"));
+        };
+        match address.group {
+            Some(group) if store.is_orphaned_group(name, group) && !is_subscribed() => {
+                Err(format!("consumer group {group:?} is orphaned: declare it again, or purge it"))
+            }
+            _ => Ok((store.streams(), stats)),
+        }
     }
 
     /// `inner` is the topic filter within `text`, after the hooks have run.
@@ -121,11 +137,9 @@ impl Engine {
             self.deliveries().tell_denied(slot, Action::Subscribe, text);
             return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));
         }
-        let streams = self.streams_for(slot, name, text);
-        let Some((streams, stats)) = streams.and_then(|it| Some((it, it.stats(name)?))) else {
-            let why = format!("there is no stream {name:?}: declare it, or correct the name");
-            return Err((ReasonCode::ImplementationSpecificError, why));
-        };
+        let found = self.find_stream(slot, &address, text);
+        let (streams, stats) =
+            found.map_err(|why| (ReasonCode::ImplementationSpecificError, why))?;
         if lacks_at_sign(streams, &address, &filter) {
             return Err(invalid("put @ before the start, as in $stream/NAME/@first/#"));
         }

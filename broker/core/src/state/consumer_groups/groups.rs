@@ -260,7 +260,8 @@ impl ReplicatedState {
         Some(group.status(name, self.streams().bounds(stream)?).lag)
     }
 
-    /// A member's new work since lease `after`; `None` if its group no longer exists.
+    /// A member's new work since lease `after`; `None` if its group no longer exists. An orphaned
+    /// group fetches no more messages from its stream.
     pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<MemberWork> {
         let bounds = self.streams().bounds(&of.stream)?;
         let mut reading = self.consumers.lock();
@@ -268,10 +269,14 @@ impl ReplicatedState {
         let queue = group.queues.get(&of.filter);
         let short =
             queue.filter(|it| it.next.offset < bounds.end && it.wants_scan(id, bounds.first));
-        Some(MemberWork {
+        let mut work = MemberWork {
             leases: queue.and_then(|queue| queue.leases(id, after)),
             ack_timeout_millis: group.ack_timeout_millis,
             scan: short.map(|queue| (queue.epoch, queue.next)),
-        })
+        };
+        drop(reading);
+        let name = of.group.as_deref()?;
+        work.scan.take_if(|_| self.is_orphaned_group(&of.stream, name));
+        Some(work)
     }
 }

@@ -189,6 +189,27 @@ fn a_rewound_group_runs_again_and_a_deleted_one_sends_its_members_away() {
 }
 
 #[test]
+fn an_orphaned_group_takes_no_new_messages_or_members_until_it_is_adopted() {
+    for client in [connect("a"), returning("a")] {
+        let mut rig = declared(spec());
+        let definition = rig.store().declared_streams();
+        let member = rig.reader(client, GROUP, AtLeastOnce);
+        rig.append("t/a", 0..2);
+        rig.declare_streams(vec![spec()]);
+        rig.append("t/a", 2..5);
+        assert_eq!(rig.consume(member), [0, 1]);
+        rig.wait(11_000);
+        let late = rig.reader(connect("b"), GROUP, AtLeastOnce);
+        assert_eq!(rig.received(late)[1..], ["SUBACK #1 0x83"]);
+        rig.send(member, &subscribe(2, GROUP, AtLeastOnce));
+        assert_eq!(rig.received(member), ["SUBACK #2 0x01"]);
+        assert_eq!(status(&rig).lag, 3);
+        rig.declare_streams(definition);
+        assert_eq!(rig.consume(member), [2, 3, 4]);
+    }
+}
+
+#[test]
 fn a_group_counts_what_retention_took_from_it() {
     let mut rig = declared(StreamSpec { bytes_max: 4_096, ..spec() });
     rig.append("t/a", 0..500);
