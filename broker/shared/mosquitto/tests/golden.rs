@@ -440,3 +440,15 @@ fn a_line_that_mosquitto_refuses_and_that_does_no_harm_is_a_warning() {
         assert_eq!(warning.at.as_ref().unwrap().line, line, "{warning}");
     }
 }
+
+#[test]
+fn the_orphan_retention_is_a_plain_number_of_seconds() {
+    let of = |value: &str| {
+        let text = format!("orphan_retention_seconds {value}");
+        Some(
+            translate(Some("m"), &mut One(&text), options()).ok()?.config.limits.orphan_retention(),
+        )
+    };
+    assert_eq!(["0", "604800"].map(of), [Some(0), Some(604_800)]);
+    assert_eq!(["", "24h", "1 day", "-1", "never", "4294967296"].map(of), [None; 6]);
+}

@@ -159,6 +159,9 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
             Gap,
             "A cluster uses a certificate's common name as the username. Set spec.username to it",
         ),
+        ("orphan_retention_seconds", _) => {
+            (Gap, "Set limits.orphan_retention_seconds in spec.brokerConfig")
+        }
         ("console_listen", _) => (
             Note,
             "`kubectl mqtt console` opens the console of a cluster, and spec.console exposes it",

@@ -1,4 +1,4 @@
-//! The table of all Mosquitto 2.0 and 2.1 directives and Dunlin's `console_*`. Pure data.
+//! The table of all Mosquitto 2.0 and 2.1 directives and Dunlin's own. Pure data.
 
 use super::Scope::{Bridge, Global, Listener, Plugin, Security};
 use super::ValueType::{Any, Bool, Integer, Repeated, Text, Word};
@@ -146,6 +146,7 @@ pub const DIRECTIVES: &[Directive] = &[
     bridge("notification_topic", Text),
     bridge("notifications", Bool),
     bridge("notifications_local_only", Bool),
+    applied("orphan_retention_seconds", Text, Global),
     harmless("packet_buffer_size", Integer(0, U16), Global),
     bridge("password", Text),
     applied("password_file", Text, Security),

@@ -54,7 +54,7 @@ impl Translator<'_> {
         }
     }
 
-    /// Process-wide limits: `memory_limit`, `global_max_connections` and `global_max_clients`.
+    /// Process-wide limits, such as `memory_limit` and `global_max_clients`.
     pub(super) fn limits(&mut self, config: &MosquittoConfig) -> Limits {
         let positive = |name| config.global.integer(name).filter(|count| *count > 0);
         let asked = positive("memory_limit").and_then(|bytes| u64::try_from(bytes).ok());
@@ -73,8 +73,25 @@ impl Translator<'_> {
             connections_max: count("global_max_connections"),
             clients_max: count("global_max_clients"),
             memory_bytes_max,
+            orphan_retention_seconds: self.orphan_retention(config),
             ..Limits::default()
         }
+    }
+
+    /// Parsed strictly, because reading `24h` as 24 seconds would delete data.
+    fn orphan_retention(&mut self, config: &MosquittoConfig) -> Option<u32> {
+        let name = "orphan_retention_seconds";
+        let setting = config.global.get(name)?;
+        let seconds = setting.text.parse().ok();
+        if seconds.is_none() {
+            self.faults.push(crate::error::ConfError::Value {
+                at: setting.at.clone(),
+                name,
+                value: setting.text.clone(),
+                expected: "a number of seconds, such as 86400".to_owned(),
+            });
+        }
+        seconds
     }
 
     pub(super) fn sessions(&mut self, config: &MosquittoConfig, is_persistent: bool) -> Sessions {
