@@ -31,6 +31,11 @@ impl Caller {
         Actor { address: self.address, ..Actor::new(Via::AdminApi, &*self.name) }
     }
 
+    /// Whether a client certificate or `admin.sock` authenticated this request.
+    pub(super) fn is_authenticated_by_connection(&self) -> bool {
+        self.basis.source == Source::Connection && self.basis.session.is_none()
+    }
+
     /// Whether it has the operator's own certificate.
     pub(super) fn is_operator(&self) -> bool {
         self.name == OPERATOR_COMMON_NAME && self.basis.session.is_none()

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::AdminContext;
 use super::api_error::ApiError;
+use super::caller::Caller;
 use super::peer_query::{PeerQuery, everywhere};
 use super::route_definition::{Answer, Call};
 
@@ -25,8 +26,15 @@ impl PeerQuery for ReplicaQuery {
 }
 
 pub(super) async fn recover(
-    Call(context, actor, request): Call<RecoverRequest>,
+    Call(context, caller, request): Call<RecoverRequest, Caller>,
 ) -> Answer<Recovery> {
+    // Without a quorum, this broker cannot know whether a token or account has been revoked.
+    if request.confirm.is_some() && !caller.is_authenticated_by_connection() {
+        let message = "a token or console login cannot force a recovery: run `kubectl mqtt \
+            recover`, or present an administrator's client certificate";
+        return Err(ApiError::new(Reason::Forbidden, message));
+    }
+    let actor = caller.actor();
     let mut plan = plan(&context, &actor).await?;
     let Some(confirmed) = request.confirm else { return Ok(Json(plan)) };
     let Replica { name, node_id, last_log_index, .. } = &plan.survivor;

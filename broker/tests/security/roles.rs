@@ -151,6 +151,21 @@ fn every_operation_of_the_openapi_document_exists_and_needs_its_role() {
 }
 
 #[test]
+fn a_token_can_plan_a_recovery_but_only_a_certificate_can_force_it() {
+    let mut brokers = with_roles(Broker::cluster(2));
+    let token = token(&brokers[0], "ci", Administrator);
+    brokers.truncate(1);
+    let with_token =
+        |body: &str| Caller::bearer(&brokers[0], &token).call("POST", path::RECOVER, body);
+    eventually("a recovery plan", || with_token("{}").0 == 200);
+    let confirm = json!({"confirm": brokers[0].status().node_id}).to_string();
+    let (code, answer) = with_token(&confirm);
+    assert!(code == 403 && answer.contains("client certificate"), "{answer}");
+    let (_, answer) = Caller::ada(&brokers[0], Administrator).call("POST", path::RECOVER, &confirm);
+    assert!(answer.contains(r#""recovered":true"#), "{answer}");
+}
+
+#[test]
 fn a_token_holds_on_all_brokers_until_it_is_revoked_and_needs_no_quorum() {
     let mut brokers = with_roles(Broker::cluster(3));
     let (ci, night) = (token(&brokers[1], "ci", Viewer), token(&brokers[2], "night", Operator));
