@@ -38,6 +38,8 @@ pub(super) struct PackUpload<'a> {
     reusable: BTreeMap<PackId, PackFile>,
     written: Vec<(PackFile, PackReference)>,
     used: BTreeSet<PackFile>,
+    /// The name of this backup's index, once it is stored.
+    index: Option<String>,
     /// The time in the archive's name, in Unix seconds; initially the earliest permitted one.
     pub(super) time: i64,
 }
@@ -72,7 +74,7 @@ impl<'a> PackUpload<'a> {
             );
         }
         let (written, used, time) = (Vec::new(), BTreeSet::new(), catalogue.next_time());
-        Ok(Self { series, seal, directory, catalogue, reusable, written, used, time })
+        Ok(Self { series, seal, directory, catalogue, reusable, written, used, index: None, time })
     }
 
     /// The request to the broker. A lost pack keeps its ID, which also repairs earlier archives.
@@ -146,7 +148,7 @@ impl<'a> PackUpload<'a> {
         Ok(file)
     }
 
-    async fn commit(&self) -> Result<(), Failure> {
+    async fn commit(&mut self) -> Result<(), Failure> {
         if self.used.is_empty() && !self.catalogue.has_packs() {
             return Ok(());
         }
@@ -159,6 +161,7 @@ impl<'a> PackUpload<'a> {
             opened.map_err(|failure| failure.within("cannot verify a new pack"))?;
         }
         let index = self.store_index(self.used.clone()).await?;
+        self.index = Some(index.clone());
         self.check_directory(&index).await
     }
 
@@ -193,6 +196,10 @@ impl<'a> PackUpload<'a> {
         let indexed = &self.catalogue.newest().files;
         if !self.written.is_empty() || self.reusable.values().any(|file| !indexed.contains(file)) {
             self.store_index(indexed.clone()).await?;
+            // If only the archive did not fit, its index would keep the packs.
+            if let Some(index) = &self.index {
+                self.directory.remove(index).await?;
+            }
         }
         self.remove_garbage().await
     }

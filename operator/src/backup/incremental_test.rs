@@ -270,6 +270,42 @@ fn a_full_destination_is_freed_of_the_failed_backup_and_of_deleted_archives() {
 }
 
 #[test]
+fn a_backup_that_fills_the_destination_at_any_point_needs_no_extra_space_to_retry() {
+    let started = || Some(Site::keeping(9)).inspect(|site| drop(site.back_up(0..2))).unwrap();
+    let (_, needed) = started().back_up(0..4);
+    for free in (0..needed - 50).step_by(100) {
+        let site = started();
+        let used = site.memory.bytes();
+        site.memory.bytes_max.store(used + free, Relaxed);
+        assert_eq!(block_on(site.start(0..4)).unwrap_err().reason, Reason::DestinationFull);
+        site.memory.bytes_max.store(used + needed + CHUNK_BYTES / 2, Relaxed);
+        assert_eq!(block_on(site.start(0..4)).err(), None, "{free} of {needed}");
+        assert!(site.names(".backup").iter().all(|name| site.restore(name).is_ok()), "{free}");
+    }
+}
+
+#[test]
+fn no_failed_request_damages_an_archive_or_leaks_a_pack() {
+    for request in 1.. {
+        let site = Site::keeping(2);
+        site.back_up(0..2);
+        site.back_up(1..3);
+        site.memory.fails_in.store(request, Relaxed);
+        let _ = block_on(site.start(2..4));
+        if site.memory.fails_in.load(Relaxed) > 0 {
+            break;
+        }
+        for _ in 0..2 {
+            let archives = site.names(".backup");
+            assert!(archives.len() >= 2, "{request}");
+            assert!(archives.iter().all(|name| site.restore(name).is_ok()), "{request}");
+            site.back_up(3..5);
+        }
+        assert_eq!(site.names(".pack").len(), 2, "{request}");
+    }
+}
+
+#[test]
 fn encrypted_packs_are_shared_without_a_private_key_but_never_across_keys() {
     let (mut site, old, new) = (Site::keeping(1), pair(), pair());
     site.back_up(0..2);

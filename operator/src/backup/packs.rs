@@ -108,7 +108,7 @@ impl PackDirectory {
         Ok(())
     }
 
-    async fn remove(&self, file: &str) -> Result<(), Failure> {
+    pub(super) async fn remove(&self, file: &str) -> Result<(), Failure> {
         self.store.remove(&format!("{}/{file}", self.name)).await
     }
 
