@@ -2,7 +2,6 @@
 //! stalls.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::{Restored, path};
@@ -12,17 +11,18 @@ use futures::{Stream, StreamExt as _};
 use http::Method;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
-use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::request::AdminRequest;
 use super::{AdminError, BrokerEndpoint, HttpsAdmin};
 
 /// Timeout for the next chunk of a backup.
 const BACKUP_STALLED_MAX: Duration = Duration::from_secs(90);
-/// Stall timeout for a restore. The broker verifies and stores the whole state after the last
-/// chunk.
+/// Stall timeout for a restore.
 const RESTORE_STALLED_MAX: Duration = Duration::from_secs(600);
+/// The slowest expected rate at which a broker verifies and stores the state after the last chunk.
+const RESTORE_BYTES_PER_SECOND_MIN: u64 = 8 << 20;
 const OCTETS: &str = "application/octet-stream";
 
 /// The chunks of a backup. A truncated backup ends with an error.
@@ -79,10 +79,9 @@ impl HttpsAdmin {
     ) -> Result<Restored, AdminError> {
         let path = format!("{}?allow_foreign={allow_foreign}", path::RESTORE);
         let question = AdminRequest::new(broker, Method::POST, path, RESTORE_STALLED_MAX);
-        let progress = Arc::new(Notify::new());
-        let sent = Arc::clone(&progress);
+        let (sent, progress) = watch::channel(0);
         let frames = pieces.map(move |piece| {
-            sent.notify_one();
+            sent.send_modify(|bytes| *bytes += piece.as_ref().map_or(0, Bytes::len) as u64);
             piece.map(Frame::data)
         });
         let request = question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
@@ -91,11 +90,36 @@ impl HttpsAdmin {
             let response = question.send(&mut connection, request).await?;
             question.decode(&question.read(response).await?)
         };
-        let stalled =
-            async { while timeout(question.timeout, progress.notified()).await.is_ok() {} };
         tokio::select! {
             answer = answered => answer,
-            () = stalled => Err(question.timed_out()),
+            () = stalled(progress) => Err(question.timed_out()),
+        }
+    }
+}
+
+/// Completes when a restore times out. `sent` counts the uploaded bytes, and closes after the last.
+async fn stalled(mut sent: watch::Receiver<u64>) {
+    while let Ok(changed) = timeout(RESTORE_STALLED_MAX, sent.changed()).await {
+        if changed.is_err() {
+            let storing = Duration::from_secs(*sent.borrow() / RESTORE_BYTES_PER_SECOND_MIN);
+            return sleep(RESTORE_STALLED_MAX + storing).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_large_and_complete_upload_extends_the_restore_timeout() {
+        for (bytes, is_complete, is_extended) in
+            [(1 << 40, true, true), (1 << 40, false, false), (1 << 20, true, false)]
+        {
+            let (sent, progress) = watch::channel(bytes);
+            let _upload = (!is_complete).then_some(sent);
+            let waited = timeout(Duration::from_hours(8), stalled(progress)).await;
+            assert_eq!(waited.is_err(), is_extended, "{bytes} {is_complete}");
         }
     }
 }
