@@ -470,3 +470,22 @@ fn a_session_that_was_away_gets_nothing_for_a_subscription_whose_right_is_remove
     let received = rig.received(second);
     assert!(received.len() == 2 && received[1].contains("open/a"), "{received:?}");
 }
+
+#[test]
+fn an_offline_session_loses_nothing_while_its_acl_is_briefly_missing() {
+    use broker_policy::AclType::{PublishClientReceive, SubscribePattern};
+    let mut rig = Rig::durable();
+    rig.engine.set_policy(rig.now, policy(&["u"], &[]).into());
+    let device = || Connect { user_name: Some("u"), ..returning("s") };
+    let (first, publisher) = (rig.connect(device()), rig.client("p"));
+    rig.subscribe(first, "t", AtLeastOnce);
+    rig.lose(first);
+    for (id, is_allowed) in [(1, true), (2, false), (3, true)] {
+        let acls = [SubscribePattern, PublishClientReceive].map(|kind| (kind, "t", is_allowed));
+        rig.engine.set_policy(rig.now, policy(&["u"], &acls).into());
+        rig.send(publisher, &Packet::Publish(publish("t", AtLeastOnce, id, "x")));
+    }
+    let second = rig.open();
+    rig.send(second, &Packet::Connect(device()));
+    assert_eq!(rig.received(second).iter().filter(|it| it.starts_with("PUBLISH t")).count(), 3);
+}
