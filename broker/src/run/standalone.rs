@@ -83,7 +83,8 @@ pub(super) async fn start(
             Err(source) => return Err(StandaloneError::Found { source }),
         }
     }
-    if !meta.wait_for(READY_TIMEOUT, |status| status.phase == RaftPhase::Serving).await {
+    let timeout = READY_TIMEOUT + Duration::from_millis(broker_core::time::TIME_SYNC_MILLIS);
+    if !meta.wait_for(timeout, |status| status.phase == RaftPhase::Serving).await {
         return Err(StandaloneError::NotLeading);
     }
     if *meta.feature_level().borrow() < FEATURE_LEVEL_MAX {

@@ -1,6 +1,6 @@
 //! Compares the brokers' clocks, and applies the decisions of [`broker_core::time`].
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, Feature};
@@ -110,9 +110,11 @@ impl<E: Environment> RaftGroup<E> {
         let Some((monotonic, mut adjustment)) = self.decide_time(&self.status(), &responses) else {
             return false;
         };
-        // After a restart, no message may get its ID or timestamp from an outdated offset.
+        // After a restart, no message may get its ID or timestamp from an outdated offset, and
+        // retention must not count an unconfirmed downtime.
         let is_first = !self.time.is_known();
-        if let Some(mark) = adjustment.mark.take_if(|mark| is_first && self.jump_of(mark) != 0)
+        let is_urgent = |mark: &TimeMark| mark.is_unconfirmed || self.jump_of(mark) != 0;
+        if let Some(mark) = adjustment.mark.take_if(|mark| is_first && is_urgent(mark))
             && !self.commit_mark(mark).await
         {
             return false;
@@ -159,9 +161,24 @@ impl<E: Environment> RaftGroup<E> {
             peers: &peers,
             silent: voters.filter(|voter| responses.iter().all(|it| it.node != voter.node)).count(),
             is_leader: status.role == RaftRole::Leader && status.hears_leader,
+            has_deadlines: !self.time.is_known() && self.has_deadlines(),
             calendar: state.has_feature(Feature::ClusterTime).then_some(&calendar),
         };
+        if round.awaits_time_sync() {
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| {
+                tracing::warn!("waiting up to a minute for clock synchronisation after the boot");
+            });
+        }
         Some((monotonic, round.decide()?))
+    }
+
+    fn has_deadlines(&self) -> bool {
+        let state = &self.time.state;
+        state.next_due().or(self.retained().next_expiry()).is_some()
+            || state.queued_messages() > 0
+            || state.feeds().totals() != (0, 0)
+            || !state.streams().is_empty()
     }
 
     /// How far a mark moves the date, in milliseconds.

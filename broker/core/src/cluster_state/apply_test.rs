@@ -124,7 +124,13 @@ fn a_batch_keeps_its_form() {
 #[test]
 fn the_offset_of_the_date_goes_along_with_a_snapshot() {
     let (mut state, at) = (newest(), crate::types::Millis(5_000));
-    let mark = crate::time::TimeMark { at, offset: 70_000, follows_gap: true, uptime: None };
+    let mark = crate::time::TimeMark {
+        at,
+        offset: 70_000,
+        follows_gap: true,
+        is_unconfirmed: true,
+        uptime: None,
+    };
     state.apply(2, &batch(&[Command::MarkTime(mark)])).unwrap();
     let mut other = ClusterState::default();
     other.install(read(written(&state)).unwrap());

@@ -2,6 +2,7 @@
 //!
 //! A value changes only if a majority contradicts it, and only as far as that majority demands.
 
+use super::downtime::PLAUSIBLE_GAP_MILLIS_MAX;
 use super::{Calendar, TimeMark, Uptime, difference, shifted};
 use crate::types::Millis;
 
@@ -11,10 +12,11 @@ pub(super) const DRIFT_MILLIS_MAX: u64 = 1_000;
 /// The largest gradual correction per round. It must stay well within the margin of a read lease.
 const SLEW_MILLIS_MAX: i64 = 20;
 
-/// The longest downtime for which a single system clock is trusted: a long weekend.
-const PLAUSIBLE_GAP_MILLIS_MAX: u64 = 4 * 24 * 60 * 60_000;
+/// The uptime by which a machine should have synchronised its clock. It must stay below systemd's
+/// default start timeout of 90 seconds.
+pub const TIME_SYNC_MILLIS: u64 = 60_000;
 
-/// How much of a longer downtime counts towards deadlines, since the clock may have jumped.
+/// The downtime for which a single system clock is always trusted.
 pub(super) const UNCONFIRMED_GAP_MILLIS_MAX: u64 = 15 * 60_000;
 
 /// Intervals between marks, which bound the time from below after a restart. A single broker writes
@@ -86,6 +88,8 @@ pub struct Round<'a> {
     pub silent: usize,
     /// Whether this broker is the leader.
     pub is_leader: bool,
+    /// Whether any stored data may expire. Only read while the time is unknown.
+    pub has_deadlines: bool,
     /// `None` below the feature level of cluster time.
     pub calendar: Option<&'a Calendar>,
 }
@@ -120,11 +124,32 @@ impl Round<'_> {
         if let Some(running) = Interval::agreed(&times, times.len() / 2 + 1) {
             return step(running.nearest(guess), None);
         }
-        let system = system.filter(|_| self.is_leader)?;
+        let system = system.filter(|_| self.is_leader && !self.awaits_time_sync())?;
         let measured = self.measured(calendar);
         let time = measured.unwrap_or_else(|| self.after_gap(calendar, system));
-        let time = if is_near(time, guess) { guess } else { time }.max(calendar.latest);
-        step(time, Some(TimeMark { follows_gap: measured.is_none(), ..self.mark(time, system) }))
+        let is_unconfirmed = self.has_unconfirmed_gap(calendar);
+        // The last entry must precede the end of the downtime, or its messages would not age.
+        let earliest = calendar.latest.plus(is_unconfirmed.into());
+        let time = if is_near(time, guess) { guess } else { time }.max(earliest);
+        let follows_gap = measured.is_none();
+        step(time, Some(TimeMark { follows_gap, is_unconfirmed, ..self.mark(time, system) }))
+    }
+
+    /// Whether a starting broker must let NTP correct its clock first. If it served, it would have
+    /// to either deliver or discard the messages that appear to have expired.
+    #[must_use]
+    pub fn awaits_time_sync(&self) -> bool {
+        let time = unsigned(self.as_time(self.system).low);
+        let is_long = |it: &Calendar| time.since(it.latest) > UNCONFIRMED_GAP_MILLIS_MAX;
+        !self.is_known
+            && self.has_deadlines
+            && self.uptime.is_some_and(|uptime| uptime.millis < TIME_SYNC_MILLIS)
+            && self.calendar.is_some_and(|it| self.has_unconfirmed_gap(it) && is_long(it))
+    }
+
+    /// New and restored states have no mark, and may be of any age.
+    fn has_unconfirmed_gap(&self, calendar: &Calendar) -> bool {
+        self.is_alone() && calendar.mark.is_some() && self.measured(calendar).is_none()
     }
 
     /// Keeps a known time in agreement with the peers and, apart from jumps, the system clocks.
@@ -163,9 +188,7 @@ impl Round<'_> {
         // A clock that is behind the Raft log is certainly wrong.
         let is_behind = latest.since(unsigned(system.low)) > DRIFT_MILLIS_MAX;
         let time = unsigned(if is_behind { system.high } else { system.low });
-        // New and restored states have no mark, and may be of any age.
-        let is_suspect = calendar.mark.is_some() && time.since(latest) > PLAUSIBLE_GAP_MILLIS_MAX;
-        match self.is_alone() && is_suspect {
+        match self.has_unconfirmed_gap(calendar) && time.since(latest) > PLAUSIBLE_GAP_MILLIS_MAX {
             true => latest.plus(UNCONFIRMED_GAP_MILLIS_MAX),
             false => time,
         }
@@ -176,7 +199,7 @@ impl Round<'_> {
         let distance = system.distance(at);
         let jump = if distance.unsigned_abs() > DRIFT_MILLIS_MAX { distance } else { 0 };
         let offset = self.offset().saturating_add(jump);
-        TimeMark { at, offset, follows_gap: false, uptime: self.uptime }
+        TimeMark { at, offset, uptime: self.uptime, ..TimeMark::default() }
     }
 
     fn is_due(&self, mark: &TimeMark) -> bool {

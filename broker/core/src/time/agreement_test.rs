@@ -7,7 +7,8 @@ use super::*;
 use crate::engine::random::Random;
 
 const BEGIN: Millis = Millis(1_800_000_000_000);
-const DAY: i64 = 86_400_000;
+const HOUR: i64 = 3_600_000;
+const DAY: i64 = 24 * HOUR;
 const ERRORS: [i64; 9] =
     [0, 4_000, -4_000, 120_000, -120_000, 8 * DAY, -8 * DAY, 3_650 * DAY, -20_833 * DAY];
 const LATENCY_MAX: u32 = 50;
@@ -25,6 +26,7 @@ struct Broker {
 
 struct World {
     truth: Millis,
+    /// The true time of the last boot.
     boot: u64,
     brokers: Vec<Broker>,
     random: Random,
@@ -52,6 +54,37 @@ impl World {
     fn restart_all(&mut self, downtime: u64) {
         self.truth = self.truth.plus(downtime);
         (0..self.brokers.len()).for_each(|at| self.restart(at));
+    }
+
+    /// Boots a single broker's machine with this clock error.
+    fn reboot(&mut self, downtime: i64, error: i64) {
+        self.brokers[0].error = error;
+        self.restart_all(downtime.unsigned_abs());
+        self.boot = self.truth.0;
+    }
+
+    /// Runs with one round per minute.
+    fn idle(&mut self, millis: i64) {
+        for _ in 0..millis / 60_000 {
+            self.truth = self.truth.plus(59_000);
+            self.run(1);
+        }
+    }
+
+    /// The true time and the ID of a new stream message.
+    fn publish(&mut self) -> (Millis, u64) {
+        self.run(1);
+        self.brokers[0].time.applied(self.now(0));
+        (self.truth, self.brokers[0].time.first_id(self.now(0)))
+    }
+
+    /// Whether a retention period of the message's true age plus `margin` includes it.
+    fn retains(&self, (sent, id): (Millis, u64), margin: i64) -> bool {
+        let (time, now) = (&self.brokers[0].time, self.now(0));
+        let age = self.truth.since(sent).saturating_add_signed(margin);
+        let is_stored = time.retention_end(id, age) > now;
+        assert_eq!(is_stored, time.first_id_within(age, now) <= id);
+        is_stored
     }
 
     fn up(&self) -> Vec<usize> {
@@ -92,10 +125,11 @@ impl World {
             now,
             is_known: broker.is_known,
             system: Interval::measured(shifted(self.truth, broker.error), now, now, now),
-            uptime: Some(Uptime { boot: self.boot, millis: self.truth.0 }),
+            uptime: Some(Uptime { boot: self.boot, millis: self.truth.0 - self.boot }),
             peers: &peers,
             silent: self.brokers.len() - 1 - peers.len(),
             is_leader,
+            has_deadlines: true,
             calendar: Some(&calendar),
         };
         let Some(adjustment) = round.decide() else { return };
@@ -217,5 +251,66 @@ fn a_broker_whose_monotonic_clock_drifts_or_pauses_catches_up() {
             assert!(world.now(at).0.abs_diff(world.truth.0) < 100, "{pause}");
         }
         assert_eq!(world.brokers[0].time.calendar().offset(), 0);
+    }
+}
+
+#[test]
+fn a_fast_boot_clock_that_is_corrected_within_a_minute_moves_no_deadline() {
+    for error in [HOUR, 3 * DAY, 3_650 * DAY] {
+        for downtime in [30_000, DAY] {
+            let mut world = World::new(&[0], 1);
+            world.reboot(downtime, error);
+            world.run(50);
+            world.brokers[0].error = 0;
+            world.run(if downtime < HOUR { 1 } else { 10 });
+            assert!(world.brokers[0].is_known);
+            assert!(is_close(difference(world.now(0), world.truth), 0), "{error}");
+        }
+    }
+}
+
+#[test]
+fn retention_never_counts_a_corrected_boot_clock_and_eventually_counts_all_downtime() {
+    for seed in 0..60 {
+        let mut world = World::new(&[0], seed);
+        let mut messages = vec![world.publish()];
+        for _ in 0..4 {
+            let downtime = [30_000, DAY / 2, 30 * DAY][world.pick(3)];
+            let error = [0, HOUR, 3 * DAY, 3_650 * DAY, -downtime, -20_000 * DAY][world.pick(6)];
+            world.reboot(downtime, error);
+            world.idle(HOUR / 6);
+            messages.push(world.publish());
+            assert!(messages.iter().all(|it| world.retains(*it, 5_000)), "seed {seed}");
+            world.brokers[0].error = 0;
+            let running = [HOUR / 6, 2 * HOUR][world.pick(2)];
+            world.idle(running);
+        }
+        for &(sent, id) in &messages {
+            let ago = |millis| world.brokers[0].time.least_id(Start::Ago(millis), world.now(0));
+            let age = world.truth.since(sent);
+            assert!((ago(age + 5_000)..ago(age - 5_000)).contains(&Some(id)), "seed {seed}");
+        }
+        world.idle(DAY + HOUR);
+        for message in messages {
+            assert!(world.retains(message, 5_000), "seed {seed}");
+            assert!(!world.retains(message, -5_000), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn retention_ignores_a_clock_that_is_wrong_until_the_next_reboot() {
+    for (error, running) in [(3 * DAY, HOUR / 2), (3_650 * DAY, DAY / 2), (-20_000 * DAY, 2 * DAY)]
+    {
+        let mut world = World::new(&[0], 1);
+        let is_confirmed = |world: &World| world.brokers[0].time.is_date_confirmed(world.now(0));
+        let message = world.publish();
+        world.reboot(HOUR, error);
+        world.idle(running);
+        assert!(error < 0 || !is_confirmed(&world), "{error}");
+        world.reboot(HOUR, 0);
+        world.idle(DAY + HOUR);
+        assert!(world.retains(message, 5_000) && !world.retains(message, -5_000), "{error}");
+        assert!(is_confirmed(&world), "{error}");
     }
 }

@@ -7,6 +7,7 @@
 mod agreement;
 #[cfg(test)]
 mod agreement_test;
+mod downtime;
 mod replicated_offsets;
 
 use std::sync::atomic::Ordering::{Acquire, Release};
@@ -15,7 +16,7 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use broker_config::stream_address::{AddressError, Start};
 
-pub use agreement::{Adjustment, Interval, Reading, Round};
+pub use agreement::{Adjustment, Interval, Reading, Round, TIME_SYNC_MILLIS};
 pub use replicated_offsets::{Calendar, TimeMark, Uptime};
 
 use crate::state::feeds::NUMBERS_PER_MILLI;
@@ -100,11 +101,35 @@ impl ClusterTime {
         self.date_of(self.time_of_id(id))
     }
 
+    /// The lowest ID of a message that is younger than the retention period `age`, in milliseconds.
+    pub(crate) fn first_id_within(&self, age: u64, now: Millis) -> u64 {
+        let time = self.read().downtimes.retention.before(now.plus(1), age);
+        self.first_id(time)
+    }
+
+    /// When the message with this ID reaches the retention period `age`, in milliseconds.
+    pub(crate) fn retention_end(&self, id: u64, age: u64) -> Millis {
+        let arrival = self.time_of_id(id);
+        let retention = &self.read().downtimes.retention;
+        retention.invert(retention.apply(arrival).plus(age))
+    }
+
+    /// Whether the date has been steady for long enough to delete data that expires on a date.
+    #[must_use]
+    pub fn is_date_confirmed(&self, now: Millis) -> bool {
+        self.read().downtimes.is_date_confirmed(now)
+    }
+
     /// The lowest message ID for a reader that starts at `now`; `None` for [`Start::New`].
     #[must_use]
     pub fn least_id(&self, start: Start, now: Millis) -> Option<u64> {
         match start {
-            Start::Ago(millis) => Some(self.first_id(Millis(now.0.saturating_sub(millis)))),
+            Start::Ago(millis) => {
+                // A reader deletes nothing, so unconfirmed downtime counts too.
+                let mut downtimes = self.read().downtimes.clone();
+                downtimes.confirm(Millis::NEVER);
+                Some(self.first_id(downtimes.retention.before(now, millis)))
+            }
             Start::At(micros) => {
                 let time = self.time_of(Millis(micros / NUMBERS_PER_MILLI));
                 Some(self.first_id(time).saturating_add(micros % NUMBERS_PER_MILLI))
@@ -125,7 +150,7 @@ impl ClusterTime {
     /// The calendar as of the last applied entry.
     #[must_use]
     pub fn calendar(&self) -> Calendar {
-        let mut calendar = self.calendar.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut calendar = self.read().clone();
         calendar.latest = Millis(self.latest.load(Acquire));
         calendar
     }
@@ -152,8 +177,11 @@ impl ClusterTime {
     }
 
     fn offsets(&self) -> Option<RwLockReadGuard<'_, Calendar>> {
-        let read = || self.calendar.read().unwrap_or_else(PoisonError::into_inner);
-        self.has_offsets.load(Acquire).then(read)
+        self.has_offsets.load(Acquire).then(|| self.read())
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Calendar> {
+        self.calendar.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::downtime::Downtimes;
 use super::{difference, shifted};
 use crate::types::Millis;
 
@@ -22,7 +23,7 @@ pub struct Uptime {
 }
 
 /// The leader's record of the time, in the Raft log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeMark {
     /// The cluster time.
     pub at: Millis,
@@ -30,6 +31,8 @@ pub struct TimeMark {
     pub offset: i64,
     /// Whether the mark follows a downtime that no monotonic clock measured.
     pub follows_gap: bool,
+    /// Whether only one system clock measured that downtime.
+    pub is_unconfirmed: bool,
     /// The leader's uptime, if its system reports one.
     pub uptime: Option<Uptime>,
 }
@@ -46,6 +49,7 @@ pub struct Calendar {
     pub(super) dates: Offsets,
     /// These offsets only increase, and never change the past.
     pub(super) ids: Offsets,
+    pub(super) downtimes: Downtimes,
 }
 
 impl Calendar {
@@ -69,6 +73,8 @@ impl Calendar {
     }
 
     pub(super) fn apply(&mut self, mark: TimeMark) {
+        let jump = mark.offset.saturating_sub(self.offset());
+        self.downtimes.apply(mark, self.latest, jump);
         if mark.follows_gap {
             self.continuous_since = mark.at;
         }
@@ -95,6 +101,25 @@ impl Offsets {
             self.0.push((from, offset));
         }
         self.0.drain(..self.0.len().saturating_sub(CHANGES_MAX));
+    }
+
+    /// Adds `millis` to all offsets from a time on.
+    pub(super) fn shift(&mut self, from: Millis, millis: i64) {
+        let at = self.0.partition_point(|(start, _)| *start < from);
+        if self.0.get(at).is_none_or(|(start, _)| *start != from) {
+            self.0.insert(at, (from, difference(self.apply(from), from)));
+        }
+        self.0[at..].iter_mut().for_each(|(_, offset)| *offset = offset.saturating_add(millis));
+        self.0.dedup_by_key(|(_, offset)| *offset);
+        if self.0.len() > CHANGES_MAX {
+            self.0.remove(0);
+            self.0[0].0 = Millis(0);
+        }
+    }
+
+    /// The time whose value is `millis` before that of `now`.
+    pub(super) fn before(&self, now: Millis, millis: u64) -> Millis {
+        self.invert(Millis(self.apply(now).0.saturating_sub(millis)))
     }
 
     pub(super) fn apply(&self, time: Millis) -> Millis {

@@ -114,8 +114,7 @@ impl Stream {
 
     /// Messages with a lower ID exceed the age limit.
     pub(super) fn least_id(&self, now: Millis, time: &ClusterTime) -> u64 {
-        let last_old = self.head.spec.age_millis_max.and_then(|age| now.0.checked_sub(age));
-        last_old.map_or(0, |at| time.first_id(Millis(at).plus(1)))
+        self.head.spec.age_millis_max.map_or(0, |age| time.first_id_within(age, now))
     }
 
     /// Whether a message of this size is accepted, possibly by evicting older ones.
@@ -195,7 +194,7 @@ impl Stream {
         }
         let age = self.head.spec.age_millis_max.filter(|_| self.bytes() > 0)?;
         let last_id = self.oldest().map_or(self.head.last_id, |oldest| oldest.last_id);
-        Some(time.time_of_id(last_id).plus(age))
+        Some(time.retention_end(last_id, age))
     }
 
     /// Drops the first chunk, or the tail if there is none.

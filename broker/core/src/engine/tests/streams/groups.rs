@@ -48,7 +48,7 @@ fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() 
     rig.append("t/a", 2..5);
     rig.wait(1_000);
     let time = rig.store().time();
-    time.mark(TimeMark { at: rig.now, offset: 86_400_000, follows_gap: false, uptime: None });
+    time.mark(TimeMark { at: rig.now, offset: 86_400_000, ..TimeMark::default() });
     let (name, start) = ("g".into(), GroupStart::At(time.date_of(since).0 * 1_000));
     let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];
     rig.declare_streams(vec![StreamSpec { groups, ..spec() }]);
