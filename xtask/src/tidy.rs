@@ -35,7 +35,7 @@ const PURE: [&str; 16] = [
 ];
 
 /// Directories, and the names that their code must not use: I/O, or modules of a higher layer.
-const LAYERS: [(&str, &[&str]); 26] = [
+const LAYERS: [(&str, &[&str]); 32] = [
     ("broker/kinds/src/integrations", &["crate::extensions", "crate::registry", "crate::Kinds"]),
     ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::registry"]),
     ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::registry"]),
@@ -64,9 +64,18 @@ const LAYERS: [(&str, &[&str]); 26] = [
     ("broker/shared/mosquitto/src", &["tokio::", "Instant::now", "SystemTime::now", "std::fs::"]),
     ("operator/core/src", &["kube::Client", "kube::Api", "tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/api/src", &["kube::Client", "tokio::", "std::fs::"]),
+    ("broker/src", SYSTEM_CLOCK),
+    ("broker/admin/src", SYSTEM_CLOCK),
+    ("broker/cluster/src", SYSTEM_CLOCK),
+    ("broker/kinds/src", SYSTEM_CLOCK),
+    ("broker/services/src", SYSTEM_CLOCK),
+    ("broker/tls/src", SYSTEM_CLOCK),
     // Time and faults must derive from the seed.
     ("e2e/sim/src", &["Instant::now", "SystemTime", "tokio::time", "std::fs::"]),
 ];
+
+/// One system clock may be wrong, so brokers use cluster time or the agreed date. See ADR 27.
+const SYSTEM_CLOCK: &[&str] = &["SystemTime::now", "Timestamp::now", "UnixTime::now", "Zoned::now"];
 
 /// Names that are forbidden in a file marked as pure.
 const PURE_FILE: &[&str] =

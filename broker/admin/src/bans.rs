@@ -8,7 +8,6 @@ use broker_admin_api::{BanChanged, BanList, BanRequest, BanSummary, Reason, Unba
 use broker_core::bans::Ban;
 use broker_core::cluster_state::Feature;
 use broker_policy::{Edit, Policy, Record, RecordKey};
-use broker_process::wall_clock;
 use broker_records::{Kind as _, Owner};
 
 use super::AdminContext;
@@ -24,8 +23,19 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
+/// The date in Unix seconds, and its offset from cluster time in milliseconds.
+fn date(context: &AdminContext) -> (i64, i64) {
+    let now = context.meta.now();
+    let date = context.meta.state().time().date(now);
+    ((date.0 / 1_000).cast_signed(), broker_core::time::difference(date, now))
+}
+
+fn stored(policy: &Policy, offset: i64) -> impl Iterator<Item = Ban> {
+    policy.all::<Ban>().map(move |ban| ban.redated(offset))
+}
+
 async fn list(context: AdminContext) -> Json<BanList> {
-    let (policy, now) = (context.records.current(), wall_clock::seconds());
+    let (policy, (now, offset)) = (context.records.current(), date(&context));
     let shown = |ban: Ban| BanSummary {
         kind: ban.kind,
         until: ban.expires_at.into(),
@@ -34,15 +44,16 @@ async fn list(context: AdminContext) -> Json<BanList> {
         reason: ban.reason,
     };
     let mut bans: Vec<_> =
-        policy.all::<Ban>().filter(|ban| !ban.has_lapsed(now)).map(shown).collect();
+        stored(&policy, offset).filter(|ban| !ban.has_lapsed(now)).map(shown).collect();
     bans.sort_by_key(|ban| Reverse(ban.created_at));
     Json(BanList { bans })
 }
 
 async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged> {
     let BanRequest { kind, value, until, reason } = body;
-    let now = wall_clock::seconds();
-    let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?;
+    context.meta.time_known().await?;
+    let (now, offset) = date(&context);
+    let ban = Ban::new(kind, &value, until, reason, now).map_err(invalid)?.with_offset(offset);
     let level = *context.meta.feature_level().borrow();
     if !Feature::Bans.is_in(level) {
         let message = format!(
@@ -52,13 +63,14 @@ async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged>
         );
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
-    let changed = record_edits::commit(&context, &actor, |policy| plan(policy, &ban, now)).await?;
+    let changed =
+        record_edits::commit(&context, &actor, |policy| plan(policy, &ban, now, offset)).await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
 
 /// Builds the edit that stores a ban and removes expired bans.
-fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, ApiError> {
-    let others = policy.all::<Ban>().filter(|ban| ban.name() != new.name());
+fn plan(policy: &Policy, new: &Ban, now: i64, offset: i64) -> Result<Edit, ApiError> {
+    let others = stored(policy, offset).filter(|ban| ban.name() != new.name());
     let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_lapsed(now));
     if holding.len() >= RECORDS_MAX {
         return Err(invalid(format!(
@@ -92,7 +104,7 @@ mod tests {
         let edit = records.fold(Edit::new(Owner::Console), Edit::put);
         let full = Policy::default().edited(&edit).unwrap();
         let count = |new: usize, now| {
-            let edit = plan(&full, &ban(new, 9_000), now).ok()?;
+            let edit = plan(&full, &ban(new, 9_000), now, 0).ok()?;
             Some(full.edited(&edit).unwrap().all::<Ban>().count())
         };
         assert_eq!(count(RECORDS_MAX, 9), None);

@@ -67,7 +67,7 @@ async fn plan(context: &AdminContext, actor: &Actor) -> Result<Recovery, ApiErro
 }
 
 async fn perform(context: AdminContext, note: AuditNote) -> Result<(), ApiError> {
-    let now = u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or(0);
+    let now = broker_process::wall_clock::now().as_secs();
     let outcome = context.meta.force_recovery(now).await;
     // A recovery that timed out still takes effect.
     if matches!(outcome, Ok(()) | Err(broker_cluster::raft::MembershipError::TimedOut)) {

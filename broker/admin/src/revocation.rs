@@ -33,8 +33,11 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
         );
         return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
+    context.meta.time_known().await?;
     let now = wall_clock::seconds();
-    let plan = |policy: &Policy| match broker_revocation::revoke(policy, &request.certificates, now)
+    let is_confirmed = context.meta.state().time().is_date_confirmed(context.meta.now());
+    let entries = &request.certificates;
+    let plan = |policy: &Policy| match broker_revocation::revoke(policy, entries, now, is_confirmed)
     {
         Ok((edit, added)) => (edit, Ok(added)),
         Err(message) => (Edit::new(Owner::Console), Err(message)),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _};
 use std::net::IpAddr;
+use std::num::NonZeroI64;
 
 use broker_admin_api::BanKind;
 use broker_policy::records::Kind;
@@ -11,6 +12,7 @@ use foldhash::quality::FixedState;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
+use crate::time::difference;
 use crate::types::Millis;
 
 /// Maximum length of a banned value, so that `KIND:VALUE` fits in a record name.
@@ -31,6 +33,9 @@ pub struct Ban {
     pub reason: String,
     /// Creation time, in Unix seconds.
     pub created_at: i64,
+    /// The date minus the cluster time, in seconds, to which both times refer. `None` means 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    date_offset: Option<NonZeroI64>,
 }
 
 impl Ban {
@@ -52,7 +57,22 @@ impl Ban {
             return Err(format!("reason: must be at most {REASON_BYTES_MAX} bytes"));
         }
         let (name, value) = (Self::name_of(kind, value)?, spelled(kind, value)?);
-        Ok(Self { name, kind, value, expires_at, reason, created_at: now })
+        Ok(Self { name, kind, value, expires_at, reason, created_at: now, date_offset: None })
+    }
+
+    /// Records the current date offset, in milliseconds, so that setting a clock does not change
+    /// the ban's duration.
+    #[must_use]
+    pub fn with_offset(self, offset: i64) -> Self {
+        Self { date_offset: NonZeroI64::new(offset / 1_000), ..self }
+    }
+
+    /// Converts the times to the dates of another offset. An offset of 0 yields cluster time.
+    #[must_use]
+    pub fn redated(self, offset: i64) -> Self {
+        let jump = (offset / 1_000).saturating_sub(self.date_offset.map_or(0, NonZeroI64::get));
+        let created_at = self.created_at.saturating_add(jump);
+        Self { expires_at: moved(self.expires_at, jump), created_at, ..self.with_offset(offset) }
     }
 
     /// The name of the record that bans this value.
@@ -120,7 +140,7 @@ fn network(text: &str) -> Result<IpNet, String> {
     }
 }
 
-/// A policy's bans, each with its expiry time in Unix seconds.
+/// A policy's bans, each with its expiry time in seconds of cluster time.
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     /// A digest of the records.
@@ -136,7 +156,7 @@ pub(crate) struct Bans {
 impl Bans {
     pub(crate) fn of(policy: &Policy) -> Self {
         let mut bans = Self { mark: mark_of(policy), ..Self::default() };
-        for Ban { kind, value, expires_at, .. } in policy.all() {
+        for Ban { kind, value, expires_at, .. } in policy.all().map(|it: Ban| it.redated(0)) {
             bans.over_at = bans.over_at.max(millis(expires_at));
             match kind {
                 BanKind::ClientId => bans.client_ids.insert(value, expires_at),
@@ -160,10 +180,11 @@ impl Bans {
         now < self.over_at
     }
 
-    /// The kind and expiry time of the longest-lasting ban that matches a client.
+    /// The kind and expiry date of the longest-lasting ban that matches a client.
     pub(crate) fn find(
         &self,
         now: Millis,
+        date: Millis,
         client_id: &str,
         username: Option<&str>,
         address: Option<IpAddr>,
@@ -178,8 +199,13 @@ impl Bans {
         ];
         let all = names.into_iter().chain(networks.map(|until| (BanKind::Address, until)));
         let found = all.filter_map(|(kind, until)| Some((kind, *until?)));
-        found.max_by_key(|(_, until)| *until).filter(|(_, until)| now < millis(*until))
+        let (kind, until) = found.max_by_key(|(_, until)| *until)?;
+        (now < millis(until)).then(|| (kind, moved(until, difference(date, now) / 1_000)))
     }
+}
+
+fn moved(seconds: u32, by: i64) -> u32 {
+    u32::try_from(by.saturating_add(seconds.into()).max(0)).unwrap_or(u32::MAX)
 }
 
 fn millis(seconds: u32) -> Millis {

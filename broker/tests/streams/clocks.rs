@@ -1,6 +1,6 @@
 //! Wrong system clocks, and their effect on retention, expiry, delays, bans and replay by time.
 
-use broker_admin_api::path;
+use broker_admin_api::{BanList, path};
 use jiff::{SignedDuration, Timestamp};
 use mqtt_client::{Message, Options, QoS};
 use serde_json::{Value, json};
@@ -145,6 +145,13 @@ fn a_stand_alone_broker_follows_its_clock_and_deletes_nothing_early() {
     broker.start();
     store_deadlines(&broker);
     let mut connected = broker.client("connected");
+    let ban = |broker: &Single, error: i64| {
+        let until = Timestamp::now().as_second() + error + 3_600;
+        let ban =
+            json!({"kind": "client_id", "value": error.to_string(), "until": until, "reason": ""});
+        let _: Value = broker.call("POST", path::BANS, &ban.to_string());
+    };
+    ban(&broker, -8 * DAY);
     let until_dated = |broker: &Single, error: i64| {
         eventually("the session's expiry follows the clock", || {
             let list: Value = broker.call("POST", path::CLIENTS_LIST, r#"{"search":"device"}"#);
@@ -164,5 +171,14 @@ fn a_stand_alone_broker_follows_its_clock_and_deletes_nothing_early() {
         broker.start();
         until_dated(&broker, error);
         check(&broker, &broker, round, error);
+        // A new ban also deletes those that have expired.
+        ban(&broker, error);
+        let list: BanList = broker.call("GET", path::BANS, "");
+        assert_eq!(list.bans.len() as u64, round);
+        for ban in list.bans {
+            assert!(is_near(ban.until, error + 3_600), "{ban:?}");
+            let (address, user) = broker.listener();
+            assert_eq!(Client::plain(address).connect(&ban.value, user, b"secret"), 0x8A);
+        }
     }
 }

@@ -20,13 +20,13 @@ impl Engine {
         client_id: &ClientId,
         identity: Option<&Identity>,
     ) -> Result<(), Fault> {
-        let date = self.durable.date(now);
-        if !self.bans.any_holds(date) {
+        if !self.bans.any_holds(now) {
             return Ok(());
         }
         let username = name_of(identity.and_then(|identity| identity.username.as_deref()));
         let address = self.connections.address(id).map(|address| address.ip());
-        let ban = self.bans.find(date, client_id.as_str(), username, address);
+        let ban =
+            self.bans.find(now, self.durable.date(now), client_id.as_str(), username, address);
         let is_in = self.connections.get(id).is_some_and(Connection::is_open);
         ban.map_or(Ok(()), |(kind, until)| Err(Fault::Banned { kind, until, is_in }))
     }
@@ -35,9 +35,8 @@ impl Engine {
     pub(super) fn follow_bans(&mut self, now: Millis) {
         if !self.bans.are_those_of(&self.policy) {
             self.bans = Bans::of(&self.policy);
-            let (slots, date) = (self.connections.slot_count(), self.durable.date(now));
-            self.ban_scan =
-                self.ban_scan.restart(if self.bans.any_holds(date) { slots } else { 0 });
+            let slots = self.connections.slot_count();
+            self.ban_scan = self.ban_scan.restart(if self.bans.any_holds(now) { slots } else { 0 });
         }
     }
 

@@ -39,7 +39,8 @@ pub struct Revoked {
 }
 
 /// Returns the edit that revokes the certificates at Unix time `now`, and the number added. Expired
-/// entries are removed from the affected shards.
+/// entries are removed from the affected shards only if `is_date_confirmed`, because a fast clock
+/// would otherwise make revoked certificates valid again.
 ///
 /// # Errors
 /// A message with the remedy. Nothing is revoked.
@@ -47,6 +48,7 @@ pub fn revoke(
     policy: &Policy,
     certificates: &[Revocation],
     now: i64,
+    is_date_confirmed: bool,
 ) -> Result<(Edit, usize), String> {
     if certificates.len() > REQUEST_ENTRIES_MAX {
         return Err(format!("send at most {REQUEST_ENTRIES_MAX} certificates in one request"));
@@ -63,14 +65,15 @@ pub fn revoke(
     if certificates.is_empty() {
         by_shard.extend((0..SHARD_COUNT).map(|number| (number, Vec::new())));
     }
+    let is_needed = |entry: &Revocation| !(is_date_confirmed && entry.has_lapsed(now));
     let (mut edit, mut added) = (Edit::new(Owner::Console), 0);
     for (number, new) in by_shard {
         let name = Shard::name_of(number);
         let mut entries = policy.get::<Shard>(&name).map(|old| old.entries).unwrap_or_default();
         let before = entries.len();
-        entries.retain(|entry| !entry.has_lapsed(now));
+        entries.retain(is_needed);
         let kept = entries.len();
-        for entry in new.into_iter().filter(|entry| !entry.has_lapsed(now)) {
+        for entry in new.into_iter().filter(|entry| is_needed(entry)) {
             if let Err(at) = entries.binary_search_by(|other| other.key().cmp(&entry.key())) {
                 entries.insert(at, Revocation { revoked_at: Some(now), ..entry.clone() });
                 added += usize::from(!entry.is_key());

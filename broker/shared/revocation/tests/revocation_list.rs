@@ -20,7 +20,7 @@ fn entry(number: u64) -> Revocation {
 }
 
 fn revoked(policy: &Policy, entries: &[Revocation], now: i64) -> Policy {
-    policy.edited(&revoke(policy, entries, now).unwrap().0).unwrap()
+    policy.edited(&revoke(policy, entries, now, true).unwrap().0).unwrap()
 }
 
 /// Updates the copy, and returns the number of shards loaded.
@@ -50,7 +50,7 @@ fn a_serial_number_is_read_in_every_usual_form() {
 #[test]
 fn a_short_serial_number_needs_its_issuer_and_a_hold_is_no_revocation() {
     let short = Revocation::of_serial("01".parse().unwrap(), Reason::Unspecified);
-    let refusal = |entry| revoke(&Policy::default(), &[entry], NOW).err().unwrap_or_default();
+    let refusal = |entry| revoke(&Policy::default(), &[entry], NOW, true).err().unwrap_or_default();
     assert!(refusal(short.clone()).contains("by its file"));
     assert_eq!(refusal(Revocation { issuer: entry(0).issuer, ..short }), "");
     assert!(
@@ -61,7 +61,7 @@ fn a_short_serial_number_needs_its_issuer_and_a_hold_is_no_revocation() {
 #[test]
 fn a_second_revocation_changes_nothing() {
     let policy = revoked(&Policy::default(), &[entry(1), entry(1)], NOW);
-    let (edit, added) = revoke(&policy, &[entry(1)], NOW + 5).unwrap();
+    let (edit, added) = revoke(&policy, &[entry(1)], NOW + 5, true).unwrap();
     assert!(edit.is_empty() && added == 0);
 }
 
@@ -75,6 +75,13 @@ fn an_entry_leaves_a_day_after_its_certificate_and_one_without_a_date_stays() {
     assert!(list.covers(&entry(1)));
     follow(&mut list, &revoked(&policy, &[], last + 1));
     assert!(!list.covers(&entry(1)) && list.covers(&entry(2)));
+}
+
+#[test]
+fn a_date_that_has_just_jumped_ahead_drops_no_entry() {
+    let policy = revoked(&Policy::default(), &[entry(1)], NOW);
+    assert!(revoke(&policy, &[], 2 * NOW, false).unwrap().0.is_empty());
+    assert_eq!(revoke(&policy, &[entry(2)], 2 * NOW, false).unwrap().1, 1);
 }
 
 #[test]
@@ -94,7 +101,7 @@ fn one_more_of_100_000_entries_costs_one_small_record() {
     let mut list = List::default();
     follow(&mut list, &policy);
     assert_eq!(list.entries().count(), all.len());
-    let (edit, added) = revoke(&policy, &[entry(100_000)], NOW).unwrap();
+    let (edit, added) = revoke(&policy, &[entry(100_000)], NOW, true).unwrap();
     assert_eq!((added, edit.upserts.len()), (1, 1));
     assert!(json_bytes(&edit) < 20_000, "{}", json_bytes(&edit));
     let before = list.mark();
@@ -109,7 +116,7 @@ fn a_serial_number_that_names_its_key_revokes_it_for_good_unless_it_is_supersede
         Revocation { serial: stolen.serial([1; 8]), ..entry(0) },
         Revocation { serial: kept.serial([1; 8]), reason: Reason::Superseded, ..entry(0) },
     ];
-    assert_eq!(revoke(&Policy::default(), &certificates, NOW).unwrap().1, 2);
+    assert_eq!(revoke(&Policy::default(), &certificates, NOW, true).unwrap().1, 2);
     let (policy, mut list) = (revoked(&Policy::default(), &certificates, NOW), List::default());
     follow(&mut list, &revoked(&policy, &[], NOW + 2 * EXPIRY_GRACE_SECONDS));
     assert_eq!(list.entries().count(), 0);

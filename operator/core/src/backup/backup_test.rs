@@ -58,6 +58,14 @@ fn a_schedule_fires_on_time_and_missed_times_make_one_backup() {
 }
 
 #[test]
+fn a_schedule_continues_after_a_fast_clock_is_corrected() {
+    let (backup, status) = (backup("schedule: 0 3 * * *"), &mut MqttBackupStatus::default());
+    let times = ["30T12:00", "30T11:59", "01T12:00", "01T12:01", "02T03:00"];
+    let ran = times.map(|time| runs(status, &backup, time, None));
+    assert_eq!(ran, [true, false, true, false, true]);
+}
+
+#[test]
 fn a_backup_without_schedule_runs_once_and_once_for_each_request() {
     for (spec, runs_by_itself) in [("", true), ("suspended: true, schedule: '@daily'", false)] {
         let (mut backup, status) = (backup(spec), &mut MqttBackupStatus::default());

@@ -21,6 +21,9 @@ const RETRY_MAX: Duration = Duration::from_hours(1);
 /// The `Ready` reason while a backup runs and there is no earlier result.
 const RUNNING: &str = "Running";
 
+/// The tolerated difference between the clocks of successive operator pods.
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
+
 /// Why the cluster of `backup` can't be backed up now. `cluster` is `None` if it does not exist.
 #[must_use]
 pub fn obstacle(
@@ -99,6 +102,10 @@ pub fn advance(
         Ok(schedule) => due(status, backup, schedule.as_ref()),
         Err(failure) => return fail(status, &failure, now),
     };
+    // An attempt that a fast clock dated would postpone all backups until that date.
+    let ended = status.attempt.as_ref().and_then(|attempt| attempt.ended_at.as_ref());
+    let is_misdated = ended.is_some_and(|at| at.0.duration_since(now) > CLOCK_SKEW_MAX);
+    let due = due.map(|due| if is_misdated { now } else { due });
     let is_due = due.is_some_and(|due| due <= now);
     status.next = due.filter(|_| !is_due).map(Time);
     match obstacle {

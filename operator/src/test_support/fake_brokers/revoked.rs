@@ -41,7 +41,7 @@ impl RevokedList {
         if self.is_unavailable {
             return Err(ErrorBody::new(Reason::Unavailable, "no quorum; try again"));
         }
-        let planned = broker_revocation::revoke(&self.records, certificates, now);
+        let planned = broker_revocation::revoke(&self.records, certificates, now, true);
         let (edit, added) = planned.map_err(|why| ErrorBody::new(Reason::InvalidField, why))?;
         self.edit(&edit);
         Ok(Revoked { added, enforced: true })
