@@ -170,6 +170,16 @@ async fn nobody_there_is_told_apart_from_somebody_foreign() {
 }
 
 #[tokio::test]
+async fn a_broker_that_rejects_the_dates_of_the_certificate_is_told_apart() {
+    let (authority, wanted) = (authority(), LeafRequest::admin("mqtt-operator", LIFETIME));
+    let server = Server::start(&authority, 200, accepted(), true).await;
+    let early = ensure_leaf(None, &authority, &wanted, Timestamp::now() + 9 * LIFETIME).unwrap();
+    let identity = AdminIdentity::from_secret_data(&early.value().secret_data()).unwrap();
+    let error = HttpsAdmin::new(identity).status(&server.endpoint).await.unwrap_err().chain();
+    assert!(error.ends_with("by the broker's clock"), "{error}");
+}
+
+#[tokio::test]
 async fn a_broker_under_another_name_is_refused() {
     let authority = authority();
     let server = Server::start(&authority, 200, accepted(), true).await;

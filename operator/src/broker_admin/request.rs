@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use broker_admin_api::ErrorBody;
+use broker_certificates::tls_error;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::SendRequest;
+use operator_core::cluster::disk_clock_conditions::DATES_REJECTED;
 use serde::de::DeserializeOwned;
 
 use super::{AdminError, BrokerEndpoint};
@@ -106,9 +108,14 @@ impl AdminRequest {
 
     pub(super) fn broken(&self, error: impl Into<HttpError>) -> AdminError {
         let broker = self.broker.name.clone();
+        let expired = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
         match error.into() {
             HttpError::Connect(source) => AdminError::Connect { broker, source },
             HttpError::Handshake(source) => AdminError::Handshake { broker, source },
+            // In TLS 1.3, the server rejects a client certificate after the client's handshake.
+            HttpError::Http(source) if tls_error(&source) == Some(&expired) => {
+                AdminError::Handshake { broker, source: std::io::Error::other(DATES_REJECTED) }
+            }
             HttpError::Http(source) => AdminError::Http { broker, source },
         }
     }

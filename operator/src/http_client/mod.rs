@@ -121,7 +121,7 @@ impl HttpClient {
         to: &Endpoint,
         request: Request<Full<Bytes>>,
     ) -> hyper::Result<Response<Incoming>> {
-        connection.ready().await?;
+        // A new connection buffers one request. Waiting until it is ready would hide a TLS alert.
         let response = connection.send_request(request).await?;
         let mut pool = self.pool.lock();
         if pool.len() >= SERVERS_MAX && !pool.contains_key(to) {

@@ -53,6 +53,22 @@ impl HostFault {
 }
 
 impl HostReport {
+    /// Part of the error text when a broker sends the TLS alert `certificate_expired`.
+    pub const DATES_REJECTED: &str =
+        "the client certificate is expired or not yet valid by the broker's clock";
+
+    /// The fault that a failed status request indicates. A broker whose clock is outside the
+    /// certificates' validity accepts neither its peers nor the request.
+    #[must_use]
+    pub fn of_error(broker: &str, error: &str) -> Option<Self> {
+        error.contains(Self::DATES_REJECTED).then(|| Self {
+            fault: HostFault::ClockSkew,
+            summary: format!("{broker} has a clock that is outside the certificates' validity"),
+            detail: "it rejects them as expired or not yet valid".into(),
+            at: None,
+        })
+    }
+
     /// The faults in a broker's status. The texts change only when a fault does.
     #[must_use]
     pub fn of(status: &BrokerStatus) -> Vec<Self> {

@@ -17,6 +17,9 @@ pub const DATA_INTACT: &str = "DataIntact";
 /// False while a broker's clock differs from the cluster time.
 pub const CLOCKS_IN_SYNC: &str = "ClocksInSync";
 
+/// The cause of a failed status request that sets [`CLOCKS_IN_SYNC`] to false.
+pub const DATES_REJECTED: &str = HostReport::DATES_REJECTED;
+
 /// Each condition, and its reason without a fault.
 const HEALTHY: [(&str, &str); 3] = [
     (DISK_SPACE_AVAILABLE, "NoDiskPressure"),
@@ -60,8 +63,11 @@ fn is_listed(conditions: &[Condition], entry: &str) -> bool {
 }
 
 pub(super) fn findings(before: &[Condition], brokers: &[Observed]) -> Vec<Finding> {
-    let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
-    let mut reports: Vec<_> = statuses.flat_map(HostReport::of).collect();
+    let of_broker = |broker: &Observed| match &broker.status {
+        Ok(status) => HostReport::of(status),
+        Err(error) => Vec::from_iter(HostReport::of_error(&broker.name, error)),
+    };
+    let mut reports: Vec<_> = brokers.iter().flat_map(of_broker).collect();
     reports.sort_by_key(|report| report.fault);
     let is_unreachable = |entry: &str| {
         brokers.iter().any(|it| it.status.is_err() && entry.split(' ').next() == Some(&*it.name))

@@ -432,6 +432,20 @@ fn each_host_fault_names_its_broker_in_a_condition_an_event_the_plugin_and_the_c
 }
 
 #[test]
+fn a_broker_whose_clock_rejects_all_certificates_is_named_until_it_responds() {
+    let mut case = well();
+    for error in [super::disk_clock_conditions::DATES_REJECTED, "connection reset"] {
+        case.brokers[2].status = Err(error.into());
+        case.before = case.status();
+        let clocks = condition(&case.before, "ClocksInSync");
+        assert_eq!((&*clocks.status, &*clocks.reason), ("False", "ClockSkew"));
+        assert!(clocks.message.starts_with("fleet-2 has a clock that is outside"), "{clocks:?}");
+    }
+    case.report_health("{}");
+    assert_eq!(condition(&case.before, "ClocksInSync").status, "True");
+}
+
+#[test]
 fn each_repair_causes_one_event_even_across_a_restart() {
     let repair = |at| format!("{{part: log, state: repaired, detail: 'a; b', at: {at}}}");
     let mut case = well();

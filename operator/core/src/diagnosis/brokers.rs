@@ -24,6 +24,9 @@ pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symp
         |error, advice: &str| Symptom::problem(Area::Broker, &broker.object(), error, advice);
     match (&broker.answer, &broker.pod) {
         (Some(Ok(status)), _) => symptoms.extend(of_answer(evidence, broker, status)),
+        (Some(Err(error)), _) if error.contains(HostReport::DATES_REJECTED) => {
+            symptoms.push(silent(error, HostFault::ClockSkew.advice()));
+        }
         (Some(Err(error)), None) => symptoms.push(silent(error, &logs(evidence, broker))),
         (Some(Err(error)), Some(pod)) if pod.is_ready() => {
             let advice = "its pod is ready: check that kubectl port-forward works for you";
