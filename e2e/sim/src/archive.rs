@@ -9,7 +9,7 @@ use crate::client::{Numbers, Script};
 use crate::cluster::Cluster;
 use crate::counters::Count;
 use crate::disk::{LARGE_BYTES, SIZES};
-use crate::environment::{sleep, spawn};
+use crate::environment::{date_at, elapsed, sleep, spawn};
 use crate::event::Event;
 use crate::features::LIFETIME_SECONDS;
 use crate::liveness::{self, within};
@@ -21,6 +21,9 @@ const MESSAGES: u64 = 12;
 
 /// The time limit for a definition to take effect, and for disk space to be released.
 const PATIENCE: Duration = Duration::from_secs(90);
+
+/// How far the agreed date may be behind the true one.
+const CLOCK_MARGIN: Duration = Duration::from_secs(3);
 
 /// Small enough for the stream to seal chunks, which then move to segments.
 const BYTES_MAX: u64 = 64 << 10;
@@ -95,6 +98,33 @@ pub(crate) async fn read(
             return Err(format!("place {place} replays {found:?} of {MESSAGES} messages"));
         }
         cluster.history.count(Count::ArchivesRead);
+    }
+    read_by_time(cluster, random, numbers).await
+}
+
+/// Publishes through every broker, one of which may have a wrong clock. A replay from the true date
+/// or age must then return exactly these messages.
+async fn read_by_time(
+    cluster: &Cluster,
+    random: &mut Random,
+    numbers: &Numbers,
+) -> Result<(), String> {
+    let (since, count) = (elapsed().saturating_sub(CLOCK_MARGIN), cluster.size() as u64);
+    for place in 0..cluster.size() {
+        let mut client =
+            Script::connect(cluster, place, "archivist", false, random, numbers).await?;
+        client.store(TOPIC, MESSAGES + place as u64, 40, false).await?;
+    }
+    for (place, by_date) in (0..cluster.size()).flat_map(|place| [(place, true), (place, false)]) {
+        let mut client =
+            Script::connect(cluster, place, "historian", false, random, numbers).await?;
+        let age = elapsed().saturating_sub(since).as_millis();
+        let start = if by_date { date_at(since) } else { format!("-{age}ms") };
+        client.subscribe(&format!("$stream/{NAME}/@{start}/"));
+        let found = client.collect(count).await;
+        if !found.iter().copied().eq(MESSAGES..MESSAGES + count) {
+            return Err(format!("place {place} replays {found:?} from {start}"));
+        }
     }
     Ok(())
 }

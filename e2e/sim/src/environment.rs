@@ -78,6 +78,12 @@ impl WallClock for SimClock {
     }
 }
 
+/// The true date after this much virtual time, in RFC 3339 format. It starts at [`EPOCH_MILLIS`].
+pub(crate) fn date_at(elapsed: Duration) -> String {
+    let seconds = elapsed.as_secs();
+    format!("2027-01-15T{:02}:{:02}:{:02}Z", 8 + seconds / 3_600, seconds / 60 % 60, seconds % 60)
+}
+
 /// Virtual time since the simulation began.
 pub(crate) fn elapsed() -> Duration {
     SimInstant::try_now().map_or(Duration::ZERO, SimInstant::elapsed_since_start)
