@@ -1,5 +1,6 @@
 //! Queued messages of sessions in damaged segments.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -39,8 +40,12 @@ pub(crate) fn corrupt(data: &Path, number: u64) -> PathBuf {
 
 /// Queues messages for an offline session, and has every broker write a snapshot.
 fn fill(brokers: &[Broker]) {
+    fill_through(brokers, "kept");
+}
+
+fn fill_through(brokers: &[Broker], filter: &str) {
     brokers.iter().for_each(|broker| broker.until_feature_level(7));
-    backend(&brokers[0]).subscribe("kept", 1);
+    backend(&brokers[0]).subscribe(filter, 1);
     let mut publisher = brokers[0].plain("publisher");
     for number in 1..=COUNT {
         eventually("it is kept", || publisher.publish_acknowledged("kept", &payload(number)) == 0);
@@ -127,6 +132,35 @@ fn a_single_broker_loses_only_the_damaged_messages_and_lists_them() {
     for broker in [&broker, &restored[0]] {
         expect(broker, [1, 2, 5, 6, 7, 9].into_iter());
     }
+}
+
+/// Ends a session whose fifth message is damaged, and expects the group's in-memory member to
+/// receive these messages.
+fn reassign_damaged(brokers: &[Broker], numbers: impl Iterator<Item = u64>) {
+    fill_through(brokers, "$share/workers/kept");
+    let mut member = brokers[0].plain("member");
+    member.subscribe("$share/workers/kept", 1);
+    corrupt(&brokers[0].raw.data_dir, 5);
+    let _clean_start = brokers[0].plain("backend");
+    let mut missing = BTreeSet::from_iter(numbers.map(payload));
+    while !missing.is_empty() {
+        missing.remove(&member.acknowledged_message());
+    }
+}
+
+#[test]
+fn a_message_that_was_reassigned_to_an_in_memory_session_is_repaired_from_a_peer() {
+    let brokers = Broker::cluster(3);
+    reassign_damaged(&brokers, 1..=COUNT);
+    assert!(reports(&brokers[0], RepairState::Lost).is_empty());
+}
+
+#[test]
+fn a_single_broker_reports_the_loss_of_a_reassigned_message() {
+    let brokers = [Broker::founded()];
+    reassign_damaged(&brokers, (1..=COUNT).filter(|number| *number != 5));
+    let losses = || reports(&brokers[0], RepairState::Lost);
+    eventually("the loss is reported", || losses().iter().any(|it| it.contains("lost 1 ")));
 }
 
 /// A broker with queued messages, whose system calls fail as the returned file specifies.

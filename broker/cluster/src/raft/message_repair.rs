@@ -3,7 +3,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use broker_core::message_store::{AwaitRepair, Block, Health, READ_TRIES_MAX, StoredMessage};
@@ -88,8 +87,7 @@ impl<E: Environment> Repairer<E> {
             let DamageScan { blocks, lost_in_feeds } = self.scan().await?;
             let is_done = blocks.is_empty();
             let has_progress = self.repair(blocks).await?;
-            self.meta.state().wake_readers();
-            self.meta.session_events().everything();
+            self.resume_readers().await?;
             self.stalled = if has_progress { 0 } else { self.stalled.saturating_add(1) };
             self.needs_snapshot |= has_progress;
             let is_stalled = self.stalled >= STALLED_ROUNDS;
@@ -112,6 +110,19 @@ impl<E: Environment> Repairer<E> {
         }
     }
 
+    async fn resume_readers(&self) -> io::Result<()> {
+        let (state, events) = (self.meta.state(), self.meta.session_events());
+        state.wake_readers();
+        events.everything();
+        let (repaired, lost) = E::blocking(move || Ok(state.take_repaired_deliveries())).await?;
+        repaired.into_iter().for_each(|live| events.live(live));
+        if lost > 0 {
+            let detail = format!("shared subscriptions lost {lost} of their reassigned messages");
+            self.meta.health.lost(Part::Segment, "", &detail);
+        }
+        Ok(())
+    }
+
     /// Runs `work` on a copy of the state, outside the cluster thread.
     async fn with_state<T: Default + Send + 'static>(
         &self,
@@ -123,16 +134,13 @@ impl<E: Environment> Repairer<E> {
 
     async fn scan(&mut self) -> io::Result<DamageScan> {
         let (damage, health) = (self.meta.messages().damage(), &self.meta.health);
-        let count = damage.undeliverable.swap(0, Relaxed);
-        if count > 0 {
-            let detail = format!("{count} messages for in-memory sessions were unreadable");
-            health.lost(Part::Segment, "", &detail);
-        }
         let detail = "the file is corrupt, truncated, missing or unreadable: check the disk";
         let suspects =
             damage.take_suspects(|id| health.damaged(Part::Segment, &segment_name(id), detail));
         self.needs_snapshot |= !suspects.is_empty() && self.meta.machine.applied_index().is_some();
-        let scan = self.with_state(move |state| state.find_damage(&suspects)).await?;
+        let mut scan = self.with_state(move |state| state.find_damage(&suspects)).await?;
+        let state = self.meta.state();
+        scan.blocks.extend(E::blocking(move || Ok(state.find_reassigned_damage())).await?);
         let known = self.meta.state().streams().damaged();
         self.count_chunks().await;
         let chunks = self.meta.state().streams().damaged();

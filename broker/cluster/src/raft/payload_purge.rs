@@ -13,6 +13,7 @@ use super::RaftGroup;
 use super::disk_pressure::PeerDisks;
 use super::proposals::InstantOf;
 use super::snapshot_timing::SEGMENTS_PER_LOG;
+use super::state_machine::drop_elsewhere;
 use crate::runtime_traits::Environment;
 use crate::storage::Sizes;
 
@@ -112,7 +113,8 @@ impl<E: Environment> RaftGroup<E> {
     fn live_bytes(&self) -> u64 {
         let state = self.state();
         let queued = state.queued_bytes() + state.feeds().totals().1 + state.streams().totals().1;
-        queued + state.totals().delayed_bytes + self.retained().totals().bytes
+        let pending = state.totals().delayed_bytes + state.reassigned_bytes();
+        queued + pending + self.retained().totals().bytes
     }
 
     /// A minute per GiB of segments, which a compaction or a lagging follower may have to copy.
@@ -161,15 +163,20 @@ impl<E: Environment> RaftGroup<E> {
         !is_urgent && is_log_needed(slowest, last, log_bytes, segment_bytes)
     }
 
-    /// On the leader, removes expired messages from the queues of offline sessions.
+    /// On the leader, removes expired messages from the queues of offline sessions. Every node also
+    /// releases its copies of reassigned messages.
     pub(super) async fn expire_queued(self, delay: Duration) {
-        let mut is_complete = true;
+        let (mut is_complete, mut released_at) = (true, InstantOf::<E>::now());
         loop {
             let state = self.state();
             let size = state.totals().sessions + state.queued_messages();
             let pause = if is_complete { delay } else { delay / URGENCY };
             E::Runtime::sleep(pause + Duration::from_micros(size * SCAN_MICROS)).await;
             is_complete = true;
+            if released_at.elapsed() >= delay {
+                released_at = InstantOf::<E>::now();
+                state.release_reassigned().into_iter().for_each(drop_elsewhere::<E>);
+            }
             if self.raft.is_leader()
                 && state.has_feature(Feature::QueueExpiry)
                 && state.queued_messages() > 0

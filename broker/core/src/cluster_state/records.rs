@@ -108,6 +108,8 @@ impl RecordsState {
         }
         self.applied.push_back((id, self.policy.serial()));
         if !trail.erasures.is_empty() {
+            // Both generations, which the compaction would otherwise keep.
+            drop([state.release_reassigned(), state.release_reassigned()]);
             state.messages().erased();
         }
         let (mut entries, date) =

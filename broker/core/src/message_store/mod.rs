@@ -42,8 +42,8 @@ pub trait MessageStore: std::fmt::Debug + Send + Sync {
         false
     }
 
-    /// Reports an unreadable message that cannot be repaired, because it has left its queue.
-    fn lost(&self, _lost: &MessageLost) {}
+    /// Reports that a delivery is waiting for a damaged message.
+    fn request_repair(&self) {}
 
     /// Reports that a user's messages were erased, and must also be purged from disk.
     fn erased(&self) {}

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-use super::{OperationOutcome, SessionHolder, Undelivered};
+use super::{OperationOutcome, ReassignmentId, SessionHolder, Undelivered};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::message_store::StoredMessage;
@@ -48,6 +48,26 @@ pub enum LiveAudience {
     Group(Arc<str>),
 }
 
+/// The content of a [`LiveMessage`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum LiveBody {
+    /// A new message, which never depends on the disk.
+    New(Arc<Message>),
+    /// A shared subscription's message, which may be on disk.
+    Reassigned(ReassignmentId, StoredMessage),
+}
+
+impl LiveBody {
+    /// The size of topic, properties and payload, plus framing.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::New(message) => message.bytes(),
+            Self::Reassigned(_, stored) => stored.bytes(),
+        }
+    }
+}
+
 /// A message for a node to deliver to non-durable subscribers, such as a will or a reassigned
 /// shared subscription message.
 #[derive(Debug, Clone, PartialEq)]
@@ -59,7 +79,7 @@ pub struct LiveMessage {
     /// The recipients.
     pub audience: LiveAudience,
     /// The message.
-    pub message: StoredMessage,
+    pub message: LiveBody,
     /// For a will: when the node proposed its publication.
     pub will_at: Option<crate::types::Millis>,
 }

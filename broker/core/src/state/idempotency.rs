@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::apply::{Applier, next_of};
 use super::publish::Receivers;
-use super::{DurableRoute, GroupForm, LiveAudience, MessageForm, OperationOutcome};
+use super::{DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm, OperationOutcome};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::sorted_list::Sorted;
 use crate::types::{ClientId, Millis, QoS};
@@ -180,9 +180,8 @@ impl Applier<'_> {
         if outcome != OperationOutcome::Done && !message.retain() {
             return outcome;
         }
-        let (client_id, message) =
-            (ClientId::new(ClientId::HTTP), self.store.messages().keep(message));
-        self.send_live(LiveAudience::Others { client_id, served }, &message);
+        let (client_id, message) = (ClientId::new(ClientId::HTTP), LiveBody::New(message));
+        self.send_live(LiveAudience::Others { client_id, served }, message);
         OperationOutcome::Done
     }
 }

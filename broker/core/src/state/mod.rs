@@ -28,6 +28,7 @@ mod operation;
 mod orphans;
 mod personal_data;
 mod publish;
+mod reassigned_messages;
 mod sessions;
 mod snapshot;
 mod store;
@@ -42,7 +43,9 @@ mod testing;
 
 use apply::Applier;
 pub use apply_cost::{DeferredWork, Garbage};
-pub use apply_result::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
+pub use apply_result::{
+    ApplyContext, Drops, LiveAudience, LiveBody, LiveMessage, Ready, SessionBatchResult,
+};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
 pub use bookkeeping::{OfflineTotals, SessionTotals};
 pub use consumer_groups::{
@@ -60,6 +63,7 @@ pub use operation::{
 };
 pub use orphans::OrphanOperation;
 pub use personal_data::QueueSearch;
+pub use reassigned_messages::ReassignmentId;
 pub use sessions::admin_scan::ShardTotals;
 pub use sessions::batched_fan_out::SESSIONS_AT_ONCE;
 pub(crate) use sessions::inspect::StoredQueue;

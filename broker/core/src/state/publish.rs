@@ -12,12 +12,11 @@ use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
 use super::sessions::shared_subscription::{MEMBERS_ASKED_MAX, Member};
 use super::{
-    BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveMessage, MessageForm, OperationOutcome,
-    PublisherForm, SessionKey, SessionRef, StampedForm,
+    BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, LiveMessage, MessageForm,
+    OperationOutcome, PublisherForm, SessionKey, SessionRef, StampedForm,
 };
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
-use crate::message_store::StoredMessage;
 use crate::retained::RetainedChange;
 use crate::router::{Author, Message};
 use crate::topic::SYS_PREFIX;
@@ -231,7 +230,7 @@ impl Applier<'_> {
             return kept;
         }
         if form.has_live {
-            self.send_live(LiveAudience::Group(form.key.into()), incoming.message);
+            self.reassign(form.key, incoming.message);
             return KeepCount { sessions: 1, ..KeepCount::default() };
         }
         self.share_among(&incoming, form, false, left, &mut kept);
@@ -280,8 +279,8 @@ impl Applier<'_> {
     }
 
     /// Makes the proposing node deliver a message to non-durable subscribers.
-    pub(super) fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
-        let (BatchOrigin { node, start, .. }, message) = (self.origin, message.clone());
+    pub(super) fn send_live(&mut self, audience: LiveAudience, message: LiveBody) {
+        let BatchOrigin { node, start, .. } = self.origin;
         self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
     }
 
@@ -433,8 +432,8 @@ impl Applier<'_> {
                 is_full |= kept.sessions == 0 && kept.full > 0;
             }
         }
-        let message = self.store.messages().keep(Arc::clone(message));
-        self.send_live(LiveAudience::Others { client_id, served }, &message);
+        let message = LiveBody::New(Arc::clone(message));
+        self.send_live(LiveAudience::Others { client_id, served }, message);
         if is_full { OperationOutcome::Full } else { OperationOutcome::Done }
     }
 }

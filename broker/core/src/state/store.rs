@@ -9,6 +9,7 @@ use super::consumer_groups::ConsumerStore;
 use super::delayed::validated_topics::ValidatedTopics;
 use super::feeds::FeedStore;
 use super::orphans::Orphans;
+use super::reassigned_messages::Reassigned;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::Place;
 use super::streams::StreamStore;
@@ -36,6 +37,7 @@ pub struct ReplicatedState {
     pub(super) wills: WillStore,
     pub(super) consumers: ConsumerStore,
     pub(super) orphans: Mutex<Orphans>,
+    pub(super) reassigned: Mutex<Reassigned>,
     feeds: FeedStore,
     streams: StreamStore,
     messages: Arc<dyn MessageStore>,
@@ -70,6 +72,7 @@ impl ReplicatedState {
             wills: WillStore::default(),
             consumers: ConsumerStore::default(),
             orphans: Mutex::default(),
+            reassigned: Mutex::default(),
             feeds: FeedStore::default(),
             streams: StreamStore::default(),
             messages,

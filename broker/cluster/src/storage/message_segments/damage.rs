@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
@@ -20,8 +19,6 @@ use super::{SegmentRef, Segments};
 pub struct Damage {
     segments: Mutex<BTreeMap<u64, Stage>>,
     found: Notify,
-    /// Unreported messages that were unreadable after they had left their queues.
-    pub(crate) undeliverable: AtomicU64,
     /// The error of a failed fsync.
     pub(super) failure: watch::Sender<Option<String>>,
 }

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::Feature;
-use broker_core::message_store::{Cache, FileRange, MessageLost, MessageStore, StoredMessage};
+use broker_core::message_store::{Cache, FileRange, MessageStore, StoredMessage};
 use broker_core::router::Message;
 use broker_process::poison_free_lock::lock;
 use tokio::sync::Notify;
@@ -183,8 +183,7 @@ impl MessageStore for Segments {
         self.cache.keep(message)
     }
 
-    fn lost(&self, _lost: &MessageLost) {
-        self.damage.undeliverable.fetch_add(1, Relaxed);
+    fn request_repair(&self) {
         self.damage.rescan();
     }
 

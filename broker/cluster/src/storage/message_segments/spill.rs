@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use broker_core::message_store::{MessageLost, MessageStore, StoredMessage};
+use broker_core::message_store::{MessageStore, StoredMessage};
 use broker_core::router::Message;
 
 use super::Segments;
@@ -92,8 +92,8 @@ impl MessageStore for SpillStore {
         self.excess_bytes() > self.margin_bytes
     }
 
-    fn lost(&self, lost: &MessageLost) {
-        self.segments.lost(lost);
+    fn request_repair(&self) {
+        self.segments.request_repair();
     }
 
     fn erased(&self) {

@@ -14,10 +14,13 @@ use crate::connection::ConnectionSlot;
 use crate::engine::durable::DurablePart;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::TracedDrop;
-use crate::message_store::{Health, MessageLost};
+use crate::message_store::Health;
 use crate::retained::RetainedMessage;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
-use crate::state::{LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
+use crate::state::{
+    LeaseEnd, LiveMessage, MessageForm, Operation, Outbound, ReassignmentId, SessionRef,
+    packet_id_of, seq_of,
+};
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
 /// Messages read from the state at a time.
@@ -319,10 +322,10 @@ impl Deliveries<'_> {
 }
 
 impl DurablePart {
-    /// Reports that a message that has left its queue is unreadable.
-    pub(in crate::engine) fn message_lost(&self, lost: &MessageLost) {
+    /// Postpones the delivery of an unreadable message that has left its queue.
+    pub(in crate::engine) fn deliver_after_repair(&self, id: ReassignmentId, live: &LiveMessage) {
         if let Some(durable) = self.get() {
-            durable.store.messages().lost(lost);
+            durable.store.deliver_after_repair(id, live);
         }
     }
 }

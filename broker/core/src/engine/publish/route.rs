@@ -12,9 +12,10 @@ use crate::codec::packet::Publish;
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::visit_batch;
+use crate::message_store::Health;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions};
-use crate::state::{DropCause, LiveAudience, LiveMessage};
+use crate::state::{DropCause, LiveAudience, LiveBody, LiveMessage};
 use crate::topic::matches;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -164,12 +165,17 @@ impl Engine {
 
     /// Routes a message from the replicated state to in-memory sessions.
     pub fn publish_live(&mut self, now: Millis, live: &LiveMessage) {
-        let message = match live.message.load() {
-            Ok(message) => message,
-            Err(lost) => return self.durable.message_lost(&lost),
+        let message = match &live.message {
+            LiveBody::New(message) => Arc::clone(message),
+            LiveBody::Reassigned(id, stored) => match stored.load() {
+                Ok(message) => message,
+                // Its loss has been reported.
+                Err(_) if stored.health() == Health::Lost => return,
+                Err(_) => return self.durable.deliver_after_repair(*id, live),
+            },
         };
         let Some(mut publish) = message.publish() else { return };
-        let expires_at = live.message.expires_at();
+        let expires_at = message.expires_at();
         match &live.audience {
             LiveAudience::Others { client_id, served } => {
                 publish.properties.message_expiry_seconds = seconds_left(now, expires_at);

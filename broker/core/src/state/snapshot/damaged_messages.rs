@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::ReplicatedSnapshot;
 use crate::message_store::{Health, StoredMessage};
 use crate::router::Message;
-use crate::state::ReplicatedState;
 use crate::state::feeds::Feed;
 use crate::state::streams::ChunkHead;
+use crate::state::{ReassignmentId, ReplicatedState, lock};
 use crate::types::ClientId;
 
 /// Maximum blocks with damaged messages that one scan returns.
@@ -31,6 +31,8 @@ pub enum MessageAddress {
     Feed(String, u64),
     /// Stream name and chunk metadata.
     Chunk(String, ChunkHead),
+    /// A message that has recently moved to an in-memory member of a shared subscription.
+    Reassigned(ReassignmentId),
 }
 
 impl MessageAddress {
@@ -40,6 +42,7 @@ impl MessageAddress {
         match self {
             Self::Session(client_id, ..) => client_id.as_str(),
             Self::Feed(name, _) | Self::Chunk(name, _) => name,
+            Self::Reassigned(_) => "",
         }
     }
 
@@ -48,6 +51,7 @@ impl MessageAddress {
             Self::Session(..) => "session",
             Self::Feed(..) => "queue",
             Self::Chunk(..) => "stream",
+            Self::Reassigned(_) => "shared subscription",
         }
     }
 }
@@ -86,7 +90,9 @@ pub struct Loss {
 impl Loss {
     fn of(address: MessageAddress, segment: Option<u64>) -> Self {
         let (messages, ids) = match &address {
-            MessageAddress::Session(.., id) | MessageAddress::Feed(_, id) => (1, (*id, *id)),
+            MessageAddress::Session(.., id)
+            | MessageAddress::Feed(_, id)
+            | MessageAddress::Reassigned((id, ..)) => (1, (*id, *id)),
             MessageAddress::Chunk(_, head) => (head.messages().into(), head.ids()),
         };
         Self { address, segment, messages, ids }
@@ -204,6 +210,7 @@ impl ReplicatedState {
                 (item.number == *id).then(|| item.message.clone())
             }
             MessageAddress::Chunk(name, head) => self.streams().stored(name, head),
+            MessageAddress::Reassigned(id) => lock(&self.reassigned).get(id).cloned(),
         }
     }
 
@@ -211,7 +218,7 @@ impl ReplicatedState {
     pub fn repair(&self, damaged: &DamagedMessage, copy: Arc<Message>) -> bool {
         match &damaged.address {
             MessageAddress::Chunk(_, head) => self.streams().repair(head, &damaged.stored, copy),
-            MessageAddress::Session(..) | MessageAddress::Feed(..) => damaged.stored.repair(copy),
+            _ => damaged.stored.repair(copy),
         }
     }
 
