@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_cluster::raft::{RaftPhase, RaftTiming};
-use broker_core::cluster_state::{ClusterState, Command, CommandBatch, StateSnapshot};
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch, Feature, StateSnapshot};
 use broker_core::message_store::Cache;
 use broker_core::state::{
     ApplyContext, AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
@@ -15,8 +15,9 @@ use broker_policy::{Client, Policy, Record};
 use test_kit::soon;
 
 use super::node::{Cluster, DEADLINE};
-use super::raft::{add_user, three};
+use super::raft::{add_user, propose, three};
 use super::retained::retain;
+use crate::storage::damage_matrix::{paths, read_all, roll_back};
 
 /// Creates a session with one queued message.
 fn session(payload: &[u8]) -> SessionBatch {
@@ -94,4 +95,35 @@ async fn a_diverged_leader_stops_serving_and_is_rebuilt_while_the_others_continu
     a.wait_for("it serves again", |status| status.phase == RaftPhase::Serving).await;
     soon("the states are equal", || a.meta.state_checksum() == b.meta.state_checksum()).await;
     assert!([b, c].iter().all(|node| node.meta.health().report().repairs.is_empty()));
+}
+
+#[tokio::test]
+async fn a_snapshot_does_not_silently_replace_committed_entries_that_the_leader_lacks() {
+    let timing = RaftTiming { snapshot_entries: 100, kept_entries: 0, ..RaftTiming::default() };
+    let cluster = Cluster::with_timing(3, timing);
+    let [a, b, c] = three(&cluster).await;
+    soon("terms are recorded", || c.meta.state().has_feature(Feature::StateChecksums)).await;
+    add_user("common", &a, &[&a, &b, &c]).await;
+    tokio::join!(b.kill(), c.kill());
+    let earlier = read_all(paths(&cluster.path(1)));
+    let b = cluster.start(1).await;
+    add_user("forgotten", &a, &[&a]).await;
+    b.kill().await;
+    let last = a.meta.status();
+    a.stop().await;
+    roll_back(&cluster.path(1), &earlier);
+    let (b, c) = loop {
+        let (b, c) = tokio::join!(cluster.start(1), cluster.start(2));
+        c.wait_for("a leader", |status| status.phase == RaftPhase::Serving).await;
+        if c.meta.status().term > last.term {
+            break (b, c);
+        }
+        tokio::join!(b.kill(), c.kill());
+    };
+    while [&b, &c].iter().any(|it| it.meta.status().purged_index <= last.last_log_index) {
+        propose(&c, retain("r", b"later", Millis::NEVER)).await;
+    }
+    let a = cluster.start(0).await;
+    let reason = tokio::time::timeout(DEADLINE, a.meta.failure()).await.unwrap();
+    assert!(reason.contains("contradicts"), "{reason}");
 }

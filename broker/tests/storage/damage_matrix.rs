@@ -32,7 +32,7 @@ const ALL: [Damage; 7] =
     [FlippedBit, FlippedLastBit, Truncated, Zeroed, Missing, Stale, Unreadable];
 
 /// The contents of a data directory.
-pub(super) type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 impl Damage {
     pub(super) fn apply(self, path: &Path, earlier: &Files) {
@@ -56,18 +56,18 @@ impl Damage {
 }
 
 /// The regular files outside the quarantine, sorted.
-pub(super) fn paths(directory: &Path) -> BTreeSet<PathBuf> {
+pub(crate) fn paths(directory: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
     let live = entries.filter(|path| !path.to_string_lossy().contains("damaged-"));
     live.flat_map(|path| if path.is_file() { [path].into() } else { paths(&path) }).collect()
 }
 
-pub(super) fn read_all(paths: BTreeSet<PathBuf>) -> Files {
+pub(crate) fn read_all(paths: BTreeSet<PathBuf>) -> Files {
     paths.into_iter().filter_map(|path| Some((path.clone(), fs::read(path).ok()?))).collect()
 }
 
 /// Like a volume rollback, this keeps the directories themselves.
-pub(super) fn roll_back(directory: &Path, files: &Files) {
+pub(crate) fn roll_back(directory: &Path, files: &Files) {
     paths(directory).iter().try_for_each(fs::remove_file).unwrap();
     for (path, content) in files {
         fs::create_dir_all(path.parent().unwrap()).and_then(|()| fs::write(path, content)).unwrap();

@@ -7,6 +7,7 @@ use broker_admin_api::{RepairState, Role};
 use super::damage_matrix::{
     Damage, Files, erase, paths, read_all, roll_back, until_healed, with_role,
 };
+use super::queues_on_disk::backend;
 use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
 use crate::support::broker::Broker;
 use crate::support::eventually;
@@ -31,8 +32,12 @@ fn with_a_lagging_broker() -> (Vec<Broker>, Files) {
     brokers[1..].iter().for_each(|broker| replay(broker).expect(0..5));
     brokers[1].process.stop();
     let earlier = read_all(paths(&brokers[1].raw.data_dir));
+    // No random step after a rollback can repeat this start counter.
+    fs::write(brokers[1].raw.data_dir.join("starts"), "1000").unwrap();
     brokers[1].restart();
     until_healed(&brokers);
+    // The commit index of that start becomes durable with later entries.
+    (0..2).for_each(|_| drop(backend(&brokers[2])));
     brokers[2].process.kill();
     (5..10).for_each(|number| publish(&brokers[0], "plant/a", number..number + 1));
     brokers.iter_mut().rev().for_each(|broker| broker.process.kill());
@@ -76,6 +81,15 @@ fn a_broker_restored_from_a_copy_does_not_elect_a_lagging_peer() {
 }
 
 #[test]
+fn a_rolled_back_volume_does_not_elect_a_lagging_peer_that_knows_of_a_later_start() {
+    let (mut brokers, earlier) = with_a_lagging_broker();
+    roll_back(&brokers[1].raw.data_dir, &earlier);
+    brokers[1..].iter_mut().for_each(Broker::restart);
+    brokers[1].process.log_with(&["waiting for a leader to catch up with"]);
+    waits_for_the_whole_log(brokers);
+}
+
+#[test]
 fn a_rolled_back_volume_catches_up_and_its_proposals_are_not_taken_for_duplicates() {
     let mut brokers = cluster(3, &table("plant", ROOMY));
     let victim = with_role(&brokers, Role::Follower);
@@ -101,22 +115,55 @@ fn until_restarted(broker: &Broker, reason: &str) {
     until_healed(std::slice::from_ref(broker));
 }
 
-#[test]
-fn a_broker_that_contradicts_the_leader_rebuilds_itself_and_keeps_its_files_until_an_erasure() {
-    let (mut brokers, earlier) = with_a_lagging_broker();
+/// The first broker is stopped, and the others have continued without its messages 5 to 9: the
+/// second was rolled back to when the third, which had this role, went down.
+fn after_an_undetectable_rollback(role: Role) -> Vec<Broker> {
+    let mut brokers = cluster(3, &table("plant", ROOMY));
+    publish(&brokers[0], "plant/a", 0..5);
+    brokers.iter().for_each(|broker| replay(broker).expect(0..5));
+    brokers.iter().for_each(|broker| broker.until_feature_level(9));
+    let lagging = with_role(&brokers, role);
+    brokers.swap(2, lagging);
+    brokers[1].process.signal("STOP");
+    brokers[2].process.kill();
+    let earlier = read_all(paths(&brokers[1].raw.data_dir));
+    brokers[1].process.signal("CONT");
+    with_role(&brokers[..2], Role::Leader);
+    (5..10).for_each(|number| publish(&brokers[0], "plant/a", number..number + 1));
+    brokers[..2].iter_mut().for_each(|broker| broker.process.kill());
     roll_back(&brokers[1].raw.data_dir, &earlier);
-    // A stale start counter would restart this broker too, which has its own test.
-    fs::write(brokers[1].raw.data_dir.join("starts"), "100000").unwrap();
     brokers[1..].iter_mut().for_each(Broker::restart);
     until_healed(&brokers[1..]);
     publish(&brokers[2], "plant/a", 100..101);
+    brokers
+}
+
+/// Restarts the first broker, and returns one that has quarantined committed entries.
+fn until_a_loss_is_reported(brokers: &mut [Broker]) -> &Broker {
     brokers[0].restart();
-    until_restarted(&brokers[0], "contradicts this broker's applied log");
-    assert_eq!(replay(&brokers[0]).numbers(6), [0, 1, 2, 3, 4, 100]);
-    assert!(brokers[0].status().health.repairs.iter().any(|it| it.part == "state"));
-    let directory = &brokers[0].raw.data_dir;
+    let brokers = &*brokers;
+    let has_lost = |it: &&Broker| !it.process.lines_with("lacks committed entries").is_empty();
+    let broker = eventually("a loss is logged", || brokers.iter().find(has_lost));
+    eventually("it starts again", || broker.process.lines_with(r#""started""#).len() == 2);
+    eventually("it is rebuilt", || broker.status().ready);
+    assert!(broker.status().health.repairs.iter().any(|it| it.state == RepairState::Lost));
+    assert!(broker.raw.data_dir.join("damaged-1/diverged").exists());
+    broker
+}
+
+#[test]
+fn different_entries_with_the_same_term_and_index_are_noticed() {
+    until_a_loss_is_reported(&mut after_an_undetectable_rollback(Role::Leader));
+}
+
+#[test]
+fn a_broker_that_contradicts_the_leader_rebuilds_itself_and_keeps_its_files_until_an_erasure() {
+    let mut brokers = after_an_undetectable_rollback(Role::Follower);
+    let broker = until_a_loss_is_reported(&mut brokers);
+    replay(broker).expect(0..5);
+    let directory = &broker.raw.data_dir;
     assert!(directory.join("damaged-1/log/0000000000000001.log").exists());
-    erase(directory, |path, body| brokers[2].call("POST", path, body));
+    erase(directory, |path, body| broker.call("POST", path, body));
     eventually("the quarantine is deleted", || !directory.join("damaged-1").exists());
 }
 

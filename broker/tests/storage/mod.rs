@@ -1,7 +1,7 @@
 //! Storage tests: persistence across crashes and disk faults.
 
 mod backup;
-mod damage_matrix;
+pub(crate) mod damage_matrix;
 pub(crate) mod damaged_segments;
 mod durable;
 mod failed_sync;

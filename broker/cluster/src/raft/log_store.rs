@@ -86,6 +86,10 @@ impl<E: Environment> LogStore<E> {
         tail.last().or(tail.purged)
     }
 
+    pub(super) fn vote(&self) -> Option<Vote> {
+        lock(&self.tail).vote
+    }
+
     /// Finds an entry of a current leader that contradicts a committed one.
     pub(super) fn contradiction(
         &self,

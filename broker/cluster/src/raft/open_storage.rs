@@ -12,7 +12,7 @@ use super::config::{RaftConfig, RaftStartError};
 use super::encoding::decode;
 use super::log_repair::{keep_intact_entries, keep_prefix};
 use super::log_store::LogStore;
-use super::rejoin::initial_voting;
+use super::rejoin::{CONTRADICTS, initial_voting};
 use super::state_machine::StateMachine;
 use super::type_config::{LogId, SnapshotMeta};
 use super::vote_eligibility::Voting;
@@ -56,6 +56,13 @@ impl<E: Environment> Stores<E> {
             if let Some((name, reason)) = String::from_utf8_lossy(&note).split_once(' ')
                 && let Some(part) = Part::ALL.into_iter().find(|part| part.as_str() == name)
             {
+                if reason.ends_with(CONTRADICTS) {
+                    let detail = format!(
+                        "{reason}: the cluster lacks committed entries, as after a volume rollback; \
+                         they remain in this broker's latest damaged-<number> directory"
+                    );
+                    directory.health.lost(Part::Log, "", &detail);
+                }
                 directory.health.damaged(part, "", reason);
             }
             discard(directory).map_err(failed)?;

@@ -3,12 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use broker_core::cluster_state::TermStart;
 use broker_core::types::NodeId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, Instant};
 
-use super::encoding::{decode, encode};
+use super::encoding::{Layout, LogIdForm, decode, decode_trailer, encode};
 use super::proposals::InstantOf;
 use super::rpc_client::kind;
 use super::type_config::{LogId, TypeConfig, Vote};
@@ -22,11 +23,15 @@ use crate::storage_health::Part;
 /// How long a starting node waits for unreachable voters, in maximum election timeouts.
 const WAIT_ELECTIONS: u32 = 3;
 
-/// How long [`Doubt::Restarted`] lasts at most, because the longest log may be unelectable.
+/// How long [`Doubt::Restarted`] lasts at most once another voter responds, because the longest log
+/// may be unelectable.
 const RESTARTED_ELECTIONS: u32 = 10;
 
 /// Leaders that support this feature level resend entries that a follower has lost.
 const RESENDS_LEVEL: u16 = 9;
+
+/// Ends the reason for a rebuild that the next process also reports as a loss.
+pub(super) const CONTRADICTS: &str = "contradicts this broker's applied log";
 
 /// The state of a node that has just opened its storage.
 pub(super) fn initial_voting(directory: &DataDirectory, is_pristine: bool) -> io::Result<Voting> {
@@ -64,6 +69,7 @@ impl<E: Environment> RaftGroup<E> {
             self.on_disk(move |directory| {
                 directory.set_rebuilding(false)?;
                 directory.accept_copy()?;
+                directory.checkpoint.update(|it| it.skipped_starts = Default::default())?;
                 directory.checkpoint.set_voters(&voters)
             })
             .await?;
@@ -148,6 +154,22 @@ impl<E: Environment> RaftGroup<E> {
         self.raft.server_metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
+    fn yield_to_leader(&self, index: u64) {
+        self.discard(Part::State, &format!("the leader's entry {index} {CONTRADICTS}"));
+    }
+
+    /// Stops this replica if a leader's terms began differently, so that [`Self::check_leader`] fails.
+    pub(super) fn check_terms(&self, vote: Vote, terms: &[TermStart]) {
+        let ids = terms.iter().flat_map(|it| LogId::from_form(LogIdForm::new(it.term, it.index)));
+        if let Some(id) = self.log.contradiction(vote, ids) {
+            self.yield_to_leader(id.index);
+        } else if let Some(start) = terms.iter().find(|it| self.machine.conflicts_with(it))
+            && Some(vote) >= self.log.vote()
+        {
+            self.yield_to_leader(start.index);
+        }
+    }
+
     /// Checks a leader's vote, and the IDs of the entries that it sends or refers to.
     pub(super) fn check_leader(
         &self,
@@ -155,10 +177,7 @@ impl<E: Environment> RaftGroup<E> {
         ids: impl IntoIterator<Item = LogId>,
     ) -> io::Result<()> {
         if let Some(id) = self.log.contradiction(vote, ids) {
-            let index = id.index;
-            let reason =
-                format!("the leader's entry {index} contradicts this broker's applied log");
-            self.discard(Part::State, &reason);
+            self.yield_to_leader(id.index);
         } else if self.directory.checkpoint.get(|it| it.is_only_voter)
             && self.raft.is_leader()
             && vote.leader_id.term > self.leadership.borrow().term
@@ -186,6 +205,11 @@ impl<E: Environment> RaftGroup<E> {
     ) -> io::Result<AppendEntriesResponse<TypeConfig<E>>> {
         let (vote, ids) = (request.vote, request.entries.iter().map(|entry| entry.log_id));
         self.check_leader(vote, request.prev_log_id.into_iter().chain(ids))?;
+        let new_term = || AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, 0));
+        // A rolled-back voter has elected a second leader for this term.
+        if self.log.vote().is_some_and(|own| own.partial_cmp(&vote).is_none()) {
+            return Ok(new_term());
+        }
         let mut response = self.raft.append_entries(request).await.map_err(io::Error::other)?;
         let is_old = || {
             let level = self.links.feature_level_max(NodeId(vote.leader_id.voted_for));
@@ -198,7 +222,7 @@ impl<E: Environment> RaftGroup<E> {
                 if it.doubt >= Doubt::Copied && !it.has_forced_election && is_old() =>
             {
                 it.has_forced_election = true;
-                response = AppendEntriesResponse::HigherVote(Vote::new(vote.leader_id.term + 1, 0));
+                response = new_term();
                 false
             }
             _ => false,
@@ -223,6 +247,7 @@ impl<E: Environment> RaftGroup<E> {
                 let detail =
                     "the data directory may be stale: waiting for a leader or for all voters";
                 self.health.damaged(Part::Log, "", detail);
+                let _ = self.on_disk(DataDirectory::mark_as_copy).await;
             }
             tokio::select! {
                 biased;
@@ -255,7 +280,8 @@ impl<E: Environment> RaftGroup<E> {
         let began = InstantOf::<E>::now();
         let has_passed = |elections: u32| began.elapsed() >= timing.election_max * elections;
         let mut is_quiet = doubt == Doubt::Restarted;
-        while doubt != Doubt::Restarted || !has_passed(RESTARTED_ELECTIONS) {
+        let (mut alone_at, limit) = (began, timing.election_max * RESTARTED_ELECTIONS);
+        while doubt != Doubt::Restarted || alone_at.elapsed() < limit {
             if !is_quiet && has_passed(2 * WAIT_ELECTIONS) && !self.status().hears_leader {
                 is_quiet = true;
                 tracing::warn!(
@@ -264,8 +290,13 @@ impl<E: Environment> RaftGroup<E> {
                 );
             }
             let has_waited = has_passed(WAIT_ELECTIONS);
-            let peers = Peers { has_waited, ..self.poll(doubt, timing.election_max).await };
-            self.voting.send_modify(|it| it.peers = peers);
+            let mut peers = Peers { has_waited, ..self.poll(doubt, timing.election_max).await };
+            // The first voter to return may know of a rollback, however late it is.
+            if doubt == Doubt::Restarted && !peers.has_any_responded && self.voters().len() > 1 {
+                (alone_at, peers.has_waited) = (InstantOf::<E>::now(), false);
+            }
+            let proven = if peers.prove_rollback { Doubt::Copied } else { Doubt::None };
+            self.voting.send_modify(|it| (it.peers, it.doubt) = (peers, it.doubt.max(proven)));
             let may_campaign = self.voting.borrow().may_elect(self.log.last_id()).is_ok();
             self.raft.runtime_config().elect(may_campaign);
             E::Runtime::sleep(timing.heartbeat).await;
@@ -292,13 +323,21 @@ impl<E: Environment> RaftGroup<E> {
         }
         let mut peers = Peers { have_all_responded: is_known, ..Peers::default() };
         for response in futures::future::join_all(requests).await {
-            let decoded = response.map(|it| it.map(|body| decode("pre-vote response", &body)));
+            let decoded =
+                response.map(|it| it.map(|body| (decode("pre-vote response", &body), body)));
             match decoded {
-                Ok(Ok(Ok(VoteResponse::<TypeConfig<E>> { vote, last_log_id, .. }))) => {
+                Ok(Ok((Ok(VoteResponse::<TypeConfig<E>> { vote, last_log_id, .. }), body))) => {
+                    let start =
+                        decode_trailer::<<VoteResponse<TypeConfig<E>> as Layout>::Form, u64>(&body);
+                    let has_led = vote.committed && vote.leader_id.voted_for == this.0;
+                    let own_term = self.log.vote().map_or(0, |own| own.leader_id.term);
+                    peers.prove_rollback |= self.directory.has_forgotten_start(start)
+                        || has_led && vote.leader_id.term > own_term;
+                    peers.has_any_responded = true;
                     peers.highest_term = peers.highest_term.max(vote.leader_id.term);
                     peers.longest_log = peers.longest_log.max(last_log_id);
                 }
-                Ok(Err(LinkError::Refused { .. })) => {}
+                Ok(Err(LinkError::Refused { .. })) => peers.has_any_responded = true,
                 _ => peers.have_all_responded = false,
             }
         }

@@ -72,6 +72,9 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Encoded bytes of entries in one request, roughly; one entry always fits.
 const APPEND_BYTES_MAX: usize = 4 << 20;
 
+/// Term starts in a heartbeat's trailer. A snapshot part has all.
+const HEARTBEAT_TERMS: usize = 4;
+
 /// One part of a snapshot transfer.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct SnapshotPart {
@@ -237,8 +240,8 @@ impl<E: Environment> Network<E> {
                 offset,
                 content_bytes: read.len() as u32,
             };
-            let mut body =
-                encode_form(&part).map_err(|error| unreachable(&error.to_string()))?.to_vec();
+            let header = encode_form(&(part, self.machine.terms(usize::MAX)));
+            let mut body = header.map_err(|error| unreachable(&error.to_string()))?.to_vec();
             body.extend_from_slice(&read);
             let timeout = SNAPSHOT_PART_TIMEOUT;
             let answer: Option<SnapshotResponse<TypeConfig<E>>> =
@@ -289,7 +292,11 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         let is_cut = cut_to_frame(&mut request.entries);
         let last = request.entries.last().map(|entry| entry.log_id);
         let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
-        let body = encode(&request).map_err(|error| unreachable(&error.to_string()))?;
+        let body = match last {
+            Some(_) => encode(&request),
+            None => encode_form(&(request.to_form(), self.machine.terms(HEARTBEAT_TERMS))),
+        };
+        let body = body.map_err(|error| unreachable(&error.to_string()))?;
         debug_assert!(body.len() <= FRAME_BODY_BYTES_MAX);
         let answer = self.call(kind::APPEND, &body, timeout, RPCTypes::AppendEntries).await?;
         match answer {

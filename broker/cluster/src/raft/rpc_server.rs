@@ -9,10 +9,12 @@ use std::time::Duration;
 use broker_core::types::NodeId;
 use bytes::{Buf, Bytes};
 use openraft::Instant;
-use openraft::raft::SnapshotResponse;
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 
 use super::RaftGroup;
-use super::encoding::{Layout, VoteForm, decode, decode_form, encode, encode_form};
+use super::encoding::{
+    AppendForm, Layout, VoteForm, decode, decode_form, decode_trailer, encode, encode_form,
+};
 use super::policy_barrier::PolicyBarrier;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::proposer::hold_back;
@@ -124,7 +126,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             if let Some(messages) = messages {
                 hold_back::<E>(&messages).await;
             }
-            reply(replier, answer(&meta, kind, &body).await);
+            reply(replier, answer(&meta, from, kind, &body).await);
         });
     }
 
@@ -163,6 +165,9 @@ async fn take_snapshot<E: Environment>(
     };
     let last = snapshot.meta.last_log_id.map_or(0, |last| last.index);
     let vote = Vote::from_form(vote)?;
+    let part: SnapshotPart = decode_form("snapshot part", body)?;
+    let header = &body[..body.len().saturating_sub(part.content_bytes as usize)];
+    meta.check_terms(vote, &decode_trailer::<SnapshotPart, Vec<_>>(header));
     meta.check_leader(vote, snapshot.meta.last_log_id)?;
     let answer = meta.raft.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;
     if answer.vote == vote {
@@ -172,11 +177,19 @@ async fn take_snapshot<E: Environment>(
     encode(&Some(answer))
 }
 
-async fn answer<E: Environment>(meta: &RaftGroup<E>, kind: u8, body: &Bytes) -> io::Result<Bytes> {
+async fn answer<E: Environment>(
+    meta: &RaftGroup<E>,
+    from: NodeId,
+    kind: u8,
+    body: &Bytes,
+) -> io::Result<Bytes> {
     let raft = &meta.raft;
     match kind {
         kind::APPEND => {
-            let request = decode("AppendEntries", body)?;
+            let request: AppendEntriesRequest<TypeConfig<E>> = decode("AppendEntries", body)?;
+            if request.entries.is_empty() {
+                meta.check_terms(request.vote, &decode_trailer::<AppendForm, Vec<_>>(body));
+            }
             encode(&meta.append_entries(request).await?)
         }
         kind::VOTE => {
@@ -187,7 +200,9 @@ async fn answer<E: Environment>(meta: &RaftGroup<E>, kind: u8, body: &Bytes) -> 
         kind::PRE_VOTE => {
             let request = decode("pre-vote", body)?;
             meta.check_candidate(&request)?;
-            encode(&raft.pre_vote(request).await.map_err(io::Error::other)?)
+            let response = raft.pre_vote(request).await.map_err(io::Error::other)?;
+            let (known_start, _) = meta.state().last_proposal_of(from);
+            encode_form(&(response.to_form(), known_start))
         }
         kind::TRANSFER if meta.is_abstaining() => Err(io::Error::other(ABSTAINS)),
         kind::TRANSFER => {

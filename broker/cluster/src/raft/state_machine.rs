@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use broker_core::cluster_state::{
     ClusterState, Effect, FEATURE_LEVEL_FIRST, Outcome, PreparedState, RetainedStore, Scope,
-    SharedSecret, StateSnapshot,
+    SharedSecret, StateSnapshot, TermStart,
 };
 use broker_core::message_store::FileRange;
 use broker_core::state::{DeferredWork, Garbage, ReplicatedState};
@@ -196,6 +196,16 @@ impl<E: Environment> StateMachine<E> {
         Some((inner.applied?, inner.state.snapshot()))
     }
 
+    /// The starts of the latest applied terms, newest first.
+    pub(super) fn terms(&self, count_max: usize) -> Vec<TermStart> {
+        lock(&self.inner).state.terms().iter().rev().take(count_max).copied().collect()
+    }
+
+    /// Whether this node has applied a different start of the same term.
+    pub(super) fn conflicts_with(&self, start: &TermStart) -> bool {
+        lock(&self.inner).state.terms().iter().any(|own| own.conflicts_with(start))
+    }
+
     /// The membership as of the last applied entry.
     pub(super) fn membership(&self) -> Membership<u64, MemberNode> {
         lock(&self.inner).membership.membership().clone()
@@ -285,6 +295,9 @@ impl<E: Environment> StateMachine<E> {
         let log_index = entry.log_id.index;
         let mut outcome = BatchOutcome::default();
         let (mut has_new_policy, mut scope) = (false, Scope::Messages);
+        if inner.applied.is_some_and(|last| last.leader_id != entry.log_id.leader_id) {
+            inner.state.start_term(entry.log_id.leader_id.term, log_index);
+        }
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {

@@ -14,7 +14,8 @@ pub(super) enum Doubt {
     None,
     /// A rolled-back volume looks intact, so the node defers to the reachable voters' logs.
     Restarted,
-    /// The directory is a copy, or has lost its checkpoint, so the node defers to all voters' logs.
+    /// The directory is a copy, was rolled back, or has lost its checkpoint, so the node defers to
+    /// all voters' logs.
     Copied,
     /// The node neither votes nor campaigns.
     Damaged,
@@ -26,6 +27,9 @@ pub(super) struct Peers {
     pub(super) highest_term: u64,
     pub(super) longest_log: Option<LogId>,
     pub(super) have_all_responded: bool,
+    pub(super) has_any_responded: bool,
+    /// Whether one knows of a start or a leadership of this node that its own disk lacks.
+    pub(super) prove_rollback: bool,
     /// Whether they have had time to connect.
     pub(super) has_waited: bool,
 }
@@ -80,8 +84,13 @@ mod tests {
         ] {
             let stages = [(false, false), (true, false), (false, true)].map(|stage| {
                 let (has_waited, have_all_responded) = stage;
-                let peers =
-                    Peers { highest_term: 3, longest_log: id(7), have_all_responded, has_waited };
+                let peers = Peers {
+                    highest_term: 3,
+                    longest_log: id(7),
+                    have_all_responded,
+                    has_waited,
+                    ..Peers::default()
+                };
                 Voting { doubt, peers, ..Voting::default() }
             });
             assert_eq!(stages.each_ref().map(|it| it.may_elect(id(7)).is_ok()), votes);

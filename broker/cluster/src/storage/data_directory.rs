@@ -180,9 +180,19 @@ impl DataDirectory {
                 }
                 written => written?,
             }
-            self.checkpoint.update(|it| it.start = start).map(|()| start)
+            self.checkpoint.update(|it| {
+                it.skipped_starts.rotate_right(1);
+                (it.start, it.skipped_starts[0]) = (start, (earlier, start));
+            })?;
+            io::Result::Ok(start)
         };
         count().map_err(failed(&path))
+    }
+
+    /// Whether a start counter that a peer has seen proves that this directory was rolled back.
+    pub(crate) fn has_forgotten_start(&self, seen: u64) -> bool {
+        let contains = |&(before, after): &(u64, u64)| before < seen && seen < after;
+        self.checkpoint.get(|it| seen > it.start || it.skipped_starts.iter().any(contains))
     }
 
     /// Returns the start counter, restoring its file from the checkpoint if necessary.
@@ -247,6 +257,10 @@ impl DataDirectory {
     /// Whether the directory was copied or restored since [`Self::accept_copy`].
     pub(crate) fn is_copy(&self) -> bool {
         self.checkpoint.get(|it| it.created).is_some_and(|known| Some(known) != self.created())
+    }
+
+    pub(crate) fn mark_as_copy(&self) -> io::Result<()> {
+        self.checkpoint.update(|it| it.created = Some(u64::MAX))
     }
 
     pub(crate) fn accept_copy(&self) -> io::Result<()> {
@@ -318,6 +332,16 @@ mod tests {
         assert_eq!(holder(locks, 42), Some(9));
         assert_eq!(holder(locks, 4), None);
         assert_eq!(LockHolder { process: None }.to_string(), "another process");
+    }
+
+    #[test]
+    fn only_a_start_counter_that_no_process_had_proves_a_rollback() {
+        let temporary = tempfile::tempdir().unwrap();
+        let open = || DataDirectory::open(temporary.path()).unwrap();
+        let starts = [(); 3].map(|()| open().count_start().unwrap());
+        let directory = open();
+        assert!((1..2_000).filter(|seen| !directory.has_forgotten_start(*seen)).eq(starts));
+        assert!(!directory.has_forgotten_start(0));
     }
 
     #[test]

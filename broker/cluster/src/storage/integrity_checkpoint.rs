@@ -39,6 +39,8 @@ pub(crate) struct Expected {
     pub(crate) is_rebuilding: bool,
     /// When the directory was created, which changes if it is restored from a copy.
     pub(crate) created: Option<u64>,
+    /// The start counter before and after each recent start. No process had a value in between.
+    pub(crate) skipped_starts: [(u64, u64); 8],
 }
 
 /// Clones share the file. The default has none.

@@ -173,6 +173,7 @@ impl ClusterState {
         batch: &CommandBatch,
     ) -> Result<BatchResult, CommandError> {
         let (limits, commands) = batch.decode()?;
+        self.fingerprint_term(batch);
         let mut outcomes = Vec::with_capacity(commands.len());
         let serial = self.policy().serial();
         let (mut effects, mut is_structural) = (Vec::new(), false);

@@ -15,6 +15,7 @@ mod retained_journal;
 mod retained_store;
 mod secret;
 mod snapshot;
+mod term_history;
 #[cfg(test)]
 mod testing;
 
@@ -27,3 +28,4 @@ pub use records::{EditId, RecordsCommand};
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};
 pub use snapshot::{PreparedState, SnapshotError, StateSnapshot};
+pub use term_history::TermStart;

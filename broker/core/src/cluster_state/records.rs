@@ -10,6 +10,7 @@ use broker_policy::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::TermStart;
 use super::apply::Effect;
 use super::command::Outcome;
 use crate::state::ReplicatedState;
@@ -43,6 +44,7 @@ pub(super) struct RecordsState {
     pub(super) trail: Trail,
     /// Set only in a snapshot, whose records section stores it.
     pub(super) calendar: Calendar,
+    pub(super) terms: Vec<TermStart>,
     /// Recently applied commands, with their resulting serials.
     applied: VecDeque<(EditId, u64)>,
 }
@@ -58,6 +60,9 @@ pub(super) struct Section {
     /// Since feature level 9.
     #[serde(default, skip_serializing_if = "Calendar::is_unused")]
     calendar: Calendar,
+    /// Since feature level 9.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    terms: Vec<TermStart>,
 }
 
 impl From<Policy> for RecordsState {
@@ -68,18 +73,18 @@ impl From<Policy> for RecordsState {
 
 impl RecordsState {
     pub(super) fn section(&self) -> Section {
-        let Self { policy, trail, applied, calendar } = self.clone();
+        let Self { policy, trail, applied, calendar, terms } = self.clone();
         let labels = policy.records().labels().cloned().collect();
-        Section { serial: policy.serial(), labels, trail, applied, calendar }
+        Section { serial: policy.serial(), labels, trail, applied, calendar, terms }
     }
 
     /// Returns `None` if a record is invalid or the section does not match the records.
     pub(super) fn restore(records: Vec<Record>, section: Section) -> Option<Self> {
-        let Section { serial, labels, trail, applied, calendar } = section;
+        let Section { serial, labels, trail, applied, calendar, terms } = section;
         let labelled = (records.len() == labels.len()).then(|| records.into_iter().zip(labels))?;
         let mut policy = Policy::from(Catalogue::restore(labelled).ok()?);
         policy.set_serial(serial);
-        Some(Self { policy, trail, applied, calendar })
+        Some(Self { policy, trail, applied, calendar, terms })
     }
 
     pub(super) fn apply(

@@ -153,6 +153,7 @@ impl StateSnapshot {
     #[must_use]
     pub fn for_backup(mut self) -> Self {
         self.records.calendar.clear_mark();
+        self.records.terms.clear();
         self.sessions.orphans.restart();
         self
     }

@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(super) use log::{LogIdForm, SnapshotMetaForm, VoteForm};
+pub(super) use rpc::AppendForm;
 
 /// The version of all these formats.
 const VERSION: u8 = 1;
@@ -61,6 +62,14 @@ pub(super) fn decode_form<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> io::
         ))),
         None => Err(invalid(&format!("{what} is empty"))),
     }
+}
+
+/// Decodes the value that follows a `Form`, or returns the default. Older versions neither send nor
+/// read such a trailer.
+pub(super) fn decode_trailer<Form: DeserializeOwned, T: DeserializeOwned + Default>(
+    bytes: &[u8],
+) -> T {
+    decode_form::<(Form, T)>("trailer", bytes).map(|(_, trailer)| trailer).unwrap_or_default()
 }
 
 fn invalid(text: &str) -> io::Error {
