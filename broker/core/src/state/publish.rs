@@ -248,7 +248,8 @@ impl Applier<'_> {
     ) -> bool {
         let (index, mut last, mut is_taken) = (self.store.sessions.read_index(), None, false);
         let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
-        for (asked, (session, member)) in (1..).zip(group.candidates(form.pick, are_connected)) {
+        let candidates = group.candidates(form.pick, index.turns.value(key), are_connected);
+        for (asked, (session, member)) in (1..).zip(candidates) {
             if left == Some(session) {
                 continue;
             }
@@ -269,11 +270,10 @@ impl Applier<'_> {
                 break;
             }
         }
+        let key = Arc::clone(key);
         drop(index);
-        if last.is_some()
-            && let Some(group) = self.store.sessions.write_index().groups.get_mut(form.key)
-        {
-            group.last = last;
+        if let Some(last) = last {
+            self.store.sessions.write_index().turns.set(&key, last);
         }
         is_taken
     }

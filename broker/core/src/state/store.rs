@@ -307,7 +307,7 @@ impl ReplicatedState {
 }
 
 /// Each group's previous recipient.
-pub(super) type Turns = Vec<(Arc<str>, SessionKey)>;
+pub(super) type Turns = crate::sorted_list::Sorted<(Arc<str>, SessionKey)>;
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -26,8 +26,6 @@ pub(in crate::state) struct Group {
     away: Sorted<(SessionKey, Member)>,
     /// The number of connected members by node, never zero.
     pub(super) by_node: BTreeMap<NodeId, u32>,
-    /// The previous recipient, for round-robin selection.
-    pub(in crate::state) last: Option<SessionKey>,
 }
 
 impl Group {
@@ -56,16 +54,17 @@ impl Group {
         !self.connected.is_empty()
     }
 
-    /// The connected or the offline members, in selection order.
-    pub(in crate::state) fn candidates(
-        &self,
+    /// The connected or the offline members, in selection order. `last` is the previous recipient.
+    pub(in crate::state) fn candidates<'a>(
+        &'a self,
         pick: Pick,
+        last: Option<&'a SessionKey>,
         are_connected: bool,
-    ) -> impl Iterator<Item = &(SessionKey, Member)> {
+    ) -> impl Iterator<Item = &'a (SessionKey, Member)> {
         let members = if are_connected { &self.connected } else { &self.away };
         let (mark, begins_at_mark) = match pick {
-            Pick::Next | Pick::Near(_) => (self.last.as_ref(), false),
-            Pick::Sticky => (self.last.as_ref(), true),
+            Pick::Next | Pick::Near(_) => (last, false),
+            Pick::Sticky => (last, true),
             Pick::At(at) => (members.nth(at as usize % members.len().max(1)).map(|it| &it.0), true),
         };
         let is_passed = |(key, _): &(SessionKey, Member)| match begins_at_mark {

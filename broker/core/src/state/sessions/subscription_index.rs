@@ -130,6 +130,8 @@ impl Holders {
 pub(in crate::state) struct Index {
     filters: FilterTrie<Holders>,
     pub(in crate::state) groups: BTreeMap<Arc<str>, Group>,
+    /// Each group's previous recipient. Separate, so that a snapshot need not visit every group.
+    pub(in crate::state) turns: crate::state::store::Turns,
     /// Group keys, indexed by the filter after the share name.
     group_filters: FilterTrie<Arc<str>>,
 }
@@ -142,7 +144,7 @@ fn shared_filter(key: &str) -> &str {
 impl Index {
     pub(in crate::state) fn new(seed: u64) -> Self {
         let (filters, group_filters) = (FilterTrie::with_seed(seed), FilterTrie::with_seed(seed));
-        Self { filters, groups: BTreeMap::new(), group_filters }
+        Self { filters, groups: BTreeMap::new(), turns: Default::default(), group_filters }
     }
 
     pub(in crate::state) fn is_empty(&self) -> bool {
@@ -282,6 +284,7 @@ impl Index {
         group.remove(session);
         if group.is_empty() {
             self.groups.remove(key);
+            self.turns.remove(|(other, _)| (**other).cmp(key));
             self.group_filters.remove(shared_filter(key), |other| **other == *key);
         }
     }

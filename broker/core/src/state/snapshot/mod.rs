@@ -76,13 +76,10 @@ impl ReplicatedState {
     pub(crate) fn snapshot(&self) -> ReplicatedSnapshot {
         let control = self.control();
         let index = self.sessions.read_index();
-        let last = |(key, group): (&Arc<str>, &super::sessions::shared_subscription::Group)| {
-            group.last.as_ref().map(|last| (Arc::clone(key), last.clone()))
-        };
         let form = ControlForm {
             attachments: control.attachments,
             proposers: control.proposers.clone(),
-            turns: index.groups.iter().filter_map(last).collect(),
+            turns: index.turns.clone(),
         };
         let (delayed, broadcasts) = (control.delayed.clone(), control.broadcasts.clone());
         drop(index);
@@ -124,10 +121,8 @@ impl ReplicatedState {
             }
             shards.push(Shard::new(self.seed, table));
         }
-        for (key, last) in turns {
-            if let Some(group) = index.groups.get_mut(&key) {
-                group.last = Some(last);
-            }
+        for (key, last) in turns.iter().filter(|(key, _)| index.groups.contains_key(key)) {
+            index.turns.set(key, last.clone());
         }
         let ReplicatedSnapshot { orphans, feeds, streams, reading, wills, .. } = snapshot;
         PreparedSnapshot { control, shards, index, orphans, feeds, streams, reading, wills }

@@ -15,7 +15,7 @@ use crate::state::sessions::record::{SessionRecord, StoredWill};
 use crate::state::store::Turns;
 use crate::types::{Claim, ClientId, Millis, NodeId, PacketId, QoS, SubscriptionId};
 
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct ControlForm {
     pub(super) attachments: u64,
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
