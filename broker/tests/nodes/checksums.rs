@@ -5,13 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_cluster::raft::{RaftPhase, RaftTiming};
-use broker_core::cluster_state::{ClusterState, Command, CommandBatch, Feature, StateSnapshot};
+use broker_core::cluster_state::{
+    ClusterState, Command, CommandBatch, Feature, RecordsCommand, StateSnapshot,
+};
 use broker_core::message_store::Cache;
 use broker_core::state::{
     ApplyContext, AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
 };
+use broker_core::time::TimeMark;
 use broker_core::types::{Millis, NodeId, QoS};
 use broker_policy::{Client, Policy, Record};
+use broker_records::audit::{AuditNote, TrailChange};
+use broker_records::{Actor, Edit, Owner, Via};
 use test_kit::soon;
 
 use super::node::{Cluster, DEADLINE};
@@ -58,7 +63,12 @@ fn state(seed: u64, [user, retained, queued]: [&str; 3]) -> StateSnapshot {
         retain("r", retained.as_bytes(), Millis::NEVER),
         Command::Sessions(session(queued.as_bytes())),
     ];
-    let batch = CommandBatch::new(Default::default(), &commands.map(|it| it.encode().unwrap()));
+    after(seed, &commands)
+}
+
+fn after(seed: u64, commands: &[Command]) -> StateSnapshot {
+    let encoded = Vec::from_iter(commands.iter().map(|it| it.encode().unwrap()));
+    let batch = CommandBatch::new(Default::default(), &encoded);
     let mut state = ClusterState::new(seed, Arc::new(Cache::default()));
     state.apply(1, &batch).unwrap();
     state.snapshot()
@@ -67,7 +77,7 @@ fn state(seed: u64, [user, retained, queued]: [&str; 3]) -> StateSnapshot {
 #[test]
 fn the_checksum_depends_only_on_the_replicated_state() {
     // Brokers of different versions compare this value: change it only with the feature level.
-    const AT_LEVEL_9: u64 = 1_040_852_419_982;
+    const AT_LEVEL_9: u64 = 1_130_480_776_406;
     let mut written = Vec::new();
     state(2, ["a"; 3]).write(&mut written).unwrap();
     let mut restored = ClusterState::default();
@@ -75,6 +85,30 @@ fn the_checksum_depends_only_on_the_replicated_state() {
     assert_eq!([state(1, ["a"; 3]).checksum(), restored.snapshot().checksum()], [AT_LEVEL_9; 2]);
     let states = [["a"; 3], ["b", "a", "a"], ["a", "b", "a"], ["a", "a", "longer"]];
     assert_eq!(BTreeSet::from(states.map(|it| state(1, it).checksum())).len(), states.len());
+}
+
+#[test]
+fn the_checksum_covers_record_owners_the_audit_trail_and_the_calendar() {
+    let checksum = |(owner, detail, offset): (Owner, &str, i64)| {
+        let upserts = vec![Record::Client(Client { username: "a".into(), ..Client::default() })];
+        let edit = Edit { owner, upserts, removals: Vec::new(), origins: Default::default() };
+        let notes = vec![AuditNote::action(Actor::new(Via::AdminApi, "ann"), detail.into())];
+        let (edit, trail) = (Some((1, edit)), TrailChange { notes, erasures: Vec::new() });
+        let commands = [
+            Command::RaiseFeatureLevel { level: 9 },
+            Command::Records(Box::new(RecordsCommand { id: 1, time_millis: 1, edit, trail })),
+            Command::MarkTime(TimeMark { offset, ..TimeMark::default() }),
+        ];
+        let (state, mut written) = (after(1, &commands), Vec::new());
+        state.write(&mut written).unwrap();
+        assert_eq!(StateSnapshot::read(&written.into()).unwrap().checksum(), state.checksum());
+        state.checksum()
+    };
+    let (one, other) = (Owner::Console, Owner::Dynsec);
+    let states = [(one, "a", 0), (other, "a", 0), (one, "b", 0), (one, "a", 9)];
+    // As above, this value may change only with the feature level.
+    assert_eq!(checksum(states[0]), 776_263_219_465);
+    assert_eq!(BTreeSet::from(states.map(checksum)).len(), states.len());
 }
 
 #[tokio::test]

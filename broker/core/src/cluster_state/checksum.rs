@@ -48,6 +48,12 @@ impl StateSnapshot {
         let serial = Feature::OwnedRecords.is_in(self.feature_level).then(|| policy.serial());
         sink.put_part(&(self.feature_level, serial))?;
         sink.put_list(policy.records().records(), |_, record| digest_of(record))?;
+        if Feature::StateChecksums.is_in(self.feature_level) {
+            // Origins may differ, because snapshots below feature level 4 dropped them.
+            sink.put_list(policy.records().labels(), |_, label| label.owner())?;
+            let records = &self.records;
+            sink.put_part(&(&records.trail, &records.applied, &records.calendar))?;
+        }
         for item in self.retained.iter() {
             sink.put_part(&(&*item.topic, &*item.message))?;
         }

@@ -46,7 +46,7 @@ pub(super) struct RecordsState {
     pub(super) calendar: Calendar,
     pub(super) terms: Vec<TermStart>,
     /// Recently applied commands, with their resulting serials.
-    applied: VecDeque<(EditId, u64)>,
+    pub(super) applied: VecDeque<(EditId, u64)>,
 }
 
 /// The snapshot's section of feature level 4.

@@ -21,6 +21,14 @@ const ORIGIN_BYTES_MAX: usize = 512;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Label(Owner, Arc<str>);
 
+impl Label {
+    /// The record's owner.
+    #[must_use]
+    pub const fn owner(&self) -> Owner {
+        self.0
+    }
+}
+
 #[derive(Debug)]
 struct Slot<R> {
     entry: Arc<Entry<R>>,
