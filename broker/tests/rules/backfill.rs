@@ -9,9 +9,10 @@ use test_servers::Postgres;
 
 use super::faults::{add, until};
 use super::fixture::Single;
-use super::{database, insert, rule};
+use super::{database, insert, republish, rule};
 use crate::streams::rig::{ROOMY, add_streams, publish, table};
 use crate::support::broker::Broker;
+use crate::support::client::{PUBACK, packet};
 use crate::support::eventually;
 
 const CREATE: &str = "CREATE TABLE t (id bigint, n int, client text, at bigint, arrival serial)";
@@ -107,4 +108,19 @@ fn another_broker_goes_on_with_the_past_when_the_one_that_reads_it_dies() {
     // An election may repeat a batch, but with the same identifiers.
     let rows = postgres.sql("SELECT n FROM t GROUP BY id, n ORDER BY min(arrival)");
     assert_eq!(rows, Vec::from_iter((0..300).map(|n| n.to_string())).join("\n"));
+}
+
+#[test]
+fn a_backfill_processes_messages_that_have_expired_for_subscribers() {
+    let stream = table("plant", ROOMY);
+    let broker = Single::started(&stream);
+    let mut publisher = broker.client("pump");
+    // QoS 1, with a Message Expiry Interval of one second.
+    publisher.send(&packet(0x32, b"\0\x07plant/a\0\x01\x05\x02\0\0\0\x01old"));
+    publisher.expect(PUBACK);
+    let read = || broker.call::<StreamPage>("POST", path::STREAMS_READ, r#"{"name":"plant"}"#);
+    eventually("it has expired", || read().messages.is_empty());
+    let rule = rule("r", r#"SELECT * FROM "plant/a""#, &[&republish("out", "x")]);
+    broker.edit(&(stream + &rule + "stream = { name = \"plant\", start = \"first\" }\n"));
+    broker.until("r", |status| status.counts.delivered == 1);
 }
