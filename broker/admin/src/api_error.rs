@@ -114,7 +114,7 @@ impl From<RecordsError> for ApiError {
             RecordsError::FeatureLevel { .. } => Reason::FeatureLevelTooLow,
             RecordsError::Owned(_) => Reason::OwnedByAnother,
             RecordsError::Invalid { .. } => Reason::InvalidField,
-            RecordsError::Contended => Reason::Overloaded,
+            RecordsError::Contended | RecordsError::DiskFull => Reason::Overloaded,
         };
         Self::new(reason, error.to_string())
     }

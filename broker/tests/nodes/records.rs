@@ -202,3 +202,30 @@ async fn below_level_8_no_writer_commits_a_rule_about_replay() {
         );
     }
 }
+
+#[tokio::test]
+async fn disk_pressure_limits_what_clients_add_but_not_removals_or_administrators() {
+    let cluster = Cluster::new(1);
+    let node = cluster.start(0).await;
+    found(&node).await;
+    let (records, state) = (records(&node).await, node.meta.state());
+    let body = format!("\"{}\"", "x".repeat(500_000));
+    let large = Record::Other(Opaque { kind: "large".into(), name: "x".into(), body });
+    let add = Edit::new(Owner::Console).put(large.clone());
+    let remove = Edit { removals: vec![large.key()], ..Edit::new(Owner::Console) };
+    for (via, edit, error) in [
+        (Via::Control, &add, Some(RecordsError::DiskFull)),
+        (Via::Broker, &add, Some(RecordsError::DiskFull)),
+        (Via::AdminApi, &add, None),
+        (Via::Control, &remove, None),
+    ] {
+        let plan = |_: &Policy| {
+            state.measure_allowance(None, 1, 0);
+            (edit.clone(), ())
+        };
+        assert_eq!(records.edit(&Actor::new(via, "ann"), plan).await.err(), error);
+        let is_stored = records.current().records().get(&large.key()).is_some();
+        soon("the reserve covers the records", || (state.metadata_bytes() > 500_000) == is_stored)
+            .await;
+    }
+}

@@ -5,8 +5,9 @@ use broker_policy::{Policy, Record};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{InFlightMessages, Message, Options, Outcome, QoS, request};
 
-use super::rig::{Listening, Reader, add_streams, connect, single, table};
+use super::rig::{DURABLE, Listening, Reader, add_streams, connect, single, table};
 use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, connect_with, delayed_will};
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::metrics::number;
@@ -24,6 +25,16 @@ fn burst(broker: &impl Listening, count: usize) -> usize {
     }
     let acks = (0..count).map_while(|_| link.receive().ok()?.ack().ok());
     acks.map(|ack| usize::from(matches!(in_flight.acknowledge(ack), Outcome::Accepted(_)))).sum()
+}
+
+/// Connects with a 50 kB will. `None` if the broker rejects it.
+fn with_will(broker: &impl Listening, topic: &str) -> Option<Client> {
+    let ((address, user), payload) = (broker.listener(), vec![b'0'; 50_000]);
+    let will = delayed_will(Message::new(topic, &payload, QoS::AtLeastOnce), 0);
+    let options = Options::new("device").login(user, user.map(|_| &b"secret"[..]));
+    let mut client = Client::try_plain(address).ok()?;
+    client.try_send(&connect_with(options.will(will))).ok()?;
+    client.receive().is_some_and(|it| it.kind() == CONNACK && it.body[1] == 0).then_some(client)
 }
 
 fn lower_retention(broker: &Broker, before: &Policy) {
@@ -63,15 +74,19 @@ fn a_broker_with_a_large_disk_leaves_the_reserve_of_two_small_disks_alone() {
 }
 
 #[test]
-fn a_completely_full_follower_recovers_once_the_data_fits_again() {
+fn a_completely_full_follower_loses_no_will_and_recovers_once_the_data_fits_again() {
     let (data, mut brokers) = (tempfile::tempdir().unwrap(), Broker::cluster(3));
     let policy = add_streams(&brokers, &table("plant", LARGE));
     let Some(disk) = SmallDisk::under(&mut brokers[2], data.path()) else { return };
+    until_accepting(&brokers[2]);
+    let mut watcher = Reader::of(&brokers[0], "watcher", "gone");
+    let _device = eventually("a device connects", || with_will(&brokers[2], "gone"));
     let mut accepted = 0;
     eventually("the stream exceeds the small disk", || {
         accepted += burst(&brokers[0], 10);
         accepted > 150 && !brokers[2].status().ready
     });
+    assert_eq!(watcher.numbers(1), [0], "the will");
     brokers[2].process.stop();
     let _ = std::fs::remove_file(disk.0.join("ballast"));
     disk.fill();
@@ -109,4 +124,29 @@ fn a_lower_retention_frees_a_disk_that_another_process_has_filled() {
         });
         broker.alone.kill();
     }
+}
+
+#[test]
+fn wills_and_subscriptions_cannot_use_up_the_reserve() {
+    let mut broker = single(&table("plant", LARGE));
+    broker.alone.kill();
+    let Some(_disk) = SmallDisk::mount(&broker.path("data")) else { return };
+    broker.start();
+    let reader = || Options::new("reader").session(DURABLE);
+    drop(Reader::connect(&broker, reader()).subscribed("$stream/plant/@first/#", 1));
+    let mut accepted = 0;
+    eventually("only the reserve is left", || {
+        accepted += burst(&broker, 2);
+        number(broker.alone.metrics, "disk_low") == 1
+    });
+    let mut device = Reader::connect(&broker, Options::new("subscriber").session(DURABLE));
+    // Either flood is larger than the disk.
+    let wills = (0..2_000).map_while(|_| with_will(&broker, "plant/gone")).count();
+    let mut codes = (0..2_000).map(|number| device.subscribe(&format!("{number:060000}"), 1));
+    let (_, reason) = codes.find(|(code, _)| *code != 1).unwrap();
+    assert!(wills < 2_000 && reason.contains("disk is nearly full"), "{wills} {reason}");
+    Reader::connect(&broker, reader()).numbers(accepted + wills);
+    broker.edit(&table("plant", SMALL));
+    eventually("messages are accepted again", || burst(&broker, 1) == 1);
+    broker.alone.kill();
 }

@@ -298,10 +298,6 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
                 last_term = status.term;
                 cluster.history.note(Event::Leads { node: node.id, term: status.term });
             }
-            // Like a partitioned broker, it serves old state until it is fenced.
-            if node.disk.volume().is_full() {
-                cluster.network.trouble(node.id);
-            }
             sleep(LOOK).await;
         }
     };

@@ -108,7 +108,7 @@ impl Checker {
         self.ownership.observe(at, event)?;
         self.fencing.observe(at, event)?;
         self.versions.observe(event)?;
-        self.wills.observe(at, event)?;
+        self.wills.observe(event)?;
         match event {
             Event::Connected { client, is_session_present, .. } => {
                 self.counts.connections += 1;
@@ -165,7 +165,6 @@ impl Checker {
             | Event::Swapping { .. }
             | Event::Parted { .. }
             | Event::FaultBegan { .. }
-            | Event::DiskFills { .. }
             | Event::FaultEnded { .. } => {}
         }
         Ok(())

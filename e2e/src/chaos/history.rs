@@ -84,8 +84,6 @@ pub(super) enum Event {
     Alive { client: String, connection: u64, pinged_at: u64 },
     /// A fault is about to affect these brokers.
     FaultBegan { fault: usize, nodes: Vec<usize>, what: String },
-    /// That fault is about to fill a disk.
-    DiskFills { fault: usize },
     /// A fault is over.
     FaultEnded { fault: usize },
     /// A broker is isolated from all peers.

@@ -192,9 +192,6 @@ impl Run<'_> {
         println!("{:7.1} s  {number:3}. {fault} for {seconds:.1} s", self.seconds());
         let (nodes, what) = (fault.nodes(), fault.to_string());
         self.shared.history.record(Event::FaultBegan { fault: number, nodes, what });
-        if fault.kind == super::Kind::DiskFull {
-            self.shared.history.record(Event::DiskFills { fault: number });
-        }
         self.injector.begin(fault)?;
         if fault.kind.parts() {
             self.shared.history.record(Event::Parted { node: fault.node });

@@ -38,6 +38,8 @@ pub(super) struct ReadinessInputs {
     pub(super) has_arbiter: bool,
     /// Whether this node has caught up on durable subscriptions since it regained a leader.
     pub(super) is_state_current: bool,
+    /// Whether a full disk keeps this node behind its peers.
+    pub(super) is_replica_stale: bool,
 }
 
 /// The readiness decision.
@@ -117,7 +119,14 @@ impl Readiness {
     }
 
     fn verdict(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
-        let is_alone = match self.cluster(now, facts) {
+        let mut cluster = self.cluster(now, facts);
+        if facts.is_replica_stale {
+            cluster = Err(closed(
+                "this broker's disk is too full to follow the Raft log: enlarge the volume",
+                true,
+            ));
+        }
+        let is_alone = match cluster {
             Ok(is_alone) => is_alone,
             Err(verdict) => {
                 self.waits_since = None;
@@ -233,6 +242,7 @@ mod tests {
         is_interest_known: true,
         has_arbiter: true,
         is_state_current: true,
+        is_replica_stale: false,
     };
     const BEHIND: ReadinessInputs = ReadinessInputs { phase: RaftPhase::Joining, ..SERVING };
     const LOST: ReadinessInputs = ReadinessInputs { hears_leader: false, ..BEHIND };
@@ -306,6 +316,17 @@ mod tests {
             ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone: true }
         );
         assert!(!readiness.evaluate(Millis(1_000_001), SERVING).is_alone);
+    }
+
+    #[test]
+    fn a_stale_replica_is_fenced_immediately_under_either_partition_policy() {
+        for policy in [PartitionPolicy::Fence, PartitionPolicy::Serve] {
+            let mut readiness = Readiness::new(policy);
+            for is_replica_stale in [false, true, false] {
+                let facts = ReadinessInputs { is_replica_stale, ..SERVING };
+                assert_eq!(readiness.evaluate(Millis(0), facts).is_fenced, is_replica_stale);
+            }
+        }
     }
 
     #[test]

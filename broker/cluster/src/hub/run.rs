@@ -250,6 +250,7 @@ impl<E: Environment> HubTask<E> {
             has_others: status.members.len() > 1,
             has_made_up: self.making_up.as_ref().is_none_or(oneshot::Sender::is_closed),
             has_arbiter,
+            is_replica_stale: self.meta.is_replica_stale(),
             is_state_current: self.currency.is_current(),
         };
         let verdict = self.readiness.evaluate(self.clock.now(), facts);

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
+use broker_policy::Policy;
 use broker_process::poison_free_lock::lock;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use tokio::sync::Notify;
 
-use super::disk_reports::{DiskReport, VoterDisks};
+use super::disk_reports::{DiskReport, Staleness, VoterDisks};
 use super::encoding::{decode_form, encode_form};
 use super::proposals::InstantOf;
 use super::{GroupStatus, RaftGroup, RaftRole};
@@ -39,14 +41,13 @@ const STUCK_MAX: Duration = Duration::from_secs(5);
 /// An engine's uncommitted payloads may take this fraction of the headroom and one log segment.
 const BURST_SHARE: u64 = 8;
 
-/// Durable sessions that can still be created under disk pressure, so that consumers can connect.
-const NEW_SESSIONS_MAX: u64 = 4_096;
-
 /// The latest report of each connected peer.
 #[derive(Default)]
 pub(super) struct PeerDisks {
     reports: Mutex<BTreeMap<NodeId, DiskReport>>,
     pressure_changed: Notify,
+    /// See [`RaftGroup::is_replica_stale`].
+    pub(super) is_own_stale: AtomicBool,
 }
 
 impl PeerDisks {
@@ -55,7 +56,7 @@ impl PeerDisks {
         lock(&self.reports).values().any(|report| report.headroom.is_none())
     }
 
-    fn of(&self, node: NodeId) -> DiskReport {
+    pub(super) fn of(&self, node: NodeId) -> DiskReport {
         lock(&self.reports).get(&node).copied().unwrap_or(DiskReport::UNKNOWN)
     }
 }
@@ -84,6 +85,7 @@ pub(super) struct DiskMonitor<E: Environment> {
     is_rejecting: bool,
     has_ballast: Option<bool>,
     sent: Option<(DiskReport, InstantOf<E>)>,
+    settled_at: Option<InstantOf<E>>,
     offered_at: Option<InstantOf<E>>,
     /// The applied index and the size of the segments, and since when this node is stuck there.
     stuck: Option<([u64; 2], InstantOf<E>)>,
@@ -92,8 +94,8 @@ pub(super) struct DiskMonitor<E: Environment> {
 impl<E: Environment> DiskMonitor<E> {
     pub(super) fn new(meta: RaftGroup<E>, root: DiskPath, peers: Arc<PeerDisks>) -> Self {
         meta.links.serve(FrameKind::DISK..=FrameKind::DISK, Arc::<PeerDisks>::clone(&peers));
-        let (is_rejecting, has_ballast, sent, offered_at, stuck) = Default::default();
-        Self { meta, root, peers, is_rejecting, has_ballast, sent, offered_at, stuck }
+        let (is_rejecting, has_ballast, sent, offered_at, settled_at, stuck) = Default::default();
+        Self { meta, root, peers, is_rejecting, has_ballast, sent, offered_at, settled_at, stuck }
     }
 
     pub(super) async fn run(mut self) {
@@ -102,7 +104,7 @@ impl<E: Environment> DiskMonitor<E> {
             let (is_low, status) = (*pressure.borrow_and_update(), self.meta.status());
             let own = self.report(is_low, &status);
             let disks = self.voter_disks(own, &status);
-            self.admit(own.headroom.min(disks.quorum_headroom()));
+            self.admit(own.headroom, disks.quorum_headroom(), status.members.len());
             if is_low {
                 self.relieve(&status, &disks).await;
             } else if status.last_applied_index.is_some() {
@@ -118,7 +120,7 @@ impl<E: Environment> DiskMonitor<E> {
                 _ = pressure.changed() => {}
                 () = self.peers.pressure_changed.notified() => {}
                 () = activity => {}
-                () = E::Runtime::sleep(REPORT_PAUSE), if is_low || status.members.len() > 1 => {}
+                () = E::Runtime::sleep(REPORT_PAUSE) => {}
             }
         }
     }
@@ -137,6 +139,7 @@ impl<E: Environment> DiskMonitor<E> {
         let report = DiskReport {
             headroom: (!is_low).then_some(free.saturating_sub(reserve)),
             applied: status.last_applied_index.unwrap_or(0),
+            is_stale: self.meta.is_replica_stale(),
             replica_bytes: stored + log.bytes() + self.log_segment_bytes() + reserve,
         };
         if self.sent.is_none_or(|(sent, at)| sent != report || at.elapsed() >= REPORT_PAUSE)
@@ -160,14 +163,18 @@ impl<E: Environment> DiskMonitor<E> {
     }
 
     /// Limits the new data that this node proposes.
-    fn admit(&mut self, headroom: Option<u64>) {
-        let (state, is_rejecting) = (self.meta.state(), headroom.is_none());
+    fn admit(&mut self, own: Option<u64>, quorum: Option<u64>, brokers: usize) {
+        let (state, headroom) = (self.meta.state(), own.min(quorum));
         let burst = headroom.unwrap_or(0).saturating_add(self.log_segment_bytes());
         state.set_burst_bytes_max(burst / BURST_SHARE);
-        if std::mem::replace(&mut self.is_rejecting, is_rejecting) != is_rejecting {
-            state.set_disk_low(is_rejecting);
-            let sessions_max = is_rejecting.then(|| state.totals().sessions + NEW_SESSIONS_MAX);
-            self.meta.session_proposer.cap_sessions(sessions_max);
+        // Rejecting clients would not protect a minority's disks, which store the others' data too.
+        state.measure_allowance(quorum, brokers, self.meta.retained().totals().bytes);
+        if self.settled_at.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
+            self.settled_at = Some(InstantOf::<E>::now());
+            state.allowance().settle();
+        }
+        if std::mem::replace(&mut self.is_rejecting, headroom.is_none()) != headroom.is_none() {
+            state.set_disk_low(headroom.is_none());
         }
     }
 
@@ -243,6 +250,45 @@ fn capacity(root: &DiskPath) -> io::Result<u64> {
 }
 
 impl<E: Environment> RaftGroup<E> {
+    /// Whether a full disk keeps this node from applying entries that its peers have applied. It then
+    /// acts as if partitioned: it is fenced, proposes nothing, and the leader publishes its wills.
+    pub(crate) fn is_replica_stale(&self) -> bool {
+        self.peer_disks.is_own_stale.load(Relaxed)
+    }
+
+    /// Updates [`Self::is_replica_stale`]. Unlike [`DiskMonitor`], it never waits for the disk.
+    pub(super) async fn watch_staleness(self, log_segment_bytes: u64) {
+        let (mut pressure, mut staleness) = (self.is_disk_low(), Staleness::default());
+        while self.is_replica_stale() || pressure.wait_for(|is_low| *is_low).await.is_ok() {
+            let status = self.status();
+            let peers = status.members.iter().map(|it| self.peer_disks.of(it.node).applied);
+            let is_stale = staleness.check(
+                status.last_applied_index.unwrap_or(0),
+                peers.max().unwrap_or(0),
+                self.writer.is_stalled(),
+                self.writer.free_bytes().is_some_and(|free| free < log_segment_bytes),
+            );
+            if self.peer_disks.is_own_stale.swap(is_stale, Relaxed) != is_stale {
+                self.peer_disks.pressure_changed.notify_one();
+            }
+            E::Runtime::sleep(BUSY_PAUSE).await;
+        }
+    }
+
+    /// Tracks the size of the records, which each snapshot contains.
+    pub(super) async fn measure_records(self) {
+        let (mut applied, mut measured) = (self.policy(), Arc::<Policy>::default());
+        loop {
+            let after = Arc::clone(&applied.borrow_and_update().policy);
+            let before = std::mem::replace(&mut measured, Arc::clone(&after));
+            let growth = E::blocking(move || Ok(crate::records::growth(&before, &after))).await;
+            self.state().allowance().add_record_bytes(growth.unwrap_or(0));
+            if applied.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// This node's repairs, clock offset and disk pressure.
     #[must_use]
     pub fn health_report(&self) -> broker_admin_api::BrokerHealth {

@@ -11,12 +11,46 @@ pub(super) struct DiskReport {
     pub(super) applied: u64,
     /// The space that a follower needs to catch up from this broker.
     pub(super) replica_bytes: u64,
+    /// Whether its full disk keeps it behind the other brokers.
+    pub(super) is_stale: bool,
 }
 
 impl DiskReport {
     /// A broker that sends no reports is assumed to have space.
     pub(super) const UNKNOWN: Self =
-        Self { headroom: Some(u64::MAX), applied: 0, replica_bytes: 0 };
+        Self { headroom: Some(u64::MAX), applied: 0, replica_bytes: 0, is_stale: false };
+}
+
+/// Checks for which a full replica may lag while its log is writable. It may need a snapshot.
+const LAGGING_CHECKS_MAX: u32 = 10;
+
+/// Detects a replica that a full disk keeps behind its peers.
+#[derive(Debug, Default)]
+pub(super) struct Staleness {
+    /// The index to apply, and the number of checks that it has been outstanding for.
+    target: u64,
+    checks: u32,
+    is_stale: bool,
+}
+
+impl Staleness {
+    /// Whether the replica is stale. `newest` is the highest index that a peer has applied.
+    pub(super) fn check(
+        &mut self,
+        applied: u64,
+        newest: u64,
+        is_stalled: bool,
+        is_full: bool,
+    ) -> bool {
+        if applied >= self.target.min(newest) {
+            *self = Self { target: newest, ..Self::default() };
+        }
+        self.checks = self.checks.saturating_add(1);
+        if applied < newest && (is_stalled || is_full && self.checks > LAGGING_CHECKS_MAX) {
+            (self.target, self.is_stale) = (newest, true);
+        }
+        self.is_stale
+    }
 }
 
 /// The voters' disks.
@@ -57,6 +91,7 @@ mod tests {
             headroom: (free > 0).then_some(free),
             applied,
             replica_bytes: 7,
+            is_stale: false,
         };
         VoterDisks { voters, reports: reports.iter().map(report).collect() }
     }
@@ -75,6 +110,17 @@ mod tests {
             let reports = Vec::from_iter(free.iter().map(|free| (*free, 0)));
             assert_eq!(disks(voters, &reports).quorum_headroom(), expected, "{free:?}");
         }
+    }
+
+    #[test]
+    fn a_full_replica_is_stale_from_the_first_missed_entry_until_it_has_caught_up() {
+        let mut staleness = Staleness::default();
+        let steps = [(5, 5, true), (5, 6, true), (5, 9, true), (8, 9, false), (9, 10, false)];
+        let found =
+            steps.map(|(applied, newest, full)| staleness.check(applied, newest, full, full));
+        assert_eq!(found, [false, true, true, true, false]);
+        assert!((10..50).all(|applied| !staleness.check(applied, applied + 1, false, true)));
+        assert!((0..=LAGGING_CHECKS_MAX).any(|_| staleness.check(50, 99, false, true)));
     }
 
     #[test]

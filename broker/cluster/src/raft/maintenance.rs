@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::Leadership;
 use super::clock_sync::NodeTime;
+use super::disk_pressure::PeerDisks;
 use super::proposals::{InstantOf, ProposalQueue};
 use super::sessions::SessionProposer;
 use super::state_machine::StateMachine;
@@ -136,7 +137,7 @@ const ROUTING_MAX: Duration = Duration::from_secs(1);
 /// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader.
 pub(super) async fn keep_sessions<E: Environment>(
     raft: Raft<E>,
-    links: E::Links,
+    (links, disks): (E::Links, Arc<PeerDisks>),
     time: NodeTime<E>,
     machine: StateMachine<E>,
     proposer: SessionProposer<E>,
@@ -172,7 +173,7 @@ pub(super) async fn keep_sessions<E: Environment>(
         // Batches are only milliseconds apart, and must not count as liveness checks.
         if looked_at.elapsed() >= every {
             looked_at = InstantOf::<E>::now();
-            for (node, start) in gone::<E>(&state, &links, &mut silent) {
+            for (node, start) in gone::<E>(&state, &links, &disks, &mut silent) {
                 tracing::info!(node_id = %node, "a broker is down: detaching its clients' sessions");
                 let _ = Operation::NodeGone { node, start }.encode(&mut operations);
             }
@@ -207,16 +208,18 @@ pub(super) async fn keep_sessions<E: Environment>(
     }
 }
 
-/// Processes that have sessions and have had no link for a while.
+/// Processes that have sessions and have had no link, or a stale replica, for a while.
 fn gone<E: Environment>(
     state: &ReplicatedState,
     links: &E::Links,
+    disks: &PeerDisks,
     silent: &mut BTreeMap<(NodeId, u64), u32>,
 ) -> Vec<(NodeId, u64)> {
     let mut processes = state.processes();
     let accepted = links.accepted();
     processes.retain(|(node, _)| {
-        *node != links.node_id() && !links.is_live(*node) && !accepted.contains(node)
+        let is_linked = links.is_live(*node) || accepted.contains(node);
+        *node != links.node_id() && (!is_linked || disks.of(*node).is_stale)
     });
     silent.retain(|process, _| processes.contains(process));
     processes.retain(|process| {

@@ -119,6 +119,7 @@ pub struct RaftGroup<E: Environment = Process> {
     level: Arc<FeatureLevel<E>>,
     enforced: Arc<PolicyBarrier<E>>,
     health: Health,
+    peer_disks: Arc<disk_pressure::PeerDisks>,
     time: clock_sync::NodeTime<E>,
     directory: crate::storage::DataDirectory,
     voting: watch::Sender<vote_eligibility::Voting>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_core::cluster_state::{CommandBatch, Outcome, RetainedLimits};
 use broker_core::message_store::MessageStore;
-use broker_core::state::OperationOutcome;
+use broker_core::state::{OperationOutcome, ReplicatedState};
 use broker_core::types::NodeId;
 use bytes::{BufMut, BytesMut};
 use openraft::async_runtime::WatchReceiver;
@@ -19,6 +19,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
+use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
 use super::proposals::{
     ForwardResponse, InstantOf, Origin, PROPOSE_TIMEOUT, PendingProposal, ProposalQueue,
@@ -27,7 +28,7 @@ use super::proposals::{
 use super::rpc_client::kind;
 use super::type_config::Raft;
 use crate::runtime_traits::{Environment, PeerLinks};
-use crate::storage::SpillStore;
+use crate::storage::{LogWriter, SpillStore};
 
 /// Maximum batch size per log entry. A larger proposal gets its own entry, so that every entry fits
 /// in a peer frame.
@@ -70,6 +71,9 @@ const ARRIVAL_TICK_MAX: Duration = Duration::from_millis(2);
 /// Entries that attach at most this many clients cause no delay.
 const ARRIVALS_FEW: usize = 1;
 
+/// The log's maximum growth rate within the disk reserve, so that snapshots purge it in time.
+const RESERVE_BYTES_PER_MILLI: usize = 4 << 10;
+
 /// Retry delay, unless another event wakes the proposer first.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
@@ -78,6 +82,8 @@ pub(super) struct Proposer<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
     messages: SpillStore,
+    writer: LogWriter,
+    disks: Arc<PeerDisks>,
     limits: RetainedLimits,
     receiver: mpsc::Receiver<PendingProposal<E>>,
     /// Already dequeued for the next entry.
@@ -95,6 +101,7 @@ impl<E: Environment> Proposer<E> {
         raft: Raft<E>,
         links: E::Links,
         messages: SpillStore,
+        (writer, disks): (LogWriter, Arc<PeerDisks>),
         limits: RetainedLimits,
         command_bytes_max: usize,
     ) -> (Self, ProposalQueue<E>) {
@@ -104,6 +111,8 @@ impl<E: Environment> Proposer<E> {
             raft,
             links,
             messages,
+            writer,
+            disks,
             limits,
             receiver,
             next,
@@ -115,13 +124,22 @@ impl<E: Environment> Proposer<E> {
     }
 
     /// Runs until every queue handle is dropped.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, state: Arc<ReplicatedState>) {
         while let Some(units) = self.take_units().await {
-            let bytes = units.iter().map(|unit| unit.items.len()).sum();
+            let bytes: usize = units.iter().map(|unit| unit.items.len()).sum();
             hold_back::<E>(&self.messages).await;
             self.settle(units).await;
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
+            if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
+                let millis = (bytes / RESERVE_BYTES_PER_MILLI).min(1_000);
+                E::Runtime::sleep(Duration::from_millis(millis as u64)).await;
+            }
         }
+    }
+
+    /// Whether this node can apply new entries. It must, to route the wills that it proposes.
+    fn can_apply(&self) -> bool {
+        !self.writer.is_stalled() && !self.disks.is_own_stale.load(Ordering::Relaxed)
     }
 
     /// Collects the next entry's proposals; `None` once the queue is closed.
@@ -197,7 +215,7 @@ impl<E: Environment> Proposer<E> {
                 // The leader batches forwarded proposals.
                 self.next_entry = None;
                 match leader.map(NodeId) {
-                    Some(leader) if self.links.is_live(leader) => {
+                    Some(leader) if self.links.is_live(leader) && self.can_apply() => {
                         self.forward(leader, &mut units).await
                     }
                     _ => None,

@@ -32,8 +32,6 @@ struct Batches {
     last: u64,
     /// Batches without a result yet.
     open: BTreeSet<u64>,
-    /// A lower session limit for the next batches.
-    sessions_max: Option<u64>,
 }
 
 /// Settles a batch on completion or cancellation. Until then, the replicated state keeps the
@@ -68,11 +66,6 @@ impl<E: Environment> SessionProposer<E> {
         Self { node, start, limits, queue, batches: Arc::default() }
     }
 
-    /// Lowers the limit of durable sessions, or restores it.
-    pub(super) fn cap_sessions(&self, sessions_max: Option<u64>) {
-        lock(&self.batches).sessions_max = sessions_max;
-    }
-
     /// This process's start counter.
     pub(super) const fn start(&self) -> u64 {
         self.start
@@ -96,9 +89,7 @@ impl<E: Environment> SessionProposer<E> {
         batches.open.insert(seq);
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
-        let mut limits = self.limits;
-        limits.sessions_max = limits.sessions_max.min(batches.sessions_max.unwrap_or(u64::MAX));
-        let batch = SessionBatch { origin, now, limits, operations };
+        let batch = SessionBatch { origin, now, limits: self.limits, operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);

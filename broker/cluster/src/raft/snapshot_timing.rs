@@ -23,9 +23,6 @@ const KEPT_BYTES_MAX: u64 = 2 * SNAPSHOT_BYTES;
 /// Replaces both thresholds while the disk is nearly full.
 const SCARCE_BYTES: u64 = 4 << 20;
 
-/// Approximate snapshot size of a session, excluding its messages.
-const SESSION_BYTES: u64 = 256;
-
 /// Maximum snapshot overhead per queued message, when stored by reference and inline.
 const LINK_BYTES: u64 = 16;
 const RECORD_BYTES: u64 = 40;
@@ -129,7 +126,7 @@ pub(super) async fn make_snapshots<E: Environment>(
             is_compacting: machine.segments.is_compacting(),
             slowest,
         };
-        writer.reserve(room_needed(&machine, &facts));
+        writer.reserve(room_needed(&machine, &facts) + state.allowance().will_bytes());
         let is_due = facts.is_snapshot_due();
         peak = if is_due { queued_bytes } else { facts.queued_bytes_peak };
         if is_due && raft.trigger().snapshot().await.is_err() {
@@ -163,10 +160,8 @@ pub(super) async fn make_snapshots<E: Environment>(
 fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs) -> u64 {
     let (replicated, growth) = (machine.state(), facts.growth);
     let totals = replicated.totals();
-    let rest = totals.delayed_bytes
-        + replicated.wills().totals().1
-        + totals.sessions * SESSION_BYTES
-        + machine.retained().totals().bytes;
+    let rest =
+        totals.delayed_bytes + replicated.metadata_bytes() + machine.retained().totals().bytes;
     let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
     match replicated.has_feature(Feature::Segments) {

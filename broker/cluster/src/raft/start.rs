@@ -63,9 +63,11 @@ impl<E: Environment> RaftGroup<E> {
             Stores::<E>::recover(&config, this, directory)?;
         let raft = Box::pin(start_raft(&config, &links, &log, &machine, voting.doubt)).await?;
         let (retained, longest) = (config.retained_limits, config.command_bytes_max);
+        let peer_disks = Arc::<PeerDisks>::default();
+        let disk = (writer.clone(), Arc::clone(&peer_disks));
         let (proposer, proposals) =
-            Proposer::new(raft.clone(), links.clone(), messages.clone(), retained, longest);
-        spawn::<E>(proposer.run());
+            Proposer::new(raft.clone(), links.clone(), messages.clone(), disk, retained, longest);
+        spawn::<E>(proposer.run(machine.state()));
         let (sender, leadership) = watch::channel(Leadership::default());
         spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));
         let session_proposer =
@@ -102,6 +104,7 @@ impl<E: Environment> RaftGroup<E> {
             voting: watch::Sender::new(voting),
             stopped: watch::Sender::default(),
             health: config.health.clone(),
+            peer_disks,
         };
         if config.is_view_followed {
             let replicated = meta.state();
@@ -146,10 +149,12 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     fn manage_disk(&self, directory: &DataDirectory, timing: &RaftTiming) {
-        let (root, peers) = (directory.root().clone(), Arc::<PeerDisks>::default());
+        let (root, peers) = (directory.root().clone(), Arc::clone(&self.peer_disks));
         let (sizes, delay) = (root.file_system().sizes(), timing.reclaim_delay);
         self.spawn_while_running(self.clone().reclaim(Arc::clone(&peers), sizes, delay));
         self.spawn_while_running(self.clone().expire_queued(delay));
+        self.spawn_while_running(self.clone().watch_staleness(sizes.log_segment_bytes));
+        self.spawn_while_running(self.clone().measure_records());
         self.spawn_while_running(DiskMonitor::new(self.clone(), root, peers).run());
     }
 
@@ -177,7 +182,7 @@ impl<E: Environment> RaftGroup<E> {
         ));
         self.spawn_while_running(keep_sessions(
             raft.clone(),
-            self.links.clone(),
+            (self.links.clone(), Arc::clone(&self.peer_disks)),
             self.time.clone(),
             machine.clone(),
             self.session_proposer.clone(),

@@ -330,8 +330,9 @@ impl<E: Environment> StateMachine<E> {
                             self.events.sessions_ready(node, start, sessions);
                         }
                         Effect::Live { message } => {
-                            self.events.transit.note(log_index, &message);
-                            if (message.node, message.start) == self.this {
+                            let is_own = (message.node, message.start) == self.this;
+                            self.events.transit.note(log_index, &message, is_own);
+                            if is_own {
                                 self.events.live(message);
                             }
                         }

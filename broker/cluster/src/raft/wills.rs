@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_core::cluster_state::Feature;
 use broker_core::state::{LiveAudience, LiveMessage, Operation, WillOperation};
-use broker_core::types::{Claim, ClientId, NodeId};
+use broker_core::types::{Claim, ClientId, Millis, NodeId};
 use futures::future::{join, join_all};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
@@ -40,6 +40,8 @@ const STOP_PAUSE: Duration = Duration::from_millis(10);
 pub(super) struct WillsInTransit {
     /// For each node that may still be routing a will, the last entry that assigned it one.
     routers: Mutex<BTreeMap<NodeId, u64>>,
+    /// The time of each client's latest will, if this node has yet to route it.
+    unrouted: Mutex<BTreeMap<ClientId, Millis>>,
     /// Has a receiver while late wills wait here.
     late: watch::Sender<()>,
 }
@@ -47,10 +49,25 @@ pub(super) struct WillsInTransit {
 impl WillsInTransit {
     /// Tracks an applied message, unless it is from a rule or bridge. After validation, a will is
     /// indistinguishable from a delayed message.
-    pub(super) fn note(&self, log_index: u64, live: &LiveMessage) {
+    pub(super) fn note(&self, log_index: u64, live: &LiveMessage, is_own: bool) {
         if client_of(live).is_some_and(|client_id| !client_id.starts_with('\0')) {
             lock(&self.routers).insert(live.node, log_index);
         }
+        if let Some(at) = live.will_at
+            && let LiveAudience::Others { client_id, .. } = &live.audience
+        {
+            match is_own {
+                true => lock(&self.unrouted).insert(client_id.clone(), at),
+                false => lock(&self.unrouted).remove(client_id),
+            };
+        }
+    }
+
+    /// Stops tracking a will. Returns false if a later connection's will has superseded it.
+    fn take(&self, will: &LiveMessage) -> bool {
+        let Some((at, client_id)) = will.will_at.zip(client_of(will)) else { return true };
+        let mut unrouted = lock(&self.unrouted);
+        unrouted.get(client_id) == Some(&at) && unrouted.remove(client_id).is_some()
     }
 }
 
@@ -115,22 +132,27 @@ impl<E: Environment> RaftGroup<E> {
         });
     }
 
-    /// Defers wills that a partition or freeze made so late that other nodes may have stopped
-    /// waiting. They are routed after catching up, unless their clients have reconnected.
+    /// Defers wills that a partition, freeze or full disk made so late that other nodes may have
+    /// stopped waiting. They are routed after catching up, unless their clients have reconnected.
     pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
         let is_late = |live: &mut LiveMessage| {
             live.will_at.is_some_and(|at| self.now().since(at) >= VIEW_MILLIS_MAX)
                 && self.node_of_client(live) != Some(self.node_id())
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
+        let events = self.session_events();
+        for will in live.iter() {
+            events.transit.take(will);
+        }
         if late.is_empty() {
             return;
         }
-        let (meta, events) = (self.clone(), self.session_events());
+        let meta = self.clone();
         let waiting = events.transit.late.subscribe();
         spawn::<E>(async move {
             meta.views.catch_up().await;
-            for will in late.into_iter().filter(|will| meta.node_of_client(will).is_none()) {
+            let latest = late.into_iter().filter(|will| events.transit.take(will));
+            for will in latest.filter(|will| meta.node_of_client(will).is_none()) {
                 events.live(LiveMessage { will_at: None, ..will });
             }
             events.echo().await;

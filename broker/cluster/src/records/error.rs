@@ -32,6 +32,9 @@ pub enum RecordsError {
     /// Every attempt conflicted with another change.
     #[error("other writers keep changing the records; try again")]
     Contended,
+    /// The edit adds data, and the clients' share of the disk reserve is used up.
+    #[error("a broker's disk is nearly full: delete data, or enlarge the volume")]
+    DiskFull,
     /// The cluster didn't commit or confirm in time.
     #[error(transparent)]
     Propose(#[from] ProposeError),

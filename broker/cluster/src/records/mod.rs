@@ -12,9 +12,10 @@ mod sync;
 use std::sync::Arc;
 
 use broker_core::cluster_state::{Command, EditId, Feature, Outcome, RecordsCommand};
+use broker_core::state::DiskUse;
 use broker_policy::{Edit, Policy, Record};
 use broker_records::audit::{AuditEntry, AuditNote, Trail, TrailChange};
-use broker_records::{Actor, CHANGE_BYTES_MAX};
+use broker_records::{Actor, CHANGE_BYTES_MAX, Via, json_bytes};
 use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
@@ -130,6 +131,7 @@ impl<E: Environment> Records<E> {
             let (edit, value) = plan(&before);
             self.check_replay(&edit.upserts)?;
             let (mut after, mut serial) = (before.edited(&edit)?, before.serial());
+            self.charge(&author, &before, &after)?;
             for step in after.records().edits_since(before.records(), edit.owner, step_bytes_max) {
                 let (notes, surplus) = author.bounded(author.notes(&before, &after, &step));
                 let trail = TrailChange { notes, ..TrailChange::default() };
@@ -143,6 +145,25 @@ impl<E: Environment> Records<E> {
             return Ok(Edited { value, serial, policy: Arc::new(after) });
         }
         Err(RecordsError::Contended)
+    }
+
+    /// Limits what clients add under disk pressure. Administrators' edits are never rejected: they
+    /// may also lower a retention or revoke access.
+    fn charge(
+        &self,
+        author: &Author<'_>,
+        before: &Policy,
+        after: &Policy,
+    ) -> Result<(), RecordsError> {
+        let purpose = match author {
+            Author::Actor(Actor { via: Via::Control, .. }) => DiskUse::Priority,
+            Author::Actor(Actor { via: Via::Broker | Via::Mqtt, .. }) => DiskUse::Device,
+            _ => return Ok(()),
+        };
+        let state = self.meta.state();
+        let fits = !state.allowance().is_in_reserve()
+            || state.allowance().take(purpose, growth(before, after).try_into().unwrap_or(0));
+        fits.then_some(()).ok_or(RecordsError::DiskFull)
     }
 
     /// A member that cannot decode a replay rule would have to stop at that log entry.
@@ -191,4 +212,14 @@ impl<E: Environment> Records<E> {
         E::fill_random(&mut bytes).map_err(|e| ProposeError::Invalid { reason: e.to_string() })?;
         Ok(EditId::from_le_bytes(bytes))
     }
+}
+
+/// The change in the records' size, as JSON.
+pub(crate) fn growth(before: &Policy, after: &Policy) -> i64 {
+    let keys = after.records().keys_changed_since(before.records());
+    let bytes = |policy: &Policy| -> i64 {
+        let records = keys.iter().filter_map(|key| policy.records().get(key));
+        records.map(|record| json_bytes(&**record) as i64).sum()
+    };
+    bytes(after) - bytes(before)
 }

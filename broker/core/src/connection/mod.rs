@@ -73,13 +73,15 @@ pub(crate) struct Identity {
 type Client<'a> = (&'a ClientId, Option<&'a Identity>);
 
 /// A Will Message. Spec: MQTT 5.0 section 3.1.2.5.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct Will {
     pub(crate) message: Message,
     /// Message Expiry Interval, which starts when the will is published.
     pub(crate) message_expiry_seconds: Option<u32>,
     pub(crate) delay_seconds: u32,
     pub(crate) keeper: WillOwner,
+    /// Reserves disk space while only the engine has the will.
+    pub(crate) space: Option<crate::state::WillSpace>,
 }
 
 /// The component that publishes an in-memory session's will.

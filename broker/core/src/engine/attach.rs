@@ -100,21 +100,25 @@ impl Engine {
         &mut self,
         now: Millis,
         id: ConnectionId,
-        pending: Box<PendingConnect>,
+        mut pending: Box<PendingConnect>,
         claim: Claim,
         state: Option<Box<SessionState>>,
     ) {
         let Some(identity) = pending.identity.clone() else { return };
-        if !Arc::ptr_eq(&pending.policy, &self.policy)
-            && let Err(reason_code) =
-                recheck(&self.policy, &pending.policy, &identity, &pending.client_id)
+        let allowed = match Arc::ptr_eq(&pending.policy, &self.policy) {
+            true => Ok(()),
+            false => recheck(&self.policy, &pending.policy, &identity, &pending.client_id),
+        };
+        let is_durable = self.proposals().is_durable(&pending);
+        if let Err(reason_code) =
+            allowed.and_then(|()| self.charge_connect(id, &mut pending, is_durable))
         {
             self.emit_connack(now, id, Attempt::Pending(&pending), reason_code);
             self.keep_offline(now, pending.client_id, claim, state);
             self.refuse_user(now, id, identity.username, reason_code);
             return;
         }
-        if self.proposals().is_durable(&pending) {
+        if is_durable {
             self.take_over(now, &pending.client_id, pending.clean_start);
             self.propose_attach(id, pending, claim);
             return;

@@ -24,6 +24,9 @@ pub(super) enum WillAction {
     Published,
 }
 
+/// The [`Source`] kind of a will.
+pub(super) const WILL: &str = "a will";
+
 impl Engine {
     /// Reports that the socket was closed by the peer, by an error or after [`Effect::Close`]. This
     /// releases the connection ID.
@@ -220,7 +223,7 @@ impl Engine {
         let Some(mut publish) = will.message.publish() else { return };
         let other = self.config.rewritten_topic(publish.topic);
         publish.topic = other.as_deref().unwrap_or(publish.topic);
-        let source = Source("a will", client_id.as_str(), username);
+        let source = Source(WILL, client_id.as_str(), username);
         // Wills use the Will Delay Interval, not `$delayed`.
         if self.config.is_delayed(publish.topic)
             || !Self::may_publish(authorizer, publish.topic)

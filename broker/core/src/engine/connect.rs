@@ -384,5 +384,6 @@ fn will(
         },
         delay_seconds: will.properties.delay_seconds.unwrap_or(0),
         keeper: crate::connection::WillOwner::Engine,
+        space: None,
     })))
 }

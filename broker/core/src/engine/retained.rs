@@ -142,6 +142,7 @@ impl Engine {
                 if !self.withholds(message)
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
                         self.deliveries().receives_retained(slot, &cursor, message)
+                    && self.durable.charge_copy(message.bytes())
                 {
                     self.proposals().queue_retained(
                         slot,
@@ -212,7 +213,7 @@ impl Proposals<'_> {
         let Some(session) = self.sessions.get(slot) else { return true };
         let is_durable = session.durable.is_some();
         let Some(connection) = session.connection else { return true };
-        let Some(qos) = self.deliveries().receives_retained(slot, cursor, message) else {
+        let Some(mut qos) = self.deliveries().receives_retained(slot, cursor, message) else {
             return true;
         };
         let Some(window) = self.connections.at(connection).map(|state| state.send_window) else {
@@ -229,7 +230,14 @@ impl Proposals<'_> {
             answer => return answer.is_some(),
         }
         if qos != QoS::AtMostOnce && is_durable {
-            return self.propose_retained_delivery(slot, message, qos, cursor);
+            if self.durable.charge_copy(message.bytes()) {
+                return self.propose_retained_delivery(slot, message, qos, cursor);
+            }
+            // QoS 0 needs no disk space, but must not overtake an older value in the queue.
+            if self.sessions.has_durable(slot) {
+                return false;
+            }
+            qos = QoS::AtMostOnce;
         }
         let delivery = Delivery {
             message: Arc::new(message.clone()),

@@ -280,8 +280,11 @@ impl<'a> Applier<'a> {
                 Some(at) if record.subscriptions[at] == subscription => continue,
                 Some(at) => (at, Some(record.subscriptions.replace(at, subscription))),
                 None => {
+                    let at = record.subscriptions.len();
+                    let bytes = super::subscription_bytes(&subscription.filter);
                     record.subscriptions.push(subscription);
-                    (record.subscriptions.len() - 1, None)
+                    shard.metadata_bytes += bytes;
+                    (at, None)
                 }
             };
             let (mut index, place) = (self.store.sessions.write_index(), Place::new(number, slot));

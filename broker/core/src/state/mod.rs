@@ -20,6 +20,7 @@ mod batch;
 mod bookkeeping;
 mod consumer_groups;
 mod delayed;
+mod disk_allowance;
 mod dropped_deliveries;
 pub mod feeds;
 mod idempotency;
@@ -54,6 +55,8 @@ pub use consumer_groups::{
 };
 pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
 pub use delayed::validation::Unvalidated;
+pub use disk_allowance::{DiskAllowance, DiskUse};
+pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
 pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};
 pub use message_format::{MessageForm, WillForm};

@@ -238,6 +238,9 @@ fn compare(model: &Model, machine: &Machine) {
     }
     let totals = machine.store.totals();
     assert_eq!((totals.sessions, totals.messages), (sessions, messages));
+    for shard in (0..super::SHARDS).map(|number| machine.store.sessions.shard_at(number)) {
+        assert_eq!(shard.metadata_bytes, shard.iter().map(|it| it.metadata_bytes()).sum::<u64>());
+    }
 }
 
 proptest! {

@@ -120,11 +120,6 @@ impl Volume {
         (self.capacity, self.was_faulty) = (self.used_bytes() + free, true);
     }
 
-    /// Whether the log cannot grow.
-    pub(crate) fn is_full(&self) -> bool {
-        self.capacity < LARGE_BYTES && self.free_bytes() < SIZES.log_segment_bytes
-    }
-
     fn used_bytes(&self) -> u64 {
         self.names.values().flatten().map(|file| lock(file).cached.len() as u64).sum()
     }

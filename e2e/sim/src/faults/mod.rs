@@ -71,8 +71,6 @@ pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration
             Count::ClockAhead => set_clock(cluster, random, wrong_clock),
             Count::DefinitionRemoved => crate::archive::remove_definition(cluster, random),
             Count::DiskSlow => storage::slow_disk(cluster, random, place),
-            // Under disk pressure wills are not replicated, and lose their guarantees.
-            Count::DiskFull if cluster.features.wills => {}
             Count::DiskFull => storage::fill_disk(cluster, random, place),
             _ => {
                 let random = Random::new(random.number(), "damage");

@@ -171,11 +171,6 @@ impl Network {
         self.with(|state| state.digest)
     }
 
-    /// Records that a node cannot follow its peers, although its links are up.
-    pub(crate) fn trouble(&self, node: NodeId) {
-        self.with(|state| state.troubled.insert(node, elapsed()));
-    }
-
     /// Whether the node has had fast two-way links to all running peers for `time`.
     pub(crate) fn is_well(&self, node: NodeId, time: Duration) -> bool {
         let last = self.with(|state| state.troubled.get(&node).copied()).unwrap_or_default();

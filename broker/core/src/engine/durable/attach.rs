@@ -315,7 +315,7 @@ impl EngineConfig {
             return None;
         }
         let message = Message::new(&Publish { topic, ..publish }, Millis::NEVER).ok()?;
-        Some(Will { message, ..*will })
+        Some(Will { message, space: None, ..*will })
     }
 }
 

@@ -1,15 +1,20 @@
-//! Decides which messages are rejected for lack of disk space.
+//! Decides which requests are rejected for lack of disk space.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
+use super::{Durable, DurablePart};
+use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
+use crate::connection::{PendingConnect, slot_of};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::{DropReason, Engine, ProposalId};
-use crate::types::Millis;
+use crate::session::{SessionSlot, Subscription};
+use crate::state::{DiskUse, ENTRY_BYTES, ReaderState, WillStorage, subscription_bytes};
+use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
-/// The Reason String of a rejected message.
-pub(super) const DISK_FULL: &str = "a broker's disk is nearly full: try again later";
+/// The Reason String of a rejected request.
+pub(in crate::engine) const DISK_FULL: &str = "a broker's disk is nearly full: try again later";
 
 /// Payloads from this size on are counted until they commit. A burst of them could otherwise use up
 /// the reserve before any disk reports pressure.
@@ -20,12 +25,115 @@ const LARGE_BYTES: usize = 2 << 10;
 pub(super) struct DiskAdmission {
     /// Whether the message being routed is rejected, if it has had its own check.
     is_rejected: Option<bool>,
+    /// Whether that message is a will, whose space was reserved at CONNECT.
+    is_will: bool,
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,
 }
 
+impl Durable {
+    /// Whether feeds and streams miss the message being routed.
+    pub(super) fn rejects_offer(&self) -> bool {
+        self.store.is_disk_low() && !self.disk.is_will
+    }
+}
+
+impl DurablePart {
+    /// Sets whether a will is being routed, and returns the previous value.
+    pub(in crate::engine) fn set_routing_will(&mut self, is_will: bool) -> bool {
+        self.get_mut().is_some_and(|it| std::mem::replace(&mut it.disk.is_will, is_will))
+    }
+
+    /// Charges a retained message for a durable session's queue.
+    pub(in crate::engine) fn charge_copy(&self, bytes: usize) -> bool {
+        self.store().is_none_or(|store| store.allowance().take_copy(bytes))
+    }
+}
+
 impl Engine {
+    /// Charges a CONNECT for its will and for a new durable session.
+    pub(in crate::engine) fn charge_connect(
+        &mut self,
+        id: ConnectionId,
+        pending: &mut PendingConnect,
+        is_durable: bool,
+    ) -> Result<(), ReasonCode> {
+        let Some(store) = self.durable.store().filter(|_| is_durable || pending.will.is_some())
+        else {
+            return Ok(());
+        };
+        let (client_id, allowance) = (pending.client_id.as_str(), store.allowance());
+        let username = pending.identity.as_ref().and_then(|it| it.username.as_deref());
+        let entry = ENTRY_BYTES + (client_id.len() + username.map_or(0, str::len)) as u64;
+        let backlog = is_durable.then(|| store.sessions().backlog(client_id)).flatten();
+        let stored_will = pending.will.as_mut().filter(|will| {
+            is_durable
+                || self.durable.has_feeds()
+                || store.wills().keeping() != WillStorage::StandAlone
+                || will.message.publish().is_some_and(|it| it.retain || it.qos != QoS::AtMostOnce)
+        });
+        if let Some(will) = stored_will {
+            let bytes = entry + will.message.bytes() as u64;
+            if allowance.take(DiskUse::Device, bytes) {
+                will.space = (!is_durable).then(|| allowance.hold_will(bytes));
+                return Ok(());
+            }
+            let has_readers = || !store.consumers().readers_of(client_id).is_empty();
+            if !pending.clean_start && backlog.is_some_and(|count| count > 0 || has_readers()) {
+                // Consumers free space, so as a last resort they connect without their will.
+                if !allowance.take(DiskUse::Priority, bytes) {
+                    pending.will = None;
+                    self.counters.limits.wills += 1;
+                }
+                return Ok(());
+            }
+            self.counters.limits.wills += 1;
+        } else if !is_durable || backlog.is_some() || allowance.take(DiskUse::Session, entry) {
+            return Ok(());
+        } else {
+            self.counters.limits.durable_sessions += 1;
+        }
+        self.connections.remark(slot_of(id), None, DISK_FULL);
+        Err(ReasonCode::QuotaExceeded)
+    }
+
+    /// Charges a durable session's new subscriptions, and rejects those that do not fit.
+    pub(super) fn charge_subscribe(
+        &mut self,
+        (id, slot): (ConnectionId, SessionSlot),
+        packet_id: PacketId,
+        filters: &mut [Result<Subscription, ReasonCode>],
+    ) {
+        let (Some(store), Some(session)) = (self.durable.store(), self.sessions.get(slot)) else {
+            return;
+        };
+        let mut rejected = 0;
+        for result in filters {
+            if let Ok(Subscription { filter, .. }) = result
+                && session.subscription(filter).is_none()
+                && !store.allowance().take(DiskUse::Device, subscription_bytes(filter))
+            {
+                *result = Err(ReasonCode::QuotaExceeded);
+                rejected += 1;
+            }
+        }
+        if rejected > 0 {
+            self.counters.limits.subscriptions += rejected;
+            self.connections.remark(slot_of(id), Some(packet_id), DISK_FULL);
+        }
+    }
+
+    /// Charges a stream reader that adds a group or a durable session's position.
+    pub(in crate::engine) fn charge_reader(&self, slot: SessionSlot, reader: &ReaderState) -> bool {
+        let Some(store) = self.durable.store() else { return true };
+        let is_new = store.consumers().is_new_group(&reader.selection)
+            || self.sessions.durable_key(slot).is_some_and(|(client_id, _)| {
+                store.consumers().position_of(&client_id, reader.tag.text()).is_none()
+            });
+        !is_new || store.allowance().take(DiskUse::Priority, reader.bytes())
+    }
+
     /// Checks a large message or a deletion. If true, call [`Self::end_disk_check`] after routing.
     #[inline(always)]
     pub(in crate::engine) fn begin_disk_check(
@@ -85,7 +193,9 @@ impl Proposals<'_> {
     pub(in crate::engine) fn turn_down(&mut self, now: Millis) -> Option<ProposalId> {
         let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
         let durable = self.durable.get_mut().filter(|_| is_in_use)?;
-        if !durable.disk.is_rejected.unwrap_or_else(|| durable.store.is_disk_low()) {
+        if durable.disk.is_will
+            || !durable.disk.is_rejected.unwrap_or_else(|| durable.store.is_disk_low())
+        {
             return None;
         }
         let proposal = self.proposal_ids.next();

@@ -154,7 +154,7 @@ impl Proposals<'_> {
         publish: &Publish<'_>,
         stamp: Stamp,
     ) {
-        if self.durable.proposer().is_some_and(|durable| durable.store.is_disk_low()) {
+        if self.durable.proposer().is_some_and(super::Durable::rejects_offer) {
             return self.counters.dropped.count(DropReason::DiskFull);
         }
         let Ok(message) = Message::new(publish, expiry(stamp.received_at, publish)) else {

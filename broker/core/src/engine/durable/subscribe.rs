@@ -56,6 +56,7 @@ impl Engine {
                 false => Err(ReasonCode::QuotaExceeded),
             });
         }
+        self.charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(state_of).collect();
         let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });

@@ -83,12 +83,10 @@ impl Engine {
         }
         let (client_id, claim) = (session.client_id.as_str(), session.claim);
         let will = self.config.will_of(session.will.as_deref());
-        if keeping == WillStorage::CutOff || store.is_disk_low() {
+        if keeping == WillStorage::CutOff {
             self.counters.limits.wills += u64::from(will.is_some());
             // A claim granted without the leader sorts before all others.
-            let is_earlier = |kept: &Claim| keeping == WillStorage::CutOff || *kept < claim;
-            if let Some(claim) = store.wills().holding(client_id).map(|it| it.1).filter(is_earlier)
-            {
+            if let Some((_, claim)) = store.wills().holding(client_id) {
                 self.durable.propose_will_end(WillEnd { claim, ..WillEnd::dropped(session) });
             }
             return false;
@@ -136,6 +134,7 @@ impl Engine {
         let will = self.sessions.get_mut(slot).and_then(|session| session.will.as_mut());
         if let Some(will) = will.filter(|will| will.keeper == WillOwner::Asked) {
             will.keeper = keeper;
+            will.space.take_if(|_| keeper == WillOwner::State);
         }
         self.check_will(now, slot);
         self.await_filters(now, id, slot);

@@ -128,6 +128,11 @@ impl Engine {
             return match turn.batch.is_empty() {
                 false => is_full.then_some(WaitFor::Outcome),
                 true if self.sessions.has_durable(slot) => Some(WaitFor::Room),
+                true if !turn.store.allowance().take_copy(bytes)
+                    && self.sessions.get(slot).is_some_and(|it| !it.in_flight.has_room(1)) =>
+                {
+                    Some(WaitFor::Room)
+                }
                 true => (!self.readers.may_fill()).then_some(WaitFor::Log),
             };
         }

@@ -17,7 +17,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{PauseReason, slot_of};
 use crate::engine::Engine;
-use crate::engine::durable::ProposalResult;
+use crate::engine::durable::{DISK_FULL, ProposalResult};
 use crate::engine::events::Event;
 use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::receive::{Handled, Interrupt};
@@ -117,7 +117,9 @@ impl Engine {
                         };
                         let left = room.checked_sub(usize::from(!plan.goes_on));
                         room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
-                        Ok(plan)
+                        let fits = self.charge_reader(slot, &plan.state);
+                        fits.then_some(plan)
+                            .ok_or_else(|| (ReasonCode::QuotaExceeded, DISK_FULL.into()))
                     });
                 plan.iter().for_each(|plan| self.propose_plan(id, slot, place, plan));
                 plans.insert(place, plan);

@@ -3,7 +3,7 @@
 use super::rig::*;
 use crate::codec::packet::*;
 use crate::engine::*;
-use crate::state::DelayLimits;
+use crate::state::{DelayLimits, DiskUse, WillStorage};
 use crate::types::{ConnectionId, ProtocolVersion, QoS};
 
 /// An offline durable subscriber, a non-durable one, and a publisher.
@@ -111,4 +111,74 @@ fn a_burst_of_large_messages_is_limited_until_it_commits() {
         rig.send_bytes(publisher, &bytes);
         assert_eq!(rig.received(publisher), ["PUBACK #1", "PUBACK #2", "PUBACK #3 0x97"]);
     }
+}
+
+/// Simulates a second of disk pressure, in a cluster so large that this broker's share is 16 KiB.
+fn tick(rig: &Rig) {
+    rig.store().set_disk_low(true);
+    rig.store().measure_allowance(None, 64, 0);
+    rig.store().allowance().settle();
+}
+
+/// Connects with a QoS 1 will, and returns the connection if it is accepted.
+fn with_will(rig: &mut Rig, connect: Connect<'_>, topic: &str) -> Option<ConnectionId> {
+    tick(rig);
+    let will = Some(Will { qos: AtLeastOnce, payload: &[0; 500], ..will(topic, 0) });
+    let id = rig.open();
+    rig.send(id, &Packet::Connect(Connect { will, ..connect }));
+    (!rig.is_closed(id)).then_some(id)
+}
+
+#[test]
+fn every_accepted_will_is_stored_and_only_those_that_take_space_are_limited() {
+    for (keeping, device) in [
+        (WillStorage::StandAlone, connect("a")),
+        (WillStorage::Replicated, connect("a")),
+        (WillStorage::Replicated, returning("a")),
+    ] {
+        let (mut rig, ..) = rig();
+        rig.store().wills().set_keeping(keeping);
+        let mut accepted = |topic| {
+            (0..60)
+                .filter_map(|_| with_will(&mut rig, device, topic).map(|id| rig.lose(id)))
+                .count()
+        };
+        assert_eq!(accepted("other"), 60);
+        let stored = accepted("kept/t") as u64;
+        assert!((10..33).contains(&stored), "{stored}");
+        assert_eq!(rig.store().totals().messages, stored);
+    }
+}
+
+#[test]
+fn connected_wills_and_new_sessions_are_limited() {
+    for has_will in [true, false] {
+        let (mut rig, ..) = rig();
+        let refusals = (0..100).find_map(|number| {
+            tick(&rig);
+            let (name, id) = (format!("device-{number}"), rig.open());
+            let will = Some(Will { retain: true, ..will("t", 0) });
+            let device =
+                if has_will { Connect { will, ..connect(&name) } } else { returning(&name) };
+            rig.send(id, &Packet::Connect(device));
+            rig.is_closed(id).then(|| super::reason::refusals(&mut rig, id))
+        });
+        assert!(refusals.unwrap()[0].2.as_ref().unwrap().contains("disk is nearly full"));
+    }
+}
+
+#[test]
+fn a_consumer_connects_resubscribes_and_reads_after_the_allowance_is_used_up() {
+    let (mut rig, _, publisher) = rig();
+    send(&mut rig, publisher, "kept/t", AtLeastOnce, true);
+    tick(&rig);
+    while rig.store().allowance().take(DiskUse::Priority, 1) {}
+    let consumer = with_will(&mut rig, returning("d"), "gone").unwrap();
+    assert_eq!(rig.received(consumer).len(), 2);
+    rig.send(consumer, &Packet::PubAck(ack(1)));
+    rig.send(consumer, &subscribe(1, "kept/#", AtLeastOnce));
+    assert!(rig.received(consumer)[1].starts_with("PUBLISH kept/t q0"));
+    rig.send(consumer, &subscribe(2, "new", AtLeastOnce));
+    assert!(rig.received(consumer)[0].contains("97"));
+    assert_eq!((rig.store().totals().messages, rig.engine.counters().limits.wills), (0, 1));
 }

@@ -29,6 +29,7 @@ fn lose_node_2(leader: &mut Rig) {
 fn a_will_survives_its_broker_and_one_that_was_only_cut_off_closes_the_connection() {
     let (mut leader, watcher) = watched(Rig::durable());
     let (mut other, watcher_there) = watched(leader.peer(2));
+    other.store().set_disk_low(true);
     let a = other.connect(device());
     lose_node_2(&mut leader);
     assert_eq!(leader.received(watcher), [GONE]);
@@ -105,13 +106,12 @@ fn a_client_without_a_will_proposes_nothing() {
 
 #[test]
 fn a_will_stays_with_its_broker_where_the_log_is_not_to_be_used() {
-    let cases: [fn(&Rig); 4] = [
+    let cases: [fn(&Rig); 3] = [
         |rig| rig.store().wills().set_keeping(WillStorage::StandAlone),
         |rig| rig.store().set_feature_level(6),
         |rig| rig.store().wills().set_keeping(WillStorage::CutOff),
-        |rig| rig.store().set_disk_low(true),
     ];
-    for (prepare, counted) in cases.into_iter().zip([0, 0, 1, 1]) {
+    for (prepare, counted) in cases.into_iter().zip([0, 0, 1]) {
         let (mut rig, watcher) = watched(Rig::durable());
         prepare(&rig);
         let a = rig.connect(device());

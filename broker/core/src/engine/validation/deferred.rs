@@ -165,6 +165,7 @@ impl Engine {
         source: Source<'_>,
         author: Option<Author<'_>>,
     ) {
+        let was_will = self.durable.set_routing_will(source.0 == crate::engine::close::WILL);
         let mut proposals = self.proposals();
         if publish.retain {
             let message = proposals.to_retain(publish, author);
@@ -173,5 +174,6 @@ impl Engine {
         proposals.offer_due(now, publish, source.1, source.2);
         self.outputs().tap(|tap| tap.entered(now, source, publish));
         self.route(now, publish, publisher, Scope::All);
+        self.durable.set_routing_will(was_will);
     }
 }

@@ -90,6 +90,7 @@ impl Applier<'_> {
         if let Some(earlier) = reading.close(client_id, new.tag.text()).filter(|_| goes_on) {
             new.position = earlier.position;
         }
+        reading.reader_bytes += new.bytes();
         match reading.readers.get_mut(client_id) {
             Some(readers) => readers.push(new),
             None => reading.readers.insert_mut(client_id.into(), vec![new]),

@@ -129,6 +129,20 @@ impl Group {
 }
 
 impl Groups {
+    /// The approximate snapshot size, excluding leases.
+    pub(super) fn bytes(&self) -> u64 {
+        let groups = self.streams.values().flat_map(|stream| &stream.groups);
+        let names = groups.flat_map(|(name, group)| group.queues.keys().chain([name]));
+        names.map(|name| crate::state::ENTRY_BYTES + name.len() as u64).sum()
+    }
+
+    pub(super) fn is_new(&self, selection: &Selection) -> bool {
+        selection.group.as_ref().is_some_and(|name| {
+            let group = self.streams.get(&*selection.stream).and_then(|it| it.groups.get(name));
+            group.is_none_or(|group| !group.queues.contains_key(&selection.filter))
+        })
+    }
+
     /// Synchronises with the declared streams. Existing groups keep their positions.
     pub(in crate::state) fn declare(&mut self, streams: &StreamStore, now: Millis) {
         let mut earlier = std::mem::take(&mut self.streams);

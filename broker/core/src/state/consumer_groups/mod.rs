@@ -28,10 +28,16 @@ use crate::types::ClientId;
 pub(super) struct ConsumerState {
     /// Stored separately, so that sessions without a reader use no extra memory.
     readers: RedBlackTreeMapSync<ClientId, Vec<ReaderState>>,
+    reader_bytes: u64,
     pub(super) groups: groups::Groups,
 }
 
 impl ConsumerState {
+    /// Its approximate snapshot size.
+    pub(super) fn bytes(&self) -> u64 {
+        self.reader_bytes + self.groups.bytes()
+    }
+
     /// `[u32 length][groups]`, and a list of sessions with their readers.
     pub(super) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.groups)?;
@@ -40,7 +46,8 @@ impl ConsumerState {
 
     pub(super) fn read(from: &mut RangeReader<'_>) -> Option<Self> {
         let mut reading = Self { groups: from.take_part()?, ..Self::default() };
-        from.take_list(|(client_id, readers)| {
+        from.take_list(|(client_id, readers): (ClientId, Vec<ReaderState>)| {
+            reading.reader_bytes += readers.iter().map(ReaderState::bytes).sum::<u64>();
             reading.readers.insert_mut(client_id, readers);
             Some(())
         })?;
@@ -48,7 +55,8 @@ impl ConsumerState {
     }
 
     pub(super) fn session_ended(&mut self, client_id: &str) {
-        if self.readers.contains_key(client_id) {
+        if let Some(readers) = self.readers.get(client_id) {
+            self.reader_bytes -= readers.iter().map(ReaderState::bytes).sum::<u64>();
             self.readers.remove_mut(client_id);
         }
     }
@@ -60,6 +68,7 @@ impl ConsumerState {
         if readers.is_empty() {
             self.readers.remove_mut(client_id);
         }
+        self.reader_bytes -= closed.bytes();
         Some(closed)
     }
 }
@@ -78,6 +87,11 @@ impl ConsumerStore {
         self.lock().readers.get(client_id).cloned().unwrap_or_default()
     }
 
+    /// Whether reading this selection creates a group, or adds a filter to one.
+    pub(crate) fn is_new_group(&self, selection: &Selection) -> bool {
+        self.lock().groups.is_new(selection)
+    }
+
     /// The position of one reader.
     pub(crate) fn position_of(&self, client_id: &str, text: &str) -> Option<Position> {
         let reading = self.lock();
@@ -87,6 +101,11 @@ impl ConsumerStore {
 }
 
 impl ReaderState {
+    /// Its approximate snapshot size.
+    pub(crate) fn bytes(&self) -> u64 {
+        super::ENTRY_BYTES + (self.tag.text().len() + self.selection.filter.len()) as u64
+    }
+
     /// The filter and options shown in subscription lists.
     pub(crate) fn listed(&self) -> (&str, crate::codec::packet::SubscriptionOptions) {
         (self.tag.text(), self.options)

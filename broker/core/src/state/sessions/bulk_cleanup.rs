@@ -282,11 +282,12 @@ impl Applier<'_> {
     pub(super) fn spare_will(&self, client_id: &str, is_back: impl Fn(Option<&str>) -> bool) {
         let sweeps = &self.control.sweeps.waiting;
         if !sweeps.is_empty()
-            && let Some(record) = self.store.sessions.shard(client_id).get_mut(client_id)
+            && let mut shard = self.store.sessions.shard(client_id)
+            && let Some(record) = shard.get(client_id)
             && sweeps.iter().any(|sweep| sweep.detaches(record))
             && is_back(record.username.as_deref())
         {
-            record.will = None;
+            shard.change(client_id, |record| record.will = None);
         }
     }
 

@@ -190,6 +190,7 @@ impl Applier<'_> {
             let Some(place) = place else { continue };
             let subscription = record.subscriptions.swap_remove(place);
             let key = record.client_id.clone();
+            shard.metadata_bytes -= crate::state::subscription_bytes(filter);
             let mut index = self.store.sessions.write_index();
             has_changed |= index.remove(&shard.table, Place::new(number, slot), &subscription);
             drop((shard, index));

@@ -153,6 +153,15 @@ impl SessionStore {
         is_held.then(|| record.read(from..record.window_end(), count_max, into))
     }
 
+    /// The number of queued messages, if the session exists.
+    pub(crate) fn backlog(&self, client_id: &str) -> Option<u64> {
+        self.shard(client_id).get(client_id).map(|record| record.messages)
+    }
+
+    pub(super) fn metadata_bytes(&self) -> u64 {
+        self.shards.iter().map(|shard| lock(shard).metadata_bytes).sum()
+    }
+
     /// Records whether the link to `node` is down. Does not affect replicated state.
     pub fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
         let mut nodes = lock(&self.unreachable);

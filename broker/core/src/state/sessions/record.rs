@@ -9,7 +9,9 @@ use super::queue_entry::{Entry, Progress};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
-use crate::state::{DropCause, SessionBatchResult, SessionHolder, SessionLimits};
+use crate::state::{
+    DropCause, ENTRY_BYTES, SessionBatchResult, SessionHolder, SessionLimits, subscription_bytes,
+};
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
 /// A will and its publication parameters.
@@ -140,6 +142,17 @@ impl SessionRecord {
             dropped_full: 0,
             dropped_expired: 0,
         }
+    }
+
+    pub(super) fn will_bytes(&self) -> u64 {
+        self.will.as_ref().map_or(0, |will| will.message.bytes() as u64)
+    }
+
+    /// Its approximate snapshot size, excluding the queue.
+    pub(in crate::state) fn metadata_bytes(&self) -> u64 {
+        let names = self.client_id.as_str().len() + self.username.as_deref().map_or(0, str::len);
+        let filters = self.subscriptions.iter().map(|it| subscription_bytes(&it.filter));
+        ENTRY_BYTES + names as u64 + self.will_bytes() + filters.sum::<u64>()
     }
 
     /// The next will or expiry deadline; `NEVER` if there is none.

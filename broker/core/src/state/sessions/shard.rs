@@ -70,13 +70,16 @@ pub(in crate::state) struct Shard {
     timers: Sorted<(Millis, Slot)>,
     /// Offline flags by slot, so that listings can count without reading records.
     away: Vec<bool>,
+    /// The sum of [`SessionRecord::metadata_bytes`].
+    pub(in crate::state) metadata_bytes: u64,
 }
 
 impl Shard {
     pub(in crate::state) fn new(seed: u64, table: Table) -> Self {
         let slots: Vec<Slot> = table.slots_after(None).collect();
         let (by_user, timers, away) = Default::default();
-        let mut shard = Self { table, by_id: LevelIndex::new(seed), by_user, timers, away };
+        let mut shard =
+            Self { table, by_id: LevelIndex::new(seed), by_user, timers, away, metadata_bytes: 0 };
         slots.into_iter().for_each(|slot| shard.enter(slot));
         shard
     }
@@ -93,7 +96,7 @@ impl Shard {
         self.table.at(self.slot_of(client_id)?)
     }
 
-    /// Copy-on-write access to a record. Must not be used to change its user, holder or timers.
+    /// Copy-on-write access to a record. Must not change its user, holder, will or timers.
     pub(in crate::state) fn get_mut(&mut self, client_id: &str) -> Option<&mut SessionRecord> {
         self.table.at_mut(self.slot_of(client_id)?)
     }
@@ -107,7 +110,9 @@ impl Shard {
         let Some(slot) = self.slot_of(client_id) else { return };
         let Some(record) = self.table.at_mut(slot) else { return };
         let before = record.due_at();
+        self.metadata_bytes -= record.will_bytes();
         change(record);
+        self.metadata_bytes += record.will_bytes();
         self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
         let after = record.due_at();
         if before != after {
@@ -127,6 +132,8 @@ impl Shard {
         let Some(record) = self.table.at_mut(slot) else { return };
         self.by_user.remove(record.username.as_deref(), slot);
         self.by_user.insert(username, slot);
+        self.metadata_bytes -= record.username.as_deref().map_or(0, str::len) as u64;
+        self.metadata_bytes += username.map_or(0, str::len) as u64;
         let mut texts = known.into_iter().chain([record.client_id.to_shared()]);
         record.username =
             username.map(|name| texts.find(|text| **text == *name).unwrap_or_else(|| name.into()));
@@ -156,6 +163,7 @@ impl Shard {
         let Some(record) = self.table.at(slot) else { return };
         self.by_id.insert(self.hash(record.client_id.as_str()), slot);
         self.by_user.insert(record.username.as_deref(), slot);
+        self.metadata_bytes += record.metadata_bytes();
         self.away.resize(self.table.slot_count(), false);
         self.away[slot as usize] = record.holder.is_none() && !record.is_remnant();
         self.move_timer(slot, Millis::NEVER, record.due_at());
@@ -166,6 +174,7 @@ impl Shard {
         let record = self.table.remove(slot)?;
         self.by_id.remove(self.hash(record.client_id.as_str()), slot);
         self.by_user.remove(record.username.as_deref(), slot);
+        self.metadata_bytes -= record.metadata_bytes();
         self.away[slot as usize] = false;
         Some(record)
     }

@@ -175,7 +175,11 @@ impl Applier<'_> {
                 self.end_will(client_id, claim, has_replaced);
             }
             WillOperation::CallOff(session) => {
-                return self.with_current(session, |record| record.will = None);
+                if !self.is_current(session) {
+                    return OperationOutcome::Stale;
+                }
+                let client_id = session.client_id;
+                self.store.sessions.shard(client_id).change(client_id, |record| record.will = None);
             }
             WillOperation::PublishOrphans => {
                 let orphans = self.store.wills.lock().next_orphans();
