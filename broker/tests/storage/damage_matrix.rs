@@ -104,7 +104,7 @@ pub(super) fn erase(directory: &Path, call: impl Fn(&str, &str) -> (u16, String)
 }
 
 /// A persistent session that queues the stream's messages too.
-fn queue(broker: &impl Listening) -> Reader {
+pub(super) fn queue(broker: &impl Listening) -> Reader {
     Reader::connect(broker, Options::new("queue").session(DURABLE))
 }
 

@@ -2,16 +2,19 @@
 
 use std::fs;
 
-use broker_admin_api::{RepairState, Role};
+use broker_admin_api::{RepairState, Role, path};
+use serde_json::{Value, json};
 
 use super::damage_matrix::{
-    Damage, Files, erase, paths, read_all, roll_back, until_healed, with_role,
+    Damage, Files, erase, paths, queue, read_all, roll_back, until_healed, with_role,
 };
 use super::queues_on_disk::backend;
 use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::node::policy;
+
+const COPIES: &str = "queues/copies/entries";
 
 fn replay(broker: &Broker) -> Reader {
     Reader::of(broker, "reader", "$stream/plant/@first/#")
@@ -195,21 +198,83 @@ fn one_of_two_voters_is_repaired_by_the_other() {
     replay(&brokers[leader]).expect(0..5);
 }
 
+fn find(bytes: &[u8], text: &str) -> Option<usize> {
+    bytes.windows(text.len()).position(|window| window == text.as_bytes())
+}
+
+/// Zeroes the first occurrence of a text in the log.
+fn lose_entry_with(broker: &Broker, text: &str) {
+    let (path, mut bytes) = read_all(paths(&broker.raw.data_dir.join("log"))).pop_first().unwrap();
+    let at = find(&bytes, text).unwrap();
+    bytes[at..at + text.len()].fill(0);
+    fs::write(path, bytes).unwrap();
+}
+
 #[test]
 fn the_only_voter_keeps_the_entries_after_a_hole_and_names_the_lost_one() {
     let mut broker = cluster(1, &table("plant", ROOMY)).remove(0);
-    (70..75).for_each(|number| publish(&broker, "plant/a", number..number + 1));
+    let mut consumer = queue(&broker).subscribed("plant/#", 1);
+    (70..74).for_each(|it| publish(&broker, &format!("plant/{it}"), it..it + 1));
+    consumer.expect(70..74);
+    // The SUBACK follows the commit of the acknowledgements.
+    consumer.subscribe("other", 1);
+    publish(&broker, "plant/74", 74..75);
+    let copies = broker.raw.data_dir.join(COPIES);
+    eventually("the summaries are written", || find(&fs::read(&copies).ok()?, "plant/74"));
     broker.process.kill();
-    let (path, mut bytes) = read_all(paths(&broker.raw.data_dir.join("log"))).pop_first().unwrap();
-    let at = bytes.windows(6).position(|window| window == b"72    ").unwrap();
-    bytes[at..at + 512].fill(0);
-    fs::write(path, bytes).unwrap();
+    lose_entry_with(&broker, "72    ");
     broker.restart();
     assert_eq!(replay(&broker).numbers(4), [70, 71, 73, 74]);
-    let loss = broker.status().health.repairs.remove(0);
-    assert_eq!(loss.state, RepairState::Lost);
-    assert!(loss.detail.starts_with("1 Raft log entries written between"), "{loss:?}");
-    assert!(loss.detail.contains(" ms and "), "{loss:?}");
+    let losses = broker.status().health.repairs;
+    assert!(losses.iter().all(|it| it.state == RepairState::Lost), "{losses:?}");
+    for part in ["1 Raft log entries", " ms and ", "(queue: 1)", "(plant: 1)", "(plant/72: 1)"] {
+        assert!(losses.iter().any(|it| it.detail.contains(part)), "{part}: {losses:?}");
+    }
+    broker.process.kill();
+    broker.restart();
+    let mut consumer = queue(&broker);
+    while consumer.read().number != 74 {}
+}
+
+#[test]
+fn a_lost_entry_does_not_undo_a_completed_erasure() {
+    let mut broker = cluster(1, &table("plant", ROOMY)).remove(0);
+    (70..73).for_each(|it| publish(&broker, &format!("plant/{it}"), it..it + 1));
+    let mut request = json!({"username": "ann", "topics": ["plant/71"]});
+    eventually("the erasure is complete", || {
+        let (code, page) = broker.call("POST", path::PERSON_FORGET, &request.to_string());
+        request["after"] = serde_json::from_str::<Value>(&page).unwrap()["next"].take();
+        code == 200 && request["after"].is_null()
+    });
+    broker.process.kill();
+    lose_entry_with(&broker, "70    ");
+    broker.restart();
+    let kept = replay(&broker).numbers(2);
+    // The erasure waits only briefly for its snapshot.
+    let is_reported = broker.status().health.repairs.iter().any(|it| it.detail.contains("forget"));
+    assert!(kept == [70, 72] || is_reported, "{kept:?}");
+}
+
+#[test]
+fn copies_that_end_early_cost_no_intact_policy_change_and_hide_no_lost_one() {
+    let (mut broker, wanted) = (Broker::founded(), policy(&["pump", "valve"]));
+    queue(&broker).subscribed("plant/#", 1);
+    publish(&broker, "plant/70", 70..71);
+    let copies = broker.raw.data_dir.join(COPIES);
+    let early = eventually("the summary is written", || {
+        fs::read(&copies).ok().filter(|bytes| find(bytes, "plant/70").is_some())
+    });
+    broker.change_policy(&policy(&["pump"]), &wanted);
+    broker.process.kill();
+    fs::write(copies, early).unwrap();
+    let files = read_all(paths(&broker.raw.data_dir));
+    lose_entry_with(&broker, "valve");
+    broker.try_restart();
+    assert_eq!(broker.process.wait().code(), Some(1));
+    roll_back(&broker.raw.data_dir, &files);
+    lose_entry_with(&broker, "70    ");
+    broker.restart();
+    broker.until_enforced(&wanted.revision().to_string());
 }
 
 #[test]
@@ -221,7 +286,7 @@ fn the_only_voter_never_starts_with_an_older_policy_unless_told_to() {
     broker.until_enforced(&wanted.revision().to_string());
 
     damage_log(&mut broker, Damage::Zeroed);
-    fs::remove_dir_all(broker.raw.data_dir.join("copies")).unwrap();
+    fs::remove_dir_all(broker.raw.data_dir.join("queues/copies")).unwrap();
     for _ in 0..2 {
         broker.try_restart();
         assert_eq!(broker.process.wait().code(), Some(1));

@@ -42,6 +42,7 @@ pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> A
     let term = request.audit_term_seconds.unwrap_or(PersonRequest::AUDIT_TERM_SECONDS);
     let erasure = Erasure { name: shown, term_millis: term.saturating_mul(1_000) };
     audit::erase(&context.records, erasure).await?;
+    context.meta.await_erasure_snapshot().await;
     Ok(Json(Forgotten { next: None }))
 }
 

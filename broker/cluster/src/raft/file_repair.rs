@@ -5,6 +5,7 @@
 use std::io;
 use std::time::Duration;
 
+use broker_core::cluster_state::Scope;
 use broker_records::Owner;
 use openraft::{AsyncRuntime, EntryPayload};
 
@@ -14,9 +15,10 @@ use super::state_machine::StateMachine;
 use super::type_config::{Entry, SnapshotMeta};
 use super::{RaftGroup, RaftPhase};
 use crate::node_identity::Identity;
-use crate::runtime_traits::Environment;
+use crate::runtime_traits::{Environment, spawn};
 use crate::storage::{
-    Checkpoint, Copies, Marker, RecordKind, SnapshotStore, is_unreadable, verify_segment,
+    Backlog, Checkpoint, Copies, Marker, PendingCopy, RecordKind, SnapshotStore, is_unreadable,
+    verify_segment,
 };
 use crate::storage_health::Part;
 
@@ -29,7 +31,30 @@ const IDLE_PAUSE: Duration = Duration::from_secs(5);
 /// Checks after which an unfinished repair is left to the next scrub.
 const REPAIR_CHECKS: u32 = 60;
 
+/// How long copies and summaries of entries are collected for one write.
+const COPY_DELAY: Duration = Duration::from_millis(5);
+
+/// Maximum time that an erasure waits for its snapshot.
+const ERASURE_WAIT: Duration = Duration::from_secs(3);
+
 impl<E: Environment> RaftGroup<E> {
+    /// On the only voter, waits briefly for the snapshot that follows an erasure. Until then, a
+    /// lost log entry could undo the erasure.
+    pub async fn await_erasure_snapshot(&self) {
+        let applied = self.machine.applied_index();
+        let covered = async {
+            while self.machine.growth().snapshot_index < applied {
+                if !self.machine.growth().is_snapshot_being_made {
+                    self.messages().ask_for_snapshot();
+                }
+                E::Runtime::sleep(PAUSE / 10).await;
+            }
+        };
+        if self.directory.checkpoint.get(|it| it.is_only_voter) {
+            let _ = E::Runtime::timeout(ERASURE_WAIT, covered).await;
+        }
+    }
+
     /// Verifies and repairs the log, the snapshot and the small files once, at an average rate.
     pub async fn scrub_files(&self, bytes_per_second: u64) {
         let time_for = |bytes: u64| Duration::from_millis(bytes * 1000 / bytes_per_second.max(1));
@@ -157,16 +182,44 @@ impl<E: Environment> StateMachine<E> {
         self.segments.ask_for_snapshot();
     }
 
-    /// Copies an applied entry that later ones depend on, before it is acknowledged.
-    pub(super) async fn copy_entry(&self, entry: &Entry, is_configuration: bool) -> io::Result<()> {
+    pub(super) fn report_losses(&self, losses: &[String]) {
+        if let Some(copies) = &self.copies {
+            losses.iter().for_each(|detail| copies.directory.health.lost(Part::Log, "", detail));
+        }
+        self.segments.ask_for_snapshot();
+    }
+
+    /// Copies an applied entry that later ones depend on, and summarises any other. Only a
+    /// configuration change waits for the write.
+    pub(super) async fn copy_entry(&self, entry: Entry, scope: Scope) -> io::Result<()> {
         let Some(copies) = &self.copies else { return Ok(()) };
         let index = entry.log_id.index;
         if !copies.are_kept() && !matches!(entry.payload, EntryPayload::Membership(_)) {
             copies.skip(index);
             return Ok(());
         }
-        let record = record(RecordKind::Entry, index, entry)?;
-        self.with_copies(is_configuration, move |it| it.append(&record, is_configuration)).await
+        let last_id = self.state().last_message_id();
+        let backlog = copies.enqueue(match entry.payload {
+            EntryPayload::Normal(batch) if scope == Scope::Messages => {
+                PendingCopy::Summary { index, batch, last_id }
+            }
+            _ => PendingCopy::Whole(record(RecordKind::Entry, index, &entry)?),
+        });
+        if scope == Scope::Configuration {
+            return self.with_copies(true, move |it| it.sync_configuration(index)).await;
+        }
+        match backlog {
+            Backlog::Full => self.with_copies(false, |_| {}).await?,
+            Backlog::Started => {
+                let machine = self.clone();
+                spawn::<E>(async move {
+                    E::Runtime::sleep(COPY_DELAY).await;
+                    let _ = machine.with_copies(false, |_| {}).await;
+                });
+            }
+            Backlog::Growing => {}
+        }
+        Ok(())
     }
 
     /// Records and copies the snapshot that has just replaced the previous one.
@@ -195,6 +248,7 @@ impl<E: Environment> StateMachine<E> {
                 let marked = copies.directory.set(Marker::AcceptRecordLoss, is_in_files);
                 marked.or_else(|error| if is_in_files { Ok(()) } else { Err(error) })?;
             }
+            copies.flush();
             work(&copies);
             Ok(())
         })

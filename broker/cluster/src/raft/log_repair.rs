@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
-use broker_core::cluster_state::{ClusterState, Command, CommandBatch};
+use broker_core::cluster_state::{ClusterState, Command, CommandBatch, Feature};
+use broker_core::state::LogGap;
 use openraft::entry::RaftEntry;
 use openraft::{EntryPayload, Membership};
 
@@ -133,15 +134,20 @@ pub(super) fn keep_intact_entries(
 ) -> io::Result<()> {
     let (survey, first) = (Survey::of(directory, base, true)?, index_after(base));
     let copied = Copies::new(directory).read_entries();
+    let copied_from = copied.complete_from.unwrap_or(u64::MAX);
+    let copied_to = copied.records.last().map_or(copied_from, |last| last.index + 1);
     let copies = copied.records.into_iter().filter(|record| record.index >= first);
-    let copies: BTreeMap<_, _> = copies.map(|record| (record.index, record)).collect();
+    let (copies, summaries): (BTreeMap<_, _>, _) =
+        copies.map(|it| (it.index, it)).partition(|(_, it)| it.kind == RecordKind::Entry);
     let intact: BTreeSet<u64> = survey.entries.keys().chain(copies.keys()).copied().collect();
     let expected = directory.checkpoint.get(Clone::clone);
-    let end = intact.last().map_or(first, |last| last + 1).max(expected.log_next).max(1);
-    let lost = gaps(first..end, &intact);
-    let first_lost = lost.first().map(|gap| gap.start).or(survey.is_end_unknown.then_some(end));
-    let copied_from = copied.complete_from.unwrap_or(u64::MAX);
-    let has_records = first_lost.is_none_or(|lost| lost >= copied_from);
+    let last = intact.last().max(summaries.keys().next_back());
+    let end = last.map_or(first, |last| last + 1).max(expected.log_next).max(1);
+    let (lost, open_end) = (gaps(first..end, &intact), survey.is_end_unknown.then_some(end));
+    let uncopied = [0..copied_from, copied_to..expected.configuration_next.unwrap_or(u64::MAX)];
+    let mut missing = lost.iter().cloned().chain(open_end.map(|end| end..u64::MAX));
+    let has_records =
+        missing.all(|gap| uncopied.iter().all(|it| it.start.max(gap.start) >= it.end.min(gap.end)));
     if !has_records && !directory.has(Marker::AcceptRecordLoss) {
         return Err(io::Error::other(format!(
             "changes to users, ACLs or revocations may be lost with both their copies: restore a \
@@ -159,7 +165,9 @@ pub(super) fn keep_intact_entries(
     let mut filler = Filler {
         log,
         copies,
-        copied_from,
+        summaries,
+        uncopied,
+        config,
         last: base,
         has_gap: false,
         times: [(0, None); 2],
@@ -167,13 +175,15 @@ pub(super) fn keep_intact_entries(
     };
     survey.read(directory, |record| filler.take(&record))?;
     filler.fill(end)?;
+    if filler.has_gap {
+        filler.mark(LogGap::End)?;
+    }
     if config.is_standalone {
         // The node ID is new if it was lost too.
         filler.push(&Entry::new_membership(filler.next_id()?, alone))?;
     }
-    if first_lost.is_some() {
-        let detail =
-            describe(&lost, survey.is_end_unknown.then_some(end), filler.times, has_records);
+    if !lost.is_empty() || open_end.is_some() {
+        let detail = describe(&lost, open_end, filler.times, has_records);
         directory.health.lost(Part::Log, "", &detail);
     }
     survey.finish(filler.log, filler.last, filler.last)?;
@@ -203,7 +213,7 @@ fn describe(
         },
     );
     let content = match has_records {
-        true => "messages and acknowledgements, but no users, ACLs, sessions or subscriptions",
+        true => "messages and acknowledgements, but no users or ACLs",
         false => "messages, sessions and records that no policy file defines",
     };
     let count: u64 = lost.iter().map(|gap| gap.end - gap.start).sum();
@@ -213,11 +223,14 @@ fn describe(
     )
 }
 
-/// Writes a log in which copies or blank entries replace the lost ones.
+/// Writes a log in which copies or markers replace the lost ones.
 struct Filler<'a> {
     log: NewLog<'a>,
     copies: BTreeMap<u64, LogRecord>,
-    copied_from: u64,
+    summaries: BTreeMap<u64, LogRecord>,
+    /// The indexes at which a configuration change may lack a copy.
+    uncopied: [Range<u64>; 2],
+    config: &'a RaftConfig,
     last: Option<LogId>,
     has_gap: bool,
     /// The offset in the latest time mark.
@@ -233,6 +246,10 @@ impl Filler<'_> {
         let mut needs_copy = matches!(entry.payload, EntryPayload::Membership(_));
         if let EntryPayload::Normal(batch) = &entry.payload {
             for command in batch.decode().map_err(io::Error::other)?.1 {
+                if self.has_gap && command == Command::LogGap(LogGap::End) {
+                    // The end of an earlier repair, which renumbered messages.
+                    return self.mark(LogGap::Lost(Default::default()));
+                }
                 needs_copy |= command.changes_configuration();
                 if let Command::MarkTime(mark) = &command {
                     self.offset = Some(mark.offset);
@@ -245,7 +262,8 @@ impl Filler<'_> {
             }
         }
         // Without a copy it was never acknowledged, or is a payload that resembles a frame.
-        let is_suspect = needs_copy && self.has_gap && record.index >= self.copied_from;
+        let may_lack_copy = self.uncopied.iter().any(|range| range.contains(&record.index));
+        let is_suspect = needs_copy && self.has_gap && !may_lack_copy;
         let has_copy = self.copies.contains_key(&record.index);
         if is_suspect || has_copy { Ok(()) } else { self.push(&entry) }
     }
@@ -256,10 +274,22 @@ impl Filler<'_> {
                 self.push(&decode("log entry", &copy.payload)?)?;
             } else {
                 (self.has_gap, self.times[1]) = (true, (0, None));
-                self.push(&Entry::new_blank(self.next_id()?))?;
+                let summary = self.summaries.remove(&index);
+                let summary = summary.and_then(|it| postcard::from_bytes(&it.payload).ok());
+                self.mark(LogGap::Lost(summary.unwrap_or_default()))?;
             }
         }
         Ok(())
+    }
+
+    fn mark(&mut self, gap: LogGap) -> io::Result<()> {
+        let mut entry = Entry::new_blank(self.next_id()?);
+        if Feature::LogGaps.is_in(self.config.feature_level_max) {
+            let command = Command::LogGap(gap).encode().map_err(io::Error::other)?;
+            let batch = CommandBatch::new(self.config.retained_limits, [&command]);
+            entry.payload = EntryPayload::Normal(batch);
+        }
+        self.push(&entry)
     }
 
     fn next_id(&self) -> io::Result<LogId> {

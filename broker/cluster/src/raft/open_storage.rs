@@ -104,7 +104,8 @@ impl<E: Environment> Stores<E> {
     ) -> Result<Self, RaftStartError> {
         let (group, checkpoint, copies) =
             (GroupId::META, &directory.checkpoint, Copies::new(directory));
-        let has_state = snapshot.is_some() || copies.path().exists();
+        let has_copies = copies.path().exists();
+        let has_state = snapshot.is_some() || has_copies;
         let (writer, mut groups, report) =
             LogWriter::open_checked(&directory.log_path(), checkpoint.clone(), has_state)
                 .map_err(|source| RaftStartError::Log { source })?;
@@ -133,7 +134,13 @@ impl<E: Environment> Stores<E> {
             StateMachine::open(snapshots, segments, group, this, state).map_err(failed)?;
         let membership = log.membership_from(covered).unwrap_or_else(|| machine.membership());
         checkpoint.set_voters(&Vec::from_iter(membership.voter_ids())).map_err(failed)?;
-        checkpoint.update(|it| it.snapshot_next = covered).map_err(failed)?;
+        let recorded = checkpoint.update(|it| {
+            it.snapshot_next = covered;
+            // Without copies, another version may have written the log.
+            let known = it.configuration_next.filter(|_| has_copies);
+            it.configuration_next = it.is_only_voter.then(|| known.unwrap_or(end));
+        });
+        recorded.map_err(failed)?;
         copies.retain_entries(covered, end);
         if snapshot.is_some() && !copies.path().join(SnapshotStore::FILE_NAME).exists() {
             copies.copy_snapshot();

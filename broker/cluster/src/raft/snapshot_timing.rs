@@ -132,7 +132,10 @@ pub(super) async fn make_snapshots<E: Environment>(
         if is_due && raft.trigger().snapshot().await.is_err() {
             return;
         }
-        if let Some(cut) = facts.cut(timing.kept_entries).filter(|cut| Some(*cut) > purged)
+        let Growth { repaired_index, snapshot_index, .. } = facts.growth;
+        let repaired = repaired_index.filter(|_| repaired_index <= snapshot_index);
+        if let Some(cut) =
+            facts.cut(timing.kept_entries).max(repaired).filter(|cut| Some(*cut) > purged)
             && raft.trigger().purge_log(cut).await.is_err()
         {
             return;

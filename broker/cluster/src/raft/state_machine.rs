@@ -70,6 +70,8 @@ pub(super) struct Growth {
     pub(super) snapshot_bytes: u64,
     /// The last entry that it covers.
     pub(super) snapshot_index: Option<u64>,
+    /// The end of a log with lost entries. A new member must receive a snapshot in its place.
+    pub(super) repaired_index: Option<u64>,
     /// Whether a snapshot is in progress.
     pub(super) is_snapshot_being_made: bool,
 }
@@ -321,6 +323,10 @@ impl<E: Environment> StateMachine<E> {
                             self.trail.send_replace(inner.state.trail().clone());
                             self.turns.applied(id);
                         }
+                        Effect::Replayed { losses } => {
+                            inner.growth.repaired_index = Some(log_index);
+                            self.report_losses(&losses);
+                        }
                         Effect::EditOvertaken { id } => self.turns.overtaken(id),
                         Effect::FeatureLevelRaised { level } => {
                             self.announce_level(level);
@@ -388,9 +394,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let (outcome, scope) = self.apply_entry(&entry)?;
-            if scope > Scope::Messages {
-                self.copy_entry(&entry, scope == Scope::Configuration).await?;
-            }
+            self.copy_entry(entry, scope).await?;
             if let Some(responder) = responder {
                 responder.send(outcome);
             }

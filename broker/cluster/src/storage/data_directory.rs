@@ -127,7 +127,9 @@ impl DataDirectory {
         match lock.try_lock() {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
-                let _ = root.join("queues").remove_dir_all();
+                if !root.join("queues").join("copies").exists() {
+                    let _ = root.join("queues").remove_dir_all();
+                }
                 Ok(Self { _lock: Some(Arc::new(lock)), ..Self::unlocked(root)? })
             }
             Err(TryLockError::WouldBlock) => {

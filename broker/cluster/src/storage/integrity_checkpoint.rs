@@ -41,6 +41,8 @@ pub(crate) struct Expected {
     pub(crate) created: Option<u64>,
     /// The start counter before and after each recent start. No process had a value in between.
     pub(crate) skipped_starts: [(u64, u64); 8],
+    /// No acknowledged entry of the only voter changes its configuration from this index on.
+    pub(crate) configuration_next: Option<u64>,
 }
 
 /// Clones share the file. The default has none.

@@ -7,7 +7,7 @@
 //! - `lock`: held by the running process.
 //! - `identity.json`: the directory's identity (see [`crate::node_identity`]).
 //! - `checkpoint`: what the other files must contain.
-//! - `copies/`: the only voter's second copies.
+//! - `queues/copies/`: the only voter's second copies.
 //! - `damaged-<number>/`: quarantined files.
 //! - `rebuilding`, `discard`, `accept-record-loss`: markers.
 //! - `ballast`: space that is released when the disk is completely full.
@@ -52,6 +52,6 @@ pub use message_segments::{
 };
 pub use quarantine::count_set_aside;
 pub(crate) use quarantine::is_unreadable;
-pub(crate) use single_voter_mirror::Copies;
+pub(crate) use single_voter_mirror::{Backlog, Copies, PendingCopy};
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 pub use snapshot_store::SnapshotStore;

@@ -2,13 +2,16 @@
 //!
 //! `copies/0.snapshot` duplicates the snapshot. `copies/entries` duplicates the later log entries
 //! that others depend on, such as ACL changes and subscriptions, so that damage to the log costs
-//! only the messages in it. A copy that cannot be written is omitted.
+//! only the messages in it. It has a summary of each other entry. A copy that cannot be written is
+//! omitted.
 
 use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use broker_core::cluster_state::CommandBatch;
+use broker_core::state::EntrySummary;
 use broker_process::poison_free_lock::lock;
 use bytes::Bytes;
 
@@ -17,10 +20,46 @@ use super::{
     DataDirectory, DiskPath, File, GroupId, LogRecord, OpenMode, RecordKind, SnapshotStore,
 };
 
+/// Bytes of pending entries above which applying waits for their write.
+const PENDING_BYTES_MAX: usize = 4 << 20;
+
+/// An applied entry that awaits its write.
+#[derive(Debug)]
+pub(crate) enum PendingCopy {
+    Whole(LogRecord),
+    /// Stored as a `Committed` record.
+    Summary {
+        index: u64,
+        batch: CommandBatch,
+        last_id: u64,
+    },
+}
+
+impl PendingCopy {
+    fn into_record(self) -> LogRecord {
+        match self {
+            Self::Whole(record) => record,
+            Self::Summary { index, batch, last_id } => {
+                let summary = batch.decode().map(|(_, all)| EntrySummary::of(&all, last_id));
+                let payload = postcard::to_stdvec(&summary.unwrap_or_default());
+                let payload = payload.unwrap_or_default().into();
+                LogRecord { group: GroupId::META, kind: RecordKind::Committed, index, payload }
+            }
+        }
+    }
+}
+
+/// The state of the pending entries after one was added.
+pub(crate) enum Backlog {
+    Started,
+    Growing,
+    Full,
+}
+
 /// The content of `copies/entries`: log frames, of which the first only carries an index.
 #[derive(Debug, Default)]
 pub(crate) struct CopiedEntries {
-    /// No structural entry is missing from this index on. `None` if the file is damaged.
+    /// No entry is missing between this index and the last record. The file may be truncated.
     pub(crate) complete_from: Option<u64>,
     pub(crate) records: Vec<LogRecord>,
     bytes: u64,
@@ -36,44 +75,77 @@ struct EntriesFile {
 #[derive(Debug)]
 pub(crate) struct Copies {
     pub(crate) directory: DataDirectory,
-    /// The index after the snapshot and the last applied structural entry.
+    /// The index after the snapshot and the last written or skipped entry.
     next: AtomicU64,
     entries: Mutex<Option<EntriesFile>>,
+    /// With their total size.
+    pending: Mutex<(Vec<PendingCopy>, usize)>,
 }
 
 impl Copies {
     pub(crate) fn new(directory: &DataDirectory) -> Self {
-        Self { directory: directory.share(), next: AtomicU64::new(0), entries: Mutex::default() }
+        let (next, entries, pending) = Default::default();
+        Self { directory: directory.share(), next, entries, pending }
     }
 
+    /// Earlier versions delete `queues` at startup, so a rollback leaves no personal data there.
     pub(crate) fn path(&self) -> DiskPath {
-        self.directory.root().join("copies")
+        self.directory.root().join("queues").join("copies")
     }
 
     pub(crate) fn are_kept(&self) -> bool {
         self.directory.checkpoint.get(|it| it.is_only_voter)
     }
 
-    /// Notes an applied structural entry that needs no copy.
+    /// Notes an applied entry that needs no copy.
     pub(crate) fn skip(&self, index: u64) {
         self.next.fetch_max(index + 1, Relaxed);
     }
 
-    /// Copies an applied structural entry.
-    pub(crate) fn append(&self, record: &LogRecord, must_sync: bool) {
+    /// Adds an applied entry to the next [`Self::flush`]. Does not block.
+    pub(crate) fn enqueue(&self, copy: PendingCopy) -> Backlog {
+        let (pending, bytes) = &mut *lock(&self.pending);
+        *bytes += match &copy {
+            PendingCopy::Whole(record) => record.payload.len(),
+            PendingCopy::Summary { batch, .. } => batch.as_bytes().len(),
+        };
+        pending.push(copy);
+        match pending.len() {
+            _ if *bytes > PENDING_BYTES_MAX => Backlog::Full,
+            1 => Backlog::Started,
+            _ => Backlog::Growing,
+        }
+    }
+
+    /// Writes the pending entries, without syncing them.
+    pub(crate) fn flush(&self) {
         let mut entries = lock(&self.entries);
+        let (pending, _) = std::mem::take(&mut *lock(&self.pending));
+        let records = Vec::from_iter(pending.into_iter().map(PendingCopy::into_record));
+        let Some(last) = records.last().map(|record| record.index) else { return };
         if entries.is_none() || !self.are_kept() {
             *entries = self.write_entries(self.next.load(Relaxed), &[]);
         }
-        self.skip(record.index);
-        let Some(open) = entries.as_mut().filter(|it| it.last < Some(record.index)) else { return };
-        let mut frame = Vec::new();
-        record.append_frame(0, 0, &mut frame);
-        let written = open.file.write_all_at(&frame, open.bytes);
-        (open.bytes, open.last) = (open.bytes + frame.len() as u64, Some(record.index));
-        if written.is_err() || must_sync && open.file.sync_data().is_err() {
-            *entries = self.write_entries(record.index + 1, &[]);
+        self.skip(last);
+        let Some(open) = entries.as_mut().filter(|it| it.last < Some(last)) else { return };
+        let mut frames = Vec::new();
+        let new = records.iter().filter(|record| open.last < Some(record.index));
+        new.for_each(|record| record.append_frame(0, 0, &mut frames));
+        let written = open.file.write_all_at(&frames, open.bytes);
+        (open.bytes, open.last) = (open.bytes + frames.len() as u64, Some(last));
+        if written.is_err() {
+            *entries = self.write_entries(last + 1, &[]);
         }
+    }
+
+    /// Syncs a flushed configuration change, and records that the file must include it.
+    pub(crate) fn sync_configuration(&self, index: u64) {
+        let (mut entries, next) = (lock(&self.entries), Some(index + 1));
+        if entries.as_ref().is_some_and(|open| open.file.sync_data().is_err()) {
+            *entries = self.write_entries(index + 1, &[]);
+        }
+        let checkpoint = &self.directory.checkpoint;
+        let _ = checkpoint.update(|it| it.configuration_next = it.configuration_next.max(next));
     }
 
     pub(crate) fn read_entries(&self) -> CopiedEntries {
@@ -83,8 +155,7 @@ impl Copies {
             offset += frame.bytes;
             records.extend(LogRecord::decode(frame.body));
         }
-        let first = (!records.is_empty()).then(|| records.remove(0).index);
-        let complete_from = first.filter(|_| offset == content.len());
+        let complete_from = (!records.is_empty()).then(|| records.remove(0).index);
         CopiedEntries { complete_from, records, bytes: offset as u64 }
     }
 
@@ -129,7 +200,11 @@ impl Copies {
 
     fn create(&self) -> io::Result<()> {
         let path = self.path();
-        if path.exists() { Ok(()) } else { path.create_dir().and_then(|()| path.sync_parent()) }
+        if path.exists() {
+            return Ok(());
+        }
+        path.create_dir()?;
+        path.sync_parent().and_then(|()| self.directory.root().join("queues").sync_parent())
     }
 }
 

@@ -54,6 +54,11 @@ pub enum Effect {
         /// The drop counts.
         drops: Drops,
     },
+    /// A log with lost entries was replayed: report the losses, and replace it with a snapshot.
+    Replayed {
+        /// Descriptions of the losses.
+        losses: Vec<String>,
+    },
     /// The cluster's feature level was raised.
     FeatureLevelRaised {
         /// The level.
@@ -67,7 +72,7 @@ pub enum Scope {
     /// Only messages, and their progress.
     #[default]
     Messages,
-    /// Sessions, subscriptions, streams or feeds, on which later messages depend.
+    /// Sessions, subscriptions, streams, feeds or time marks, on which later messages depend.
     Structure,
     /// Records, the cluster secret or the feature level.
     Configuration,
@@ -202,7 +207,13 @@ impl ClusterState {
                 }
                 Command::MarkTime(mark) => {
                     self.replicated.time().mark(mark);
+                    is_structural = true;
                     Outcome::TimeMarked
+                }
+                Command::LogGap(gap) => {
+                    let losses = self.replicated.apply_gap(&gap);
+                    effects.extend(losses.map(|losses| Effect::Replayed { losses }));
+                    Outcome::Sessions { outcomes: Vec::new() }
                 }
                 Command::SetSecret(secret) => {
                     self.secret.get_or_init(|| secret);

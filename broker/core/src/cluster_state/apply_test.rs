@@ -20,6 +20,12 @@ fn change(state: &ClusterState) -> PolicyChange {
 }
 
 #[test]
+fn a_time_mark_is_structural_because_later_message_ids_depend_on_it() {
+    let entry = batch(&[Command::MarkTime(Default::default())]);
+    assert_eq!(ClusterState::default().apply(1, &entry).unwrap().scope, Scope::Structure);
+}
+
+#[test]
 fn a_policy_change_is_applied_once_and_a_second_time_changes_nothing() {
     let mut state = ClusterState::default();
     let change = change(&state);

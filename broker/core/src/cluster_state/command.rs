@@ -14,7 +14,7 @@ use super::feature_level::FEATURE_LEVEL_MAX;
 use super::records::RecordsCommand;
 use super::secret::ClusterSecret;
 use crate::retained::RetainedChange;
-use crate::state::{OperationOutcome, SessionBatch};
+use crate::state::{LogGap, OperationOutcome, SessionBatch};
 use crate::time::TimeMark;
 use crate::types::Millis;
 
@@ -39,6 +39,8 @@ const KIND_DELETE_RETAINED: u8 = 8;
 const KIND_CHECKSUM: u8 = 20;
 /// Since feature level 9.
 const KIND_MARK_TIME: u8 = 12;
+/// Since feature level 9.
+const KIND_LOG_GAP: u8 = 21;
 
 /// A change to the replicated state. All commands are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +67,8 @@ pub enum Command {
     Sessions(SessionBatch),
     /// Record the time. Requires [`Feature::ClusterTime`](super::Feature::ClusterTime).
     MarkTime(TimeMark),
+    /// Mark lost entries. Written only by a log repair, since feature level 9.
+    LogGap(LogGap),
     /// Set the cluster secret, unless it is already set.
     SetSecret(ClusterSecret),
     /// Raise the feature level. Proposed only when every member supports it.
@@ -236,6 +240,9 @@ impl Command {
             Self::MarkTime(mark) => {
                 (KIND_MARK_TIME, postcard::to_stdvec(mark).map_err(|e| failed(e.to_string()))?)
             }
+            Self::LogGap(gap) => {
+                (KIND_LOG_GAP, postcard::to_stdvec(gap).map_err(|e| failed(e.to_string()))?)
+            }
             Self::SetSecret(secret) => (KIND_SET_SECRET, secret.as_bytes().to_vec()),
             Self::RaiseFeatureLevel { level } => {
                 (KIND_RAISE_FEATURE_LEVEL, level.to_le_bytes().to_vec())
@@ -280,6 +287,9 @@ impl Command {
             KIND_MARK_TIME => postcard::from_bytes(body)
                 .map(Self::MarkTime)
                 .map_err(|_| CommandError::Damaged { what: "time mark" }),
+            KIND_LOG_GAP => postcard::from_bytes(body)
+                .map(Self::LogGap)
+                .map_err(|_| CommandError::Damaged { what: "log gap" }),
             KIND_SET_SECRET => body
                 .try_into()
                 .map(|bytes| Self::SetSecret(ClusterSecret(bytes)))

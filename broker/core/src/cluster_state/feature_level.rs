@@ -82,6 +82,8 @@ pub enum Feature {
     Orphans,
     /// Brokers compare checksums of their state at a log entry.
     StateChecksums,
+    /// The only voter replaces lost log entries with markers.
+    LogGaps,
     /// A message's checksum in a segment also covers its location.
     SaltedSegments,
 }
@@ -107,6 +109,7 @@ impl Feature {
             Self::LoginAcls
             | Self::Orphans
             | Self::StateChecksums
+            | Self::LogGaps
             | Self::SaltedSegments
             | Self::ClusterTime
             | Self::QueueExpiry => 9,

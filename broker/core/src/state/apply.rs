@@ -30,13 +30,21 @@ impl ReplicatedState {
         if let Some(outcomes) = applying.begin(&batch.operations) {
             return SessionBatchResult { outcomes, ..applying.applied };
         }
+        let follows_gap = applying.control.replay.is_some();
+        if follows_gap {
+            applying.relax_for_replay();
+        }
         let mut rest = &batch.operations[..];
         while !rest.is_empty() {
             let outcome = match postcard::take_from_bytes::<Operation<'_>>(rest) {
                 Ok((operation, tail)) => {
                     rest = tail;
                     applying.applied.is_structural |= is_structural(&operation);
-                    applying.carry_out(operation)
+                    if follows_gap {
+                        applying.replay(operation)
+                    } else {
+                        applying.carry_out(operation)
+                    }
                 }
                 Err(_) => {
                     rest = &[];
@@ -136,7 +144,7 @@ impl<'a> Applier<'a> {
         self.applied
     }
 
-    fn carry_out(&mut self, operation: Operation<'_>) -> OperationOutcome {
+    pub(super) fn carry_out(&mut self, operation: Operation<'_>) -> OperationOutcome {
         match operation {
             Operation::Attach(asked) => self.attach(asked, None),
             Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
@@ -307,6 +315,7 @@ pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
 
 /// Whether an operation creates or removes something that messages are routed to, or erases data.
 const fn is_structural(operation: &Operation<'_>) -> bool {
+    use super::ConsumerOperation::{Close, Create, DeleteGroup, Open, Rewind};
     use super::feeds::FeedOperation::{Declare, Join};
     matches!(
         operation,
@@ -321,6 +330,8 @@ const fn is_structural(operation: &Operation<'_>) -> bool {
             | Operation::Forget { .. }
             | Operation::Feed(Declare { .. } | Join { .. })
             | Operation::Stream(_)
+            | Operation::Reading(Open { .. } | Close { .. } | Create { .. })
+            | Operation::Reading(Rewind { .. } | DeleteGroup { .. })
             | Operation::Orphan { .. }
     )
 }

@@ -101,6 +101,8 @@ pub(super) struct Bookkeeping {
     pub(super) evaluate: Option<std::task::Waker>,
     /// Wakes this node's task that proposes the next batch of incremental work.
     pub(super) keeper: Option<std::task::Waker>,
+    /// Set while entries are replayed after a lost one.
+    pub(super) replay: Option<Box<super::log_gap::Replay>>,
     pub(super) work: Meter,
     /// Emptied after each entry.
     pub(super) garbage: Vec<Garbage>,

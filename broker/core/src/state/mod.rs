@@ -24,6 +24,7 @@ mod disk_allowance;
 mod dropped_deliveries;
 pub mod feeds;
 mod idempotency;
+mod log_gap;
 mod message_format;
 mod operation;
 mod orphans;
@@ -59,6 +60,7 @@ pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
 pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};
 pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};
+pub use log_gap::{EntrySummary, LogGap};
 pub use message_format::{MessageForm, WillForm};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,

@@ -170,6 +170,13 @@ impl Applier<'_> {
         }
         let Some(sealed) = envelope::seal(&stamp, message) else { return false };
         let stored = self.store.messages().keep(sealed.into());
+        if self.control.replay.is_some() {
+            // The queues also contain messages whose removal was lost or skipped.
+            positions
+                .iter()
+                .for_each(|at| state.feeds[*at].insert(number, COMMON_LANE, stored.clone()));
+            return true;
+        }
         let mut is_kept = false;
         for &position in positions {
             is_kept |= state.feeds[position].push(number, node, &stored, &mut self.control.woken);

@@ -62,7 +62,7 @@ impl Place {
         (self.0 >> Self::SLOT_BITS) as usize
     }
 
-    pub(super) const fn slot(self) -> Slot {
+    pub(in crate::state) const fn slot(self) -> Slot {
         self.0 & ((1 << Self::SLOT_BITS) - 1)
     }
 
