@@ -236,3 +236,20 @@ fn the_stored_dirs_of_released_stand_alone_brokers_open() {
         takes_up(broker);
     }
 }
+
+#[test]
+fn a_rollback_deletes_the_second_copies_that_its_erasure_would_miss() {
+    let Some(previous) = test_kit::previous("mqtt-broker") else { return };
+    let mut broker = Broker::start();
+    broker.process.stop();
+    broker.raw.cluster.as_mut().unwrap().feature_level_max = Some(2);
+    broker.restart();
+    broker.found();
+    broker.set_policy(&policy(&["pump"]));
+    broker.process.stop();
+    let copies = broker.raw.data_dir.join("queues/copies");
+    assert!(copies.exists());
+    broker.process.binary = previous;
+    broker.restart();
+    assert!(!copies.exists());
+}

@@ -328,9 +328,7 @@ impl<E: Environment> StateMachine<E> {
                             self.report_losses(&losses);
                         }
                         Effect::EditOvertaken { id } => self.turns.overtaken(id),
-                        Effect::FeatureLevelRaised { level } => {
-                            self.announce_level(level);
-                        }
+                        Effect::FeatureLevelRaised { level } => self.announce_level(level),
                         Effect::SessionsReady { sessions } => {
                             let (node, start) = self.this;
                             self.events.sessions_ready(node, start, sessions);
