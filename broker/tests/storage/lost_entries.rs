@@ -3,6 +3,7 @@
 use std::fs;
 
 use broker_admin_api::{RepairState, Role, path};
+use mqtt_client::{Options, Session};
 use serde_json::{Value, json};
 
 use super::damage_matrix::{
@@ -11,6 +12,7 @@ use super::damage_matrix::{
 use super::queues_on_disk::backend;
 use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
 use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, connect_with, packet};
 use crate::support::eventually;
 use crate::support::node::policy;
 
@@ -234,6 +236,31 @@ fn the_only_voter_keeps_the_entries_after_a_hole_and_names_the_lost_one() {
     broker.restart();
     let mut consumer = queue(&broker);
     while consumer.read().number != 74 {}
+}
+
+#[test]
+fn the_only_voter_keeps_a_session_that_a_damaged_disconnect_entry_extended() {
+    let mut broker = cluster(1, &table("plant", ROOMY)).remove(0);
+    let mut client = Client::plain(broker.process.listener("plain"));
+    let options = Options::new("sleeper").session(Session::Resumed { seconds: 1 });
+    client.send(&connect_with(options.login(Some("pump"), Some(&b"secret"[..]))));
+    client.expect(CONNACK);
+    let log = broker.raw.data_dir.join("log/0000000000000001.log");
+    client.subscribe("plant/#", 1);
+    // DISCONNECT with a Session Expiry Interval whose encoding in the log is valid UTF-8.
+    client.send(&packet(0xe0, &[0, 5, 0x11, 0, 0, 0x54, 0xc3]));
+    let encoded = "\x01\x01é\x01";
+    eventually("it is in the log", || find(&fs::read(&log).ok()?[..1 << 16], encoded));
+    publish(&broker, "plant/70", 70..71);
+    let copies = broker.raw.data_dir.join(COPIES);
+    eventually("the copies are written", || find(&fs::read(&copies).ok()?, "plant/70"));
+    broker.process.kill();
+    lose_entry_with(&broker, encoded);
+    broker.restart();
+    let (mut client, _) = super::backup::enter(&broker, "sleeper");
+    assert!(client.acknowledged_message().starts_with(b"70 "));
+    let repairs = broker.status().health.repairs;
+    assert!(repairs.iter().all(|it| it.state == RepairState::Repaired), "{repairs:?}");
 }
 
 #[test]

@@ -137,7 +137,7 @@ pub(super) fn keep_intact_entries(
     let copied_from = copied.complete_from.unwrap_or(u64::MAX);
     let copied_to = copied.records.last().map_or(copied_from, |last| last.index + 1);
     let copies = copied.records.into_iter().filter(|record| record.index >= first);
-    let (copies, summaries): (BTreeMap<_, _>, _) =
+    let (copies, summaries): (BTreeMap<_, _>, BTreeMap<_, _>) =
         copies.map(|it| (it.index, it)).partition(|(_, it)| it.kind == RecordKind::Entry);
     let intact: BTreeSet<u64> = survey.entries.keys().chain(copies.keys()).copied().collect();
     let expected = directory.checkpoint.get(Clone::clone);
@@ -155,6 +155,8 @@ pub(super) fn keep_intact_entries(
             directory.marker(Marker::AcceptRecordLoss).display()
         )));
     }
+    let mut indexes = lost.iter().cloned().flatten().chain(open_end);
+    let content = lost_content(has_records, indexes.all(|it| summaries.contains_key(&it)));
     let (this, _, name) = expected.identity.unwrap_or_default();
     let nodes = BTreeMap::from([(this, MemberNode { name })]);
     let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(io::Error::other)?;
@@ -174,7 +176,8 @@ pub(super) fn keep_intact_entries(
         offset: None,
     };
     survey.read(directory, |record| filler.take(&record))?;
-    filler.fill(end)?;
+    // The marker also stands for any unrecorded entries, such as a PUBREL.
+    filler.fill(end + u64::from(survey.is_end_unknown))?;
     if filler.has_gap {
         filler.mark(LogGap::End)?;
     }
@@ -183,7 +186,7 @@ pub(super) fn keep_intact_entries(
         filler.push(&Entry::new_membership(filler.next_id()?, alone))?;
     }
     if !lost.is_empty() || open_end.is_some() {
-        let detail = describe(&lost, open_end, filler.times, has_records);
+        let detail = describe(&lost, open_end, filler.times, content);
         directory.health.lost(Part::Log, "", &detail);
     }
     survey.finish(filler.log, filler.last, filler.last)?;
@@ -197,12 +200,16 @@ fn gaps(all: Range<u64>, present: &BTreeSet<u64>) -> Vec<Range<u64>> {
     gaps.map(|(start, end)| start..end).filter(|gap| !gap.is_empty()).collect()
 }
 
-fn describe(
-    lost: &[Range<u64>],
-    open_end: Option<u64>,
-    times: [Time; 2],
-    has_records: bool,
-) -> String {
+/// Only a summary proves that an entry changed no session.
+const fn lost_content(has_records: bool, has_summaries: bool) -> &'static str {
+    match (has_records, has_summaries) {
+        (true, true) => "messages and acknowledgements, but no users or ACLs",
+        (true, false) => "messages, sessions or subscriptions, but no users or ACLs",
+        (false, _) => "messages, sessions and records that no policy file defines",
+    }
+}
+
+fn describe(lost: &[Range<u64>], open_end: Option<u64>, times: [Time; 2], content: &str) -> String {
     let ranges = lost.iter().map(|gap| format!("{} to {}", gap.start, gap.end - 1));
     let ranges: Vec<_> = ranges.chain(open_end.map(|end| format!("any from {end} on"))).collect();
     let [after, before] = [(times[0], "the last snapshot"), (times[1], "this start")].map(
@@ -212,10 +219,6 @@ fn describe(
             (at, None) => format!("cluster time {at} ms"),
         },
     );
-    let content = match has_records {
-        true => "messages and acknowledgements, but no users or ACLs",
-        false => "messages, sessions and records that no policy file defines",
-    };
     let count: u64 = lost.iter().map(|gap| gap.end - gap.start).sum();
     format!(
         "{count} Raft log entries written between {after} and {before}, with {content}: {}",
@@ -333,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_dated_in_unix_time_only_where_the_offset_is_known() {
-        let detail = describe(&[], Some(4), [(100, None), (200, Some(-30))], true);
+        let detail = describe(&[], Some(4), [(100, None), (200, Some(-30))], "");
         assert!(detail.contains("between cluster time 100 ms and Unix time 170 ms"), "{detail}");
     }
 }

@@ -72,7 +72,7 @@ pub enum Scope {
     /// Only messages, and their progress.
     #[default]
     Messages,
-    /// Sessions, subscriptions, streams, feeds or time marks, on which later messages depend.
+    /// Sessions, subscriptions, streams, feeds, time marks, audit entries or deletions.
     Structure,
     /// Records, the cluster secret or the feature level.
     Configuration,
@@ -185,6 +185,7 @@ impl ClusterState {
         let is_configuration = commands.iter().any(Command::changes_configuration);
         let mut retained = self.retained.begin();
         for command in commands {
+            is_structural |= command.is_structural();
             outcomes.push(match command {
                 Command::ApplyPolicy(change) => {
                     self.records.apply_change(log_index, &change, &self.replicated)
@@ -207,7 +208,6 @@ impl ClusterState {
                 }
                 Command::MarkTime(mark) => {
                     self.replicated.time().mark(mark);
-                    is_structural = true;
                     Outcome::TimeMarked
                 }
                 Command::LogGap(gap) => {

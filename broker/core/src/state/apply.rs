@@ -39,7 +39,7 @@ impl ReplicatedState {
             let outcome = match postcard::take_from_bytes::<Operation<'_>>(rest) {
                 Ok((operation, tail)) => {
                     rest = tail;
-                    applying.applied.is_structural |= is_structural(&operation);
+                    applying.applied.is_structural |= operation.is_structural();
                     if follows_gap {
                         applying.replay(operation)
                     } else {
@@ -311,29 +311,6 @@ impl<'a> Applier<'a> {
 /// Targets a group with round-robin selection.
 pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
     GroupForm { key, pick: Pick::Next, has_live: false }
-}
-
-/// Whether an operation creates or removes something that messages are routed to, or erases data.
-const fn is_structural(operation: &Operation<'_>) -> bool {
-    use super::ConsumerOperation::{Close, Create, DeleteGroup, Open, Rewind};
-    use super::feeds::FeedOperation::{Declare, Join};
-    matches!(
-        operation,
-        Operation::Attach(_)
-            | Operation::AttachClaimed { .. }
-            | Operation::Discard { .. }
-            | Operation::DiscardClaimed { .. }
-            | Operation::Subscribe { .. }
-            | Operation::Unsubscribe { .. }
-            | Operation::Leave { .. }
-            | Operation::DeleteSubscription { .. }
-            | Operation::Forget { .. }
-            | Operation::Feed(Declare { .. } | Join { .. })
-            | Operation::Stream(_)
-            | Operation::Reading(Open { .. } | Close { .. } | Create { .. })
-            | Operation::Reading(Rewind { .. } | DeleteGroup { .. })
-            | Operation::Orphan { .. }
-    )
 }
 
 fn is_held(record: &SessionRecord, session: SessionRef<'_>) -> bool {

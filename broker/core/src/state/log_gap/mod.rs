@@ -7,6 +7,7 @@
 mod replay;
 #[cfg(test)]
 mod replay_test;
+mod structural;
 mod summary;
 
 use std::collections::BTreeMap;
@@ -54,6 +55,7 @@ pub(super) struct Replay {
     lost: BTreeMap<&'static str, BTreeMap<String, u64>>,
     dropped: u64,
     has_erasure: bool,
+    skipped_deletions: u64,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +100,9 @@ impl Replay {
         let dropped = format!("{} messages that exceeded a limit during the repair", self.dropped);
         let erasure = "possibly part of an erasure of personal data: repeat the latest `forget`";
         let lines = lines.chain((self.dropped > 0).then_some(dropped));
+        let count = self.skipped_deletions;
+        let deletions = format!("the deletion of {count} delayed messages: delete them again");
+        let lines = lines.chain((count > 0).then_some(deletions));
         lines.chain(self.has_erasure.then(|| erasure.to_owned())).collect()
     }
 }

@@ -24,6 +24,8 @@ impl Applier<'_> {
         if let Some(replay) = &mut self.control.replay
             && !replay.narrow(store, &mut operation, last_delayed)
         {
+            replay.skipped_deletions +=
+                u64::from(matches!(operation, Operation::DeleteDelayed { .. }));
             return OperationOutcome::Stale;
         }
         let attaching = match &operation {
@@ -59,6 +61,14 @@ impl Replay {
             operation,
             Op::Forget { .. } | Op::Withdraw { .. } | Op::Stream(StreamOperation::Rewrite { .. })
         );
+        if self.reliable.is_some()
+            && let Op::Subscribe { session, .. }
+            | Op::Reading(ConsumerOperation::Open { session, .. }) = operation
+        {
+            // A lost CONNECT shifts attachment IDs.
+            let current = store.sessions.holding(session.client_id);
+            session.attachment = current.map_or(0, |(_, attachment)| attachment);
+        }
         match operation {
             Op::Acknowledge { session, seqs }
             | Op::Receive { session, seqs }
@@ -125,11 +135,6 @@ fn narrow_unbounded(
         }
         Op::DeleteDelayed { number, .. } | Op::Validated { number, .. } => {
             return *number <= last_delayed;
-        }
-        // A lost CONNECT shifts attachment IDs.
-        Op::Subscribe { session, .. } => {
-            let current = store.sessions.holding(session.client_id);
-            session.attachment = current.map_or(0, |(_, attachment)| attachment);
         }
         // After a lost PUBREL, a new message would also count as a duplicate.
         Op::Publish { publisher, .. }

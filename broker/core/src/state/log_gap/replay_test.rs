@@ -254,3 +254,46 @@ fn only_recipients_of_a_lost_message_are_reported_and_get_new_packet_identifiers
     ];
     assert_eq!(report, names.map(|name| format!("1 messages for 1 {name}: 1)")));
 }
+
+fn commit_each(operations: &[Operation<'_>]) -> Vec<(SessionBatch, EntrySummary)> {
+    let mut original = start();
+    Vec::from_iter(operations.chunks(1).map(|operation| {
+        let batch = original.batch(operation);
+        commit(&mut original, batch)
+    }))
+}
+
+#[test]
+fn a_packet_identifier_can_be_reused_after_its_pubrel_was_lost() {
+    let [old, new] = ["old", "new"].map(|payload| message("a", payload, QoS::ExactlyOnce));
+    let release =
+        Operation::Release { session: session("all", 1), packet_ids: vec![PacketId::MIN] };
+    let log = commit_each(&[publish(&old, Some(PacketId::MIN)), release]);
+    let (mut machine, _) = replay(&log, &[1], |it| Some(it.clone()));
+    // Skip the batch numbers of the log.
+    log.iter().for_each(|_| drop(machine.batch(&[])));
+    machine.one(publish(&new, Some(PacketId::MIN)));
+    assert_eq!(Vec::from_iter(stream(&machine, 0).iter().map(|it| text(&it.2))), ["old", "new"]);
+}
+
+#[test]
+fn a_lost_connect_costs_no_other_client_its_stream_subscription() {
+    let (tag, (options, id, past_id, position)) = (ReaderTag::new("r", ""), Default::default());
+    let reader = ReaderState { tag, selection: selection(None), options, id, past_id, position };
+    let (session, reader) = (session("later", 7), Cow::Owned(reader));
+    let log = commit_each(&[
+        Operation::Attach(attach_form("lost")),
+        Operation::Attach(attach_form("later")),
+        Operation::Reading(Reading::Open { session, reader, goes_on: false }),
+    ]);
+    let (machine, _) = replay(&log, &[0], |_| Some(Default::default()));
+    assert!(machine.store.consumers().position_of("later", "r").is_some());
+}
+
+#[test]
+fn a_deletion_that_cannot_be_replayed_is_reported() {
+    let deletion = Operation::DeleteDelayed { due_at: start().now, number: 1 };
+    let log = commit_each(&[Operation::Reading(Reading::Look), deletion]);
+    let (_, report) = replay(&log, &[0], |_| Some(Default::default()));
+    assert_eq!(report, ["the deletion of 1 delayed messages: delete them again"]);
+}

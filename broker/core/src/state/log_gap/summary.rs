@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster_state::Command;
 use crate::state::feeds::FeedOperation;
-use crate::state::{MessageForm, Operation};
+use crate::state::{DelayForm, MessageForm, Operation};
 use crate::types::QoS;
 
 /// Maximum topics listed per entry. Further messages count under the empty topic.
@@ -70,8 +70,10 @@ impl EntrySummary {
                 messages.for_each(|message| self.message(message, true, true));
                 self.is_complete = false;
             }
-            Operation::Delay(form) => {
-                self.message(form.message, false, false);
+            Operation::Delay(DelayForm { message, .. })
+            | Operation::Deliver { message, .. }
+            | Operation::Feed(FeedOperation::Retained { message, .. }) => {
+                self.message(message, false, false);
                 self.is_complete = false;
             }
             Operation::Acknowledge { .. }

@@ -1,0 +1,78 @@
+//! Decides which log entries the only voter copies, by the cost of losing them. Pure.
+
+use crate::cluster_state::Command;
+use crate::state::feeds::FeedOperation as Feed;
+use crate::state::{ConsumerOperation as Reading, Operation};
+
+impl Operation<'_> {
+    /// Whether losing it would cost other messages, or bring back deleted data.
+    pub(in crate::state) const fn is_structural(&self) -> bool {
+        match self {
+            // These determine the recipients of later messages.
+            Self::Attach(_)
+            | Self::AttachClaimed { .. }
+            | Self::Subscribe { .. }
+            | Self::Unsubscribe { .. }
+            | Self::Leave { .. }
+            | Self::Stream(_)
+            | Self::Orphan(_)
+            | Self::Feed(Feed::Declare { .. } | Feed::Join { .. } | Feed::Leave { .. })
+            | Self::Reading(Reading::Open { .. } | Reading::Close { .. } | Reading::Join { .. })
+            | Self::Reading(Reading::Create { .. } | Reading::Rewind { .. }) => true,
+            // These determine when sessions end, and whether and when wills are published.
+            Self::Detach { .. }
+            | Self::DetachMember { .. }
+            | Self::NodeGone { .. }
+            | Self::Expire { .. }
+            | Self::Will(_) => true,
+            // Deletions that are not repeated.
+            Self::Discard { .. }
+            | Self::DiscardClaimed { .. }
+            | Self::DeleteSubscription { .. }
+            | Self::DeleteDelayed { .. }
+            | Self::Forget { .. }
+            | Self::Withdraw { .. }
+            | Self::Reading(Reading::DeleteGroup { .. }) => true,
+            // Messages, which the entry's summary counts.
+            Self::Publish { .. }
+            | Self::PublishShared { .. }
+            | Self::PublishAnywhere { .. }
+            | Self::PublishStamped(_)
+            | Self::PublishKeyed(_)
+            | Self::Delay(_)
+            | Self::Deliver { .. }
+            | Self::Feed(Feed::Offer { .. } | Feed::Publish { .. } | Feed::Retained { .. }) => {
+                false
+            }
+            // Progress, whose loss causes the work or delivery to be repeated.
+            Self::Acknowledge { .. }
+            | Self::Receive { .. }
+            | Self::Validated { .. }
+            | Self::DropExpired { .. }
+            | Self::Feed(Feed::Remove { .. } | Feed::RetainedDone { .. } | Feed::Fill { .. })
+            | Self::Reading(Reading::Look | Reading::Fill { .. })
+            | Self::Reading(Reading::Supply(..) | Reading::Report(_)) => false,
+            // The end of the replay releases all Packet Identifiers instead.
+            Self::Release { .. } => false,
+        }
+    }
+}
+
+impl Command {
+    /// Like `Operation::is_structural`. A session batch depends on its operations.
+    pub(crate) const fn is_structural(&self) -> bool {
+        match self {
+            Self::ApplyPolicy(_)
+            | Self::Records(_)
+            | Self::SetSecret(_)
+            | Self::RaiseFeatureLevel { .. }
+            | Self::DeleteRetained(_)
+            | Self::MarkTime(_) => true,
+            Self::Retain(_)
+            | Self::ExpireRetained { .. }
+            | Self::Checksum
+            | Self::LogGap(_)
+            | Self::Sessions(_) => false,
+        }
+    }
+}
