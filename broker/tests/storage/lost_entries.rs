@@ -13,6 +13,7 @@ use super::queues_on_disk::backend;
 use crate::streams::rig::{ROOMY, Reader, cluster, publish, table};
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect_with, packet};
+use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::node::policy;
 
@@ -261,6 +262,36 @@ fn the_only_voter_keeps_a_session_that_a_damaged_disconnect_entry_extended() {
     assert!(client.acknowledged_message().starts_with(b"70 "));
     let repairs = broker.status().health.repairs;
     assert!(repairs.iter().all(|it| it.state == RepairState::Repaired), "{repairs:?}");
+}
+
+#[test]
+fn the_only_voter_repairs_a_log_that_does_not_fit_twice_even_if_it_is_interrupted() {
+    let (mut broker, data) = (Broker::founded(), tempfile::tempdir().unwrap());
+    broker.until_feature_level(9);
+    let Some(disk) = SmallDisk::under(&mut broker, data.path()) else { return };
+    backend(&broker).subscribe("kept", 1);
+    let mut publisher = broker.plain("publisher");
+    let payload = |number| format!("<message {number}>{}", " ".repeat(900_000)).into_bytes();
+    (0..11).for_each(|it| assert_eq!(publisher.publish_acknowledged("kept", &payload(it)), 0));
+    broker.process.kill();
+    lose_entry_with(&broker, "<message 0>");
+    // Leaves one segment free, and makes the rewrite of the second one fail.
+    let (free, obstacle) = (disk.0.join("free"), disk.0.join("log/0000000000000002.log.new"));
+    fs::write(&free, vec![0; 8 << 20]).unwrap();
+    fs::create_dir(&obstacle).unwrap();
+    disk.fill();
+    fs::remove_file(free).unwrap();
+    broker.try_restart();
+    assert_eq!(broker.process.wait().code(), Some(1));
+    fs::remove_dir(obstacle).unwrap();
+    broker.restart();
+    broker.process.log_with(&["1 Raft log entries"]);
+    broker.process.log_with(&["(backend: 1)"]);
+    broker.process.kill();
+    disk.empty();
+    broker.restart();
+    let mut consumer = backend(&broker);
+    (1..11).for_each(|it| assert!(consumer.acknowledged_message() == payload(it), "{it}"));
 }
 
 #[test]

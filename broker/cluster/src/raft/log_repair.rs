@@ -14,8 +14,8 @@ use super::encoding::{Layout, LogIdForm, decode, encode};
 use super::open_storage::index_after;
 use super::type_config::{Entry, LogId, MemberNode, SnapshotMeta, StoredMembership, Vote};
 use crate::storage::{
-    Copies, DataDirectory, GroupId, LogPosition, LogRecord, Marker, NewLog, RecordKind, Salvaged,
-    SnapshotStore, into_io, salvage,
+    Copies, DataDirectory, GroupId, LogPosition, LogRecord, LogRewrite, Marker, NewLog, RecordKind,
+    RepairedLog, Salvaged, SnapshotStore, into_io, salvage,
 };
 use crate::storage_health::Part;
 
@@ -75,11 +75,11 @@ impl Survey {
     fn read(
         &self,
         directory: &DataDirectory,
-        mut visit: impl FnMut(LogRecord) -> io::Result<()>,
+        mut visit: impl FnMut(Salvaged) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut wanted = self.entries.values().peekable();
         salvage(&directory.log_path(), |found| {
-            wanted.next_if(|(end, _)| *end == found.end).map_or(Ok(()), |_| visit(found.record))
+            wanted.next_if(|(end, _)| *end == found.end).map_or(Ok(()), |_| visit(found))
         })?;
         wanted.next().map_or(Ok(()), |_| Err(io::Error::other("the log changed during its repair")))
     }
@@ -87,15 +87,30 @@ impl Survey {
     /// The vote is uncommitted, so that a former leader must be elected again.
     fn finish(
         &self,
-        mut log: NewLog<'_>,
+        log: RepairedLog<'_>,
         last: Option<LogId>,
         committed: Option<LogId>,
     ) -> io::Result<()> {
         let voted = self.vote.map_or((1, 0), |it| (it.leader_id.term, it.leader_id.voted_for));
         let vote = Vote::new(voted.0.max(term_of(last)), voted.1);
-        log.push(record(RecordKind::Vote, 0, &vote)?)?;
-        committed.map_or(Ok(()), |id| log.push(record(RecordKind::Committed, 0, &id)?))?;
-        log.finish()
+        let mut hard_state = vec![record(RecordKind::Vote, 0, &vote)?];
+        hard_state.extend(committed.map(|id| record(RecordKind::Committed, 0, &id)).transpose()?);
+        log.finish(hard_state)
+    }
+
+    fn begin<'a>(
+        &self,
+        directory: &'a DataDirectory,
+        base: Option<LogId>,
+        is_in_place: bool,
+    ) -> io::Result<RepairedLog<'a>> {
+        let first = self.entries.values().next().map(|((sequence, _), _)| *sequence);
+        let mut log = match is_in_place {
+            true => RepairedLog::InPlace(LogRewrite::begin(directory, first)?),
+            false => RepairedLog::New(Box::new(NewLog::begin(directory)?)),
+        };
+        base.map_or(Ok(()), |id| log.push(record(RecordKind::Purge, id.index, &id)?))?;
+        Ok(log)
     }
 }
 
@@ -107,20 +122,14 @@ fn term_of(id: Option<LogId>) -> u64 {
     id.map_or(0, |id| id.leader_id.term)
 }
 
-fn begin(directory: &DataDirectory, base: Option<LogId>) -> io::Result<NewLog<'_>> {
-    let mut log = NewLog::begin(directory)?;
-    base.map_or(Ok(()), |id| log.push(record(RecordKind::Purge, id.index, &id)?))?;
-    Ok(log)
-}
-
 /// For a cluster member: keeps the entries before the damage. The leader resends the rest.
 pub(super) fn keep_prefix(directory: &DataDirectory, base: Option<LogId>) -> io::Result<()> {
     directory.set_rebuilding(true)?;
     let mut survey = Survey::of(directory, base, false)?;
     let mut expected = index_after(base)..;
     survey.entries.retain(|index, _| expected.next() == Some(*index));
-    let mut log = begin(directory, base)?;
-    survey.read(directory, |record| log.push(record))?;
+    let mut log = survey.begin(directory, base, false)?;
+    survey.read(directory, |found| log.push(found.record))?;
     let is_kept = |id: &LogId| survey.entries.get(&id.index).is_some_and(|kept| kept.1 == *id);
     let last = survey.entries.values().next_back().map(|(_, id)| *id);
     survey.finish(log, last.or(base), survey.committed.filter(is_kept))
@@ -155,17 +164,15 @@ pub(super) fn keep_intact_entries(
             directory.marker(Marker::AcceptRecordLoss).display()
         )));
     }
-    let mut indexes = lost.iter().cloned().flatten().chain(open_end);
-    let content = lost_content(has_records, indexes.all(|it| summaries.contains_key(&it)));
     let (this, _, name) = expected.identity.unwrap_or_default();
     let nodes = BTreeMap::from([(this, MemberNode { name })]);
     let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(io::Error::other)?;
     if let Some(gap) = lost.first().filter(|gap| gap.start == 0) {
         base = Some(write_empty_snapshot(directory, gap.end - 1, alone.clone(), config)?);
     }
-    let log = begin(directory, base)?;
     let mut filler = Filler {
-        log,
+        marked: LogRewrite::was_interrupted(directory).then(BTreeSet::new),
+        log: survey.begin(directory, base, LogRewrite::is_needed(directory, copied.bytes)?)?,
         copies,
         summaries,
         uncopied,
@@ -175,7 +182,8 @@ pub(super) fn keep_intact_entries(
         times: [(0, None); 2],
         offset: None,
     };
-    survey.read(directory, |record| filler.take(&record))?;
+    survey.read(directory, |found| filler.keep(&found))?;
+    filler.log.advance(u64::MAX)?;
     // The marker also stands for any unrecorded entries, such as a PUBREL.
     filler.fill(end + u64::from(survey.is_end_unknown))?;
     if filler.has_gap {
@@ -185,7 +193,11 @@ pub(super) fn keep_intact_entries(
         // The node ID is new if it was lost too.
         filler.push(&Entry::new_membership(filler.next_id()?, alone))?;
     }
+    let lost = gaps(first..end, &(&intact - &filler.marked.unwrap_or_default()));
     if !lost.is_empty() || open_end.is_some() {
+        let mut indexes = lost.iter().cloned().flatten().chain(open_end);
+        let content =
+            lost_content(has_records, indexes.all(|it| filler.summaries.contains_key(&it)));
         let detail = describe(&lost, open_end, filler.times, content);
         directory.health.lost(Part::Log, "", &detail);
     }
@@ -228,7 +240,9 @@ fn describe(lost: &[Range<u64>], open_end: Option<u64>, times: [Time; 2], conten
 
 /// Writes a log in which copies or markers replace the lost ones.
 struct Filler<'a> {
-    log: NewLog<'a>,
+    log: RepairedLog<'a>,
+    /// After an interrupted repair, the entries that it had already replaced with markers.
+    marked: Option<BTreeSet<u64>>,
     copies: BTreeMap<u64, LogRecord>,
     summaries: BTreeMap<u64, LogRecord>,
     /// The indexes at which a configuration change may lack a copy.
@@ -243,8 +257,15 @@ struct Filler<'a> {
 }
 
 impl Filler<'_> {
-    fn take(&mut self, record: &LogRecord) -> io::Result<()> {
+    /// Writes the log up to and including an intact entry.
+    fn keep(&mut self, Salvaged { record, end, .. }: &Salvaged) -> io::Result<()> {
+        self.log.advance(end.0)?;
         self.fill(record.index)?;
+        self.take(record)?;
+        self.fill(record.index + 1)
+    }
+
+    fn take(&mut self, record: &LogRecord) -> io::Result<()> {
         let Ok(entry) = decode::<Entry>("log entry", &record.payload) else { return Ok(()) };
         let mut needs_copy = matches!(entry.payload, EntryPayload::Membership(_));
         if let EntryPayload::Normal(batch) = &entry.payload {
@@ -252,6 +273,12 @@ impl Filler<'_> {
                 if self.has_gap && command == Command::LogGap(LogGap::End) {
                     // The end of an earlier repair, which renumbered messages.
                     return self.mark(LogGap::Lost(Default::default()));
+                }
+                if let (Command::LogGap(LogGap::Lost(_)), Some(marked)) =
+                    (&command, &mut self.marked)
+                {
+                    (self.has_gap, self.times[1]) = (true, (0, None));
+                    marked.insert(record.index);
                 }
                 needs_copy |= command.changes_configuration();
                 if let Command::MarkTime(mark) = &command {
@@ -277,7 +304,7 @@ impl Filler<'_> {
                 self.push(&decode("log entry", &copy.payload)?)?;
             } else {
                 (self.has_gap, self.times[1]) = (true, (0, None));
-                let summary = self.summaries.remove(&index);
+                let summary = self.summaries.get(&index);
                 let summary = summary.and_then(|it| postcard::from_bytes(&it.payload).ok());
                 self.mark(LogGap::Lost(summary.unwrap_or_default()))?;
             }

@@ -151,7 +151,7 @@ pub(super) fn has_nothing_behind_header(content: &Bytes) -> bool {
     written_bytes(content) <= SEGMENT_HEADER_BYTES as usize
 }
 
-fn header(sequence: u64) -> Vec<u8> {
+pub(super) fn header(sequence: u64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(SEGMENT_HEADER_BYTES as usize);
     bytes.put_slice(SEGMENT_MAGIC);
     bytes.put_u16_le(SEGMENT_VERSION);

@@ -62,7 +62,7 @@ pub(crate) struct CopiedEntries {
     /// No entry is missing between this index and the last record. The file may be truncated.
     pub(crate) complete_from: Option<u64>,
     pub(crate) records: Vec<LogRecord>,
-    bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 #[derive(Debug)]
