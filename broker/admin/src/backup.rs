@@ -56,7 +56,8 @@ pub(super) fn routes() -> Vec<Route> {
 #[derive(Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default)]
 struct BackupOptions {
-    /// Saves this broker's whole Raft log, even without a quorum. Recent changes may be missing.
+    /// Saves this broker's whole Raft log, even without a quorum. Recent changes may be missing,
+    /// and so may damaged messages, which the status then lists in `health.backup_omissions`.
     allow_stale: bool,
 }
 
@@ -106,10 +107,11 @@ async fn send(
     broker_services::audit::acted(AuditNote::action(actor, "read a backup".to_owned()));
     let (pieces, received) = mpsc::channel(PIECES_MAX);
     let (end, ended) = oneshot::channel();
-    let handle = Handle::current();
+    let (handle, health) = (Handle::current(), context.meta.health().clone());
     tokio::task::spawn_blocking(move || {
         let pieces = ChunkWriter { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
         let written = backup_packs::write(&copy, &header, known, pieces);
+        health.set_backup_omissions(&copy.omissions());
         drop(turn);
         if let Err(error) = &written {
             tracing::warn!(%error, "cannot finish writing the backup");

@@ -63,6 +63,7 @@ struct Record {
     finished: Vec<Repair>,
     has_finished: Arc<Notify>,
     clock: (i64, bool),
+    backup_omissions: Vec<String>,
 }
 
 impl Health {
@@ -98,6 +99,16 @@ impl Health {
         record.finish(entry(part, name, RepairState::Lost, detail));
     }
 
+    /// Reports the damaged messages that the latest backup omits.
+    pub fn set_backup_omissions(&self, all: &[String]) {
+        all.iter().for_each(|detail| tracing::warn!(detail, "the backup omits damaged messages"));
+        let listed =
+            all.iter().take(LISTED_MAX).map(|it| it.chars().take(DETAIL_CHARS_MAX).collect());
+        let rest =
+            (all.len() > LISTED_MAX).then(|| "the broker's log output lists more".to_owned());
+        lock(&self.0).backup_omissions = listed.chain(rest).collect();
+    }
+
     /// Reports this broker's clock minus the cluster time, and whether that exceeds the tolerance.
     pub fn set_clock(&self, offset_millis: i64, is_wrong: bool) {
         let (_, was_wrong) = std::mem::replace(&mut lock(&self.0).clock, (offset_millis, is_wrong));
@@ -116,6 +127,7 @@ impl Health {
         let mut report = BrokerHealth::default();
         report.repairs.extend(recent.chain(record.open.values().take(LISTED_MAX)).cloned());
         (report.clock_offset_ms, report.clock_skewed) = record.clock;
+        report.backup_omissions.clone_from(&record.backup_omissions);
         report
     }
 

@@ -134,6 +134,24 @@ fn a_single_broker_loses_only_the_damaged_messages_and_lists_them() {
     }
 }
 
+#[test]
+fn a_backup_without_a_quorum_omits_damaged_messages_that_a_returning_peer_still_repairs() {
+    let mut brokers = Broker::cluster(3);
+    fill(&brokers);
+    brokers[1..].iter_mut().for_each(|broker| broker.process.kill());
+    (3..=4).for_each(|number| drop(corrupt(&brokers[0].raw.data_dir, number)));
+    brokers[0].restart();
+    let (_, backup) = brokers[0].call_bytes("GET", "/v1/backup?allow_stale=true", b"");
+    let omissions = brokers[0].status().health.backup_omissions;
+    assert!(omissions.concat().contains(r#""backend" lost 2 messages"#), "{omissions:?}");
+    let restored = Broker::cluster_founded_by(1, |first| {
+        assert_eq!(first.call_bytes("POST", path::RESTORE, &backup).0, 200);
+    });
+    expect(&restored[0], (1..=2).chain(5..=COUNT));
+    brokers[1..].iter_mut().for_each(Broker::restart);
+    expect(&brokers[0], 1..=COUNT);
+}
+
 /// Ends a session whose fifth message is damaged, and expects the group's in-memory member to
 /// receive these messages.
 fn reassign_damaged(brokers: &[Broker], numbers: impl Iterator<Item = u64>) {

@@ -58,7 +58,12 @@ impl HttpsAdmin {
         let pieces = futures::stream::try_unfold((body, question), |(mut body, question)| async {
             match timeout(question.timeout, body.next()).await {
                 Ok(Some(Ok(piece))) => Ok(Some((piece, (body, question)))),
-                Ok(Some(Err(error))) => Err(question.broken(error)),
+                Ok(Some(Err(error))) => Err(match question.broken(error) {
+                    AdminError::Http { broker, source } => {
+                        AdminError::BackupAborted { broker, source }
+                    }
+                    other => other,
+                }),
                 Ok(None) => Ok(None),
                 Err(_) => Err(question.timed_out()),
             }

@@ -39,6 +39,17 @@ pub enum AdminError {
         /// The cause.
         source: hyper::Error,
     },
+    /// The connection closed during a backup, which is also how a broker signals a failure.
+    #[error(
+        "the backup from broker {broker} ended early (its log output may have the cause, \
+         such as a damaged message)"
+    )]
+    BackupAborted {
+        /// The broker's name.
+        broker: String,
+        /// The cause.
+        source: hyper::Error,
+    },
     /// The broker rejected the request.
     #[error("broker {broker} refused {path}: {}", body.message)]
     Refused {
@@ -94,7 +105,7 @@ impl AdminError {
             Self::Connect { .. } => "Connect",
             Self::Handshake { .. } => "Handshake",
             Self::TimedOut { .. } => "TimedOut",
-            Self::Http { .. } => "Http",
+            Self::Http { .. } | Self::BackupAborted { .. } => "Http",
             Self::Refused { .. } => "Refused",
             Self::Unexpected { .. } => "Unexpected",
             Self::Request { .. } => "Request",

@@ -16,7 +16,7 @@ use super::object_source::Platform;
 use super::output::{CommandOutput, file_name, relative};
 use crate::backup::keys::{EncryptionKeys, PrivateKeys};
 use crate::backup::manual::{self, NewFile};
-use crate::broker_admin::BrokerEndpoint;
+use crate::broker_admin::{BrokerAdmin as _, BrokerEndpoint};
 
 fn platform(session: &Session) -> Result<manual::Platform> {
     match &session.platform {
@@ -48,16 +48,33 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Comma
     };
     let cluster = session.cluster(args.name.as_deref()).await?;
     let mut brokers = Brokers::of(session, &cluster).await?;
-    let (broker, warning) = source(&brokers).await?;
+    let (broker, mut warning) = source(&brokers).await?;
     brokers.admin.allows_stale_backup = warning.is_some();
     warning.iter().for_each(|warning| session.progress.note(warning));
     let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), ending));
     let progress = counting(session, format!("saving from {}", broker.name));
     let new = NewFile { path: &file, seal: seal.as_ref() };
     let archive = manual::save(&platform, &cluster, &brokers.admin, &broker, new, progress).await?;
+    if let Some(warning) = &mut warning
+        && let Some(omissions) = omissions(&brokers, &broker).await
+    {
+        session.progress.note(&omissions);
+        *warning = format!("{warning}; {omissions}");
+    }
     let (file, size) = (file.display().to_string(), HumanBytes(archive.bytes));
     let line = format!("wrote and checked {file} ({size}). {advice}");
     Ok(CommandOutput::done(&line, json!({"file": file, "archive": archive, "warning": warning})))
+}
+
+/// Describes the damaged messages that a backup without a quorum has omitted.
+async fn omissions(brokers: &Brokers, broker: &BrokerEndpoint) -> Option<String> {
+    let Ok(status) = brokers.admin.status(broker).await else {
+        return Some(format!("check the log output of {} for omitted messages", broker.name));
+    };
+    let listed = status.health.backup_omissions.join("; ");
+    (!listed.is_empty()).then(|| {
+        format!("the backup omits damaged messages ({listed}): repeat it if another broker returns")
+    })
 }
 
 /// The broker to back up, with a warning if it has no quorum.

@@ -33,6 +33,7 @@ pub struct StateCopy {
     /// Its term.
     pub log_term: u64,
     state: StateSnapshot,
+    repairs: Arc<Repairs>,
     /// It is dropped after the state.
     _erasures: Erasures,
 }
@@ -67,9 +68,22 @@ impl Drop for Erasures {
 }
 
 impl StateCopy {
-    fn new(last: LogId, state: StateSnapshot, erasures: Erasures) -> Self {
-        let state = state.for_backup().with_repairs(Arc::new(Repairs));
-        Self { log_index: last.index, log_term: last.leader_id.term, state, _erasures: erasures }
+    fn new(last: LogId, state: StateSnapshot, erasures: Erasures, may_omit: bool) -> Self {
+        let repairs = Arc::new(Repairs::new(may_omit));
+        let state = state.for_backup().with_repairs(Arc::<Repairs>::clone(&repairs));
+        Self {
+            log_index: last.index,
+            log_term: last.leader_id.term,
+            state,
+            repairs,
+            _erasures: erasures,
+        }
+    }
+
+    /// Describes the damaged messages that [`Self::write`] has omitted. May be slow.
+    #[must_use]
+    pub fn omissions(&self) -> Vec<String> {
+        self.repairs.omitted(self.state.replicated()).iter().map(ToString::to_string).collect()
     }
 
     /// The state.
@@ -134,11 +148,12 @@ impl<E: Environment> RaftGroup<E> {
     pub fn copy_state(&self) -> Option<StateCopy> {
         let erasures = Erasures::new(self.messages());
         let (log_id, state) = self.machine.copy()?;
-        Some(StateCopy::new(log_id, state, erasures))
+        Some(StateCopy::new(log_id, state, erasures, false))
     }
 
     /// Like [`Self::copy_state`], with the rest of the log applied to the copy. Without a leader, a
-    /// node cannot know which of its last entries were committed and acknowledged.
+    /// node cannot know which of its last entries were committed and acknowledged. The copy omits
+    /// damaged messages that no peer repairs in time.
     ///
     /// # Errors
     /// The log cannot be read or applied.
@@ -157,7 +172,7 @@ impl<E: Environment> RaftGroup<E> {
                     state.apply(log_id.index, &batch).map_err(io::Error::other)?;
                 }
             }
-            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), erasures)))
+            Ok(last.map(|last| StateCopy::new(last, state.snapshot(), erasures, true)))
         })
         .await
     }

@@ -1,8 +1,9 @@
 //! Repairs damaged queued messages and stream chunks, and reports those that are lost. IO. See
 //! ADR 20.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::message_store::{AwaitRepair, Block, Health, READ_TRIES_MAX, StoredMessage};
@@ -10,6 +11,7 @@ use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{
     DamageScan, DamagedMessage, Loss, MessageAddress, Operation, ReplicatedSnapshot,
 };
+use broker_process::poison_free_lock::lock;
 use openraft::AsyncRuntime;
 
 use super::RaftGroup;
@@ -32,6 +34,9 @@ const UNWRITTEN_MAX: usize = 16;
 /// A backup polls a damaged message this often, at this interval.
 const BACKUP_POLLS: u32 = 1_500;
 const BACKUP_POLL: Duration = Duration::from_millis(10);
+
+/// A backup without a quorum divides those polls among this many unrepaired segments.
+const AWAITED_SEGMENTS_MAX: u32 = 5;
 
 /// The repair task.
 pub(super) struct Repairer<E: Environment> {
@@ -182,7 +187,8 @@ impl<E: Environment> Repairer<E> {
         }
         let meta = self.meta.clone();
         let give_up = move |state: &ReplicatedSnapshot| {
-            state.losses(&lost).iter().for_each(|loss| report(&meta, loss));
+            let losses = state.losses(lost.iter().map(|one| &one.stored));
+            losses.iter().for_each(|loss| report(&meta, loss));
             lost.iter().for_each(|one| one.stored.give_up());
             true
         };
@@ -219,11 +225,45 @@ fn report<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) {
 
 /// Lets a backup thread wait for the [`Repairer`].
 #[derive(Debug)]
-pub(super) struct Repairs;
+pub(super) struct Repairs {
+    /// Set for a backup without a quorum, which omits damaged messages instead of failing.
+    omissions: Option<Mutex<Omissions>>,
+}
+
+#[derive(Debug, Default)]
+struct Omissions {
+    messages: Vec<StoredMessage>,
+    segments: BTreeSet<Option<u64>>,
+}
+
+impl Repairs {
+    pub(super) fn new(may_omit: bool) -> Self {
+        Self { omissions: may_omit.then(Mutex::default) }
+    }
+
+    /// The omitted messages of a backup of `state`. Their repair continues.
+    pub(super) fn omitted(&self, state: &ReplicatedSnapshot) -> Vec<Loss> {
+        let omissions = self.omissions.as_ref().map(lock).filter(|it| !it.messages.is_empty());
+        omissions.map(|it| state.losses(it.messages.iter())).unwrap_or_default()
+    }
+}
 
 impl AwaitRepair for Repairs {
     fn await_repair(&self, message: &StoredMessage) {
-        let polls = (0..BACKUP_POLLS).take_while(|_| message.health() == Health::Damaged);
+        let polls = match self.omissions.as_ref().map(lock) {
+            None => BACKUP_POLLS,
+            Some(it) if it.segments.contains(&message.segment()) => 0,
+            Some(it) if it.segments.len() >= AWAITED_SEGMENTS_MAX as usize => 0,
+            Some(_) => BACKUP_POLLS / AWAITED_SEGMENTS_MAX,
+        };
+        let polls = (0..polls).take_while(|_| message.health() == Health::Damaged);
         polls.for_each(|_| std::thread::sleep(BACKUP_POLL));
+    }
+
+    fn omit(&self, message: &StoredMessage) -> bool {
+        let Some(mut omissions) = self.omissions.as_ref().map(lock) else { return false };
+        omissions.segments.insert(message.segment());
+        omissions.messages.push(message.clone());
+        true
     }
 }

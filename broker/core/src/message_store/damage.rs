@@ -39,6 +39,9 @@ pub(super) enum Fault {
 pub trait AwaitRepair: std::fmt::Debug + Send + Sync {
     /// Blocks while the message is [`Health::Damaged`], for a limited time.
     fn await_repair(&self, message: &StoredMessage);
+
+    /// Records that the backup omits a message which is still damaged; false if it must fail.
+    fn omit(&self, message: &StoredMessage) -> bool;
 }
 
 /// Whether the process, not the file, caused an error: permissions, memory or file descriptors.

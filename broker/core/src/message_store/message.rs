@@ -109,7 +109,8 @@ impl<Tag> StoredMessage<Tag> {
     }
 
     /// The segment that contains the message.
-    pub(crate) fn segment(&self) -> Option<u64> {
+    #[must_use]
+    pub fn segment(&self) -> Option<u64> {
         self.block.placement().map(|placement| placement.segment)
     }
 

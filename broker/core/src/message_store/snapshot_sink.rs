@@ -141,7 +141,7 @@ impl<'a> Sink<'a> {
         self.out.write_all(&self.scratch)
     }
 
-    /// Reads a message, and again after its repair if that fails. `None` if no broker has it.
+    /// Reads a message, and again after its repair if that fails. `None` if it is omitted.
     pub(crate) fn read<Tag, T>(
         &self,
         message: &StoredMessage<Tag>,
@@ -151,7 +151,8 @@ impl<'a> Sink<'a> {
             self.repairs.iter().for_each(|repairs| repairs.await_repair(&message.tagged(())));
             read()
         });
-        if result.is_err() && message.health() != Health::Lost {
+        let omit = || self.repairs.as_ref().is_some_and(|it| it.omit(&message.tagged(())));
+        if result.is_err() && message.health() != Health::Lost && !omit() {
             return Err(io::Error::other(
                 "a stored message is damaged and has not been repaired yet: retry, or use another broker",
             ));

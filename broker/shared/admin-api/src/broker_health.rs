@@ -20,6 +20,9 @@ pub struct BrokerHealth {
     pub clock_offset_ms: i64,
     /// Whether that offset exceeds the tolerance.
     pub clock_skewed: bool,
+    /// The damaged messages that this broker's latest backup omits, because it had no quorum.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backup_omissions: Vec<String>,
 }
 
 /// Damage to a broker's stored data, and its outcome.

@@ -172,8 +172,8 @@ impl ReplicatedSnapshot {
 
     /// Lists what each session, feed and stream loses with these messages.
     #[must_use]
-    pub fn losses(&self, lost: &[DamagedMessage]) -> Vec<Loss> {
-        let keys: HashSet<_> = lost.iter().map(|one| one.stored.key()).collect();
+    pub fn losses<'a>(&self, lost: impl Iterator<Item = &'a StoredMessage>) -> Vec<Loss> {
+        let keys: HashSet<_> = lost.map(StoredMessage::key).collect();
         let (mut losses, mut was_lost) = (Vec::<Loss>::new(), false);
         self.for_each_message(|stored, address| {
             let is_lost = keys.contains(&stored.key());
