@@ -69,7 +69,7 @@ impl Hub {
                 self.tell(worker, ToWorker::Committed { proposal, outcome }).await;
             }
             ToHub::FetchRest { worker, claim } => {
-                let messages = Vec::new();
+                let messages = Some(Vec::new());
                 self.tell(worker, ToWorker::RestFetched { claim, messages }).await;
             }
             ToHub::Withdraw { .. }

@@ -216,8 +216,8 @@ pub enum ToWorker {
     RestFetched {
         /// The claim.
         claim: Claim,
-        /// Messages that reached the session's previous owner.
-        messages: Vec<HandoverItem>,
+        /// Messages that reached the session's previous owner, or `None` if it did not respond.
+        messages: Option<Vec<HandoverItem>>,
     },
     /// Subscription interest of other workers and nodes; answered by [`ToHub::InterestApplied`].
     InterestUpdate {

@@ -3,8 +3,12 @@
 //! The old engine keeps the subscriptions in an anonymous stub that goes on collecting messages.
 //! The new engine subscribes, waits for its filters to propagate, and then fetches these remaining
 //! messages (the *rest*). Before returning them, the old engine broadcasts an empty interest change
-//! as a barrier that flushes messages in transit. Messages that reach both engines are deduplicated
-//! by number. CONNACK waits for the rest, which preserves ordering.
+//! as a barrier that flushes messages in transit. CONNACK waits for the rest, which preserves
+//! ordering.
+//!
+//! A message can reach both engines, with any delay between the copies. So the new engine sends a
+//! barrier before the fetch, and discards the QoS 2 copies that precede it: the old engine has
+//! them, or has delivered them. After the fetch, another barrier flushes the fetched messages' copies.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -23,6 +27,30 @@ const REST_MILLIS_MAX: u64 = 10_000;
 
 /// A session's slot, and the serial number that detects slot reuse.
 type SessionRef = (SessionSlot, u32);
+
+/// The messages and unfinished retained lookups from a session's previous engine.
+#[derive(Debug, Default)]
+pub(super) struct Rest {
+    deliveries: Vec<Delivery>,
+    progress: RetainedProgress,
+    /// False if the previous engine could not be asked.
+    is_complete: bool,
+}
+
+impl Rest {
+    fn new(items: Vec<HandoverItem>) -> Self {
+        let mut rest = Self { is_complete: true, ..Self::default() };
+        for item in items {
+            match item {
+                HandoverItem::Delivery { number, delivery } => {
+                    rest.deliveries.push(Delivery { number, ..Delivery::from_state(delivery) });
+                }
+                HandoverItem::Retained(unfinished) => rest.progress = *unfinished,
+            }
+        }
+        rest
+    }
+}
 
 /// Handovers in progress, and the message counter used to deduplicate during them.
 #[derive(Debug)]
@@ -165,7 +193,7 @@ impl Engine {
     fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         self.handovers.given.remove(&claim);
         if self.handovers.fetching.contains_key(&claim) {
-            return self.rest_fetched(now, claim, messages);
+            return self.join_rest(now, claim, Rest::new(messages));
         }
         self.effects.push(Effect::Rest { claim, messages });
     }
@@ -196,53 +224,57 @@ impl Engine {
             // The handover is local, so new messages already reach both stub and session.
             return self.rest_is_whole(now, claim);
         }
-        let seq = self.router.interest_of(self.sessions.filters_of(slot));
-        if seq > self.router.confirmed() {
-            self.wait_for(seq, Waiting::FetchRest { claim });
-        } else {
-            self.effects.push(Effect::FetchRest { claim });
+        if self.sessions.filters_of(slot).next().is_none() {
+            return self.fetch_rest(claim);
         }
+        let seq = self.router.barrier();
+        self.wait_for(seq, Waiting::FetchRest { claim });
     }
 
-    /// Completes [`Effect::FetchRest`]. Pass no messages if the old engine is gone.
-    pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
-        let (mut rest, mut progress) = (Vec::new(), RetainedProgress::default());
-        for message in messages {
-            match message {
-                HandoverItem::Delivery { number, delivery } => {
-                    rest.push(Delivery { number, ..Delivery::from_state(delivery) });
-                }
-                HandoverItem::Retained(unfinished) => progress = *unfinished,
-            }
+    /// Requests the rest, once all other engines route to this one.
+    pub(super) fn fetch_rest(&mut self, claim: Claim) {
+        if let Some(&(slot, serial)) = self.handovers.fetching.get(&claim)
+            && let Some(session) = self.sessions.get_mut(slot).filter(|it| it.serial == serial)
+            && let Some(handover) = &mut session.handover
+        {
+            // After a fault this may be the only copy, and QoS 1 allows a duplicate.
+            let once = session.queue.iter().filter(|it| it.qos == QoS::ExactlyOnce);
+            handover.early = once.filter_map(Delivery::copy_number).collect();
         }
-        self.join_rest(now, claim, rest, progress);
+        self.effects.push(Effect::FetchRest { claim });
     }
 
-    fn join_rest(
-        &mut self,
-        now: Millis,
-        claim: Claim,
-        rest: Vec<Delivery>,
-        progress: RetainedProgress,
-    ) {
+    /// Completes [`Effect::FetchRest`]. Pass `None` if the old engine is gone.
+    pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Option<Vec<HandoverItem>>) {
+        let rest = messages.map(Rest::new).unwrap_or_default();
+        if rest.deliveries.is_empty() {
+            return self.join_rest(now, claim, rest);
+        }
+        let seq = self.router.barrier();
+        self.wait_for(seq, Waiting::JoinRest { claim, rest: Box::new(rest) });
+    }
+
+    /// Inserts the rest into the session's queue, and resumes the session.
+    pub(super) fn join_rest(&mut self, now: Millis, claim: Claim, rest: Rest) {
         let Some((slot, serial)) = self.handovers.fetching.remove(&claim) else { return };
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         let Some(session) = session else { return };
         let Some(handover) = &mut session.handover else { return };
         let (joint, given) = (handover.joint.take(), handover.given);
+        let early = if rest.is_complete { std::mem::take(&mut handover.early) } else { Vec::new() };
         if given.is_none() {
             session.handover = None;
         }
-        if !rest.is_empty() {
+        if !rest.deliveries.is_empty() || !early.is_empty() {
             let (messages, bytes) = (session.queue.len() as u64, session.queue.bytes() as u64);
-            session.queue.join(joint.unwrap_or(usize::MAX), rest);
+            session.queue.join(joint.unwrap_or(usize::MAX), rest.deliveries, early);
             let counters = &mut self.counters;
             counters.queued_messages =
                 counters.queued_messages + session.queue.len() as u64 - messages;
             counters.queued_bytes = counters.queued_bytes + session.queue.bytes() as u64 - bytes;
         }
         let connection = session.connection;
-        self.resume_retained(now, slot, progress);
+        self.resume_retained(now, slot, rest.progress);
         if given.is_some() {
             return self.end_rest_if_whole(now, slot);
         }

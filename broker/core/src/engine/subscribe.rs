@@ -7,7 +7,7 @@ use broker_policy::Action;
 use super::events::Event;
 use super::hooks::{ruled_filter, ruled_subscriptions};
 use super::listener_restrictions::ListenerRules as _;
-use super::{Claim, Effect, Engine, InterestSeq};
+use super::{Claim, Engine, InterestSeq};
 use crate::codec::packet::{
     Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
     SubscriptionOptions, UnsubAck, Unsubscribe,
@@ -35,6 +35,11 @@ pub(super) enum Waiting {
     /// Fetch the remaining messages from the session's previous engine.
     FetchRest {
         claim: Claim,
+    },
+    /// Insert the fetched messages into the session's queue.
+    JoinRest {
+        claim: Claim,
+        rest: Box<super::handover::Rest>,
     },
     /// Mark a handed-over session's remaining messages as complete.
     RestIsWhole {
@@ -172,7 +177,8 @@ impl Engine {
                 Waiting::SubAck { connection, answer } => {
                     self.answer_subscribe(now, connection, *answer);
                 }
-                Waiting::FetchRest { claim } => self.effects.push(Effect::FetchRest { claim }),
+                Waiting::FetchRest { claim } => self.fetch_rest(claim),
+                Waiting::JoinRest { claim, rest } => self.join_rest(now, claim, *rest),
                 Waiting::RestIsWhole { claim } => self.rest_is_whole(now, claim),
             }
         }

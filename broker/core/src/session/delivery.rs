@@ -27,6 +27,12 @@ impl Delivery {
         self.subscription_ids.as_deref().unwrap_or_default()
     }
 
+    /// The message number, if both engines of a handover can get this delivery. A shared
+    /// subscription delivers to only one.
+    pub(crate) fn copy_number(&self) -> Option<u64> {
+        (self.number != 0 && self.share.is_none()).then_some(self.number)
+    }
+
     pub(crate) fn into_state(self) -> DeliveryState {
         let subscription_ids = self.subscription_ids.map(Vec::from).unwrap_or_default();
         let Self { message, qos, retain, share, .. } = self;

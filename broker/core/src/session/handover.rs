@@ -10,6 +10,8 @@ pub(crate) struct Handover {
     pub(crate) given: Option<Claim>,
     /// The queue position for messages still expected from the previous engine.
     pub(crate) joint: Option<usize>,
+    /// The QoS 2 messages that arrived before the fetch. The previous engine got them too.
+    pub(crate) early: Vec<u64>,
     /// All engines now route to the new engine, which awaits the messages collected here.
     pub(crate) is_due: bool,
 }

@@ -83,13 +83,15 @@ impl Queue {
         taken.into()
     }
 
-    /// Inserts messages at `at`, ignoring limits, and removes later duplicates by message number.
-    pub(crate) fn join(&mut self, at: usize, messages: Vec<Delivery>) {
+    /// Inserts messages at `at`, ignoring limits, and removes their later copies and the messages
+    /// whose numbers are in `seen`.
+    pub(crate) fn join(&mut self, at: usize, messages: Vec<Delivery>, seen: Vec<u64>) {
         let behind = self.deliveries.split_off(at.min(self.deliveries.len()));
-        let known: HashSet<u64> = messages.iter().map(|delivery| delivery.number).collect();
+        let known: HashSet<u64> =
+            messages.iter().filter_map(Delivery::copy_number).chain(seen).collect();
         self.deliveries.extend(messages);
         let is_new =
-            |delivery: &Delivery| delivery.number == 0 || !known.contains(&delivery.number);
+            |delivery: &Delivery| delivery.copy_number().is_none_or(|it| !known.contains(&it));
         self.deliveries.extend(behind.into_iter().filter(is_new));
         self.bytes = self.deliveries.iter().map(|delivery| delivery.message.bytes()).sum();
     }

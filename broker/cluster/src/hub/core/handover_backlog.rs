@@ -114,16 +114,18 @@ impl<E: Environment> Core<E> {
                 "a moved session may have lost messages that were published during the move"
             );
         }
-        self.rest_came(claim, Vec::new());
+        self.rest_came(claim, None);
     }
 
     /// Handles a backlog response.
-    pub(super) fn rest_came(&mut self, claim: Claim, messages: Vec<HandoverItem>) {
+    pub(super) fn rest_came(&mut self, claim: Claim, messages: Option<Vec<HandoverItem>>) {
         match self.rests.answered(claim) {
             Some(BacklogHolder::Worker(worker)) => {
                 self.answer(worker, ToWorker::RestFetched { claim, messages });
             }
             Some(BacklogHolder::Node(node)) => {
+                // An empty response would claim to be complete, so let the peer time out.
+                let Some(messages) = messages else { return };
                 self.to_peer(node, &PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }));
             }
             None => {}

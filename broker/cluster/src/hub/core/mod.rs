@@ -153,7 +153,7 @@ impl<E: Environment> Core<E> {
             ToHub::FetchRest { worker, claim } => {
                 self.fetch_rest(now, claim, BacklogHolder::Worker(worker));
             }
-            ToHub::Rest { claim, messages } => self.rest_came(claim, messages),
+            ToHub::Rest { claim, messages } => self.rest_came(claim, Some(messages)),
             ToHub::Interest { worker, seq, changes } => {
                 self.interest.changed(now, WorkerIndex(worker.0), seq, &changes);
             }
@@ -217,7 +217,7 @@ impl<E: Environment> Core<E> {
                 self.fetch_rest(now, claim, BacklogHolder::Node(from));
             }
             PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }) => {
-                self.rest_came(claim, messages);
+                self.rest_came(claim, Some(messages));
             }
         }
     }

@@ -52,15 +52,14 @@ pub(super) fn move_session(left: &mut Rig, right: &mut Rig) -> ConnectionId {
     a
 }
 
-/// Propagates the interest of `right`, which then requests the backlog.
+/// Propagates the interest of `right`, and confirms its barriers.
 pub(super) fn announce(left: &mut Rig, right: &mut Rig) {
-    let (seq, changes) = take_effect(right, |effect| match effect {
-        Effect::Interest { seq, changes } => Some((*seq, changes.clone())),
-        _ => None,
-    });
-    let changes = changes.into_iter().map(|change| change.at(other(), None));
-    left.learn(changes);
-    right.engine.interest_confirmed(right.now, seq);
+    let is_interest = |effect: &mut Effect| matches!(effect, Effect::Interest { .. });
+    for effect in right.effects.extract_if(.., is_interest).collect::<Vec<_>>() {
+        let Effect::Interest { seq, changes } = effect else { continue };
+        left.learn(changes.into_iter().map(|change| change.at(other(), None)));
+        right.engine.interest_confirmed(right.now, seq);
+    }
     right.settle();
 }
 
@@ -71,13 +70,15 @@ pub(super) fn fetch(left: &mut Rig, right: &mut Rig) {
     });
     left.engine.give_rest(claim);
     left.settle();
-    carry_messages(left, right);
     let messages = take_effect(left, |effect| match effect {
         Effect::Rest { messages, .. } => Some(messages.clone()),
         _ => None,
     });
-    right.engine.rest_fetched(right.now, claim, messages);
+    right.engine.rest_fetched(right.now, claim, Some(messages));
     right.settle();
+    // The copies arrive as late as they can.
+    carry_messages(left, right);
+    announce(left, right);
 }
 
 #[test]
@@ -102,6 +103,49 @@ fn what_is_published_while_a_session_moves_comes_once_and_in_order() {
         assert_eq!(left.engine.counters().queued_messages, 0);
         assert_eq!((left.engine.counters().sessions, left.engine.counters().subscriptions), (1, 0));
     }
+}
+
+#[test]
+fn an_early_copy_is_discarded_unless_the_previous_engine_is_gone() {
+    for is_gone in [false, true] {
+        let (mut left, mut right) = (engine(1), engine(2));
+        // Another subscriber makes `left` forward the topic before the handover.
+        right.answers.interest = false;
+        let neighbour = right.client("neighbour");
+        right.send(neighbour, &subscribe(1, "t", ExactlyOnce));
+        announce(&mut left, &mut right);
+        let (old, p) = (left.connect(returning("a")), left.client("p"));
+        left.subscribe(old, "t", ExactlyOnce);
+        left.lose(old);
+        if !is_gone {
+            publish_one(&mut left, p, 1, ExactlyOnce);
+        }
+        let a = move_session(&mut left, &mut right);
+        if is_gone {
+            publish_one(&mut left, p, 1, ExactlyOnce);
+        }
+        carry_messages(&mut left, &mut right);
+        announce(&mut left, &mut right);
+        match is_gone {
+            true => right.engine.rest_fetched(right.now, CLAIM, None),
+            false => fetch(&mut left, &mut right),
+        }
+        right.settle();
+        assert_eq!(right.received(a), ["CONNACK 0x00 present", r#"PUBLISH t q2 #1 "1""#]);
+    }
+}
+
+#[test]
+fn an_early_qos_1_copy_is_kept_if_the_previous_engine_returns_nothing() {
+    let (mut left, mut right) = (engine(1), engine(2));
+    let (old, p) = (left.connect(returning("a")), right.client("p"));
+    left.subscribe(old, "t", AtLeastOnce);
+    left.lose(old);
+    let a = move_session(&mut left, &mut right);
+    publish_one(&mut right, p, 1, AtLeastOnce);
+    announce(&mut left, &mut right);
+    fetch(&mut left, &mut right);
+    assert_eq!(right.received(a), ["CONNACK 0x00 present", r#"PUBLISH t q1 #1 "1""#]);
 }
 
 #[test]
@@ -138,7 +182,7 @@ fn a_session_that_moves_on_before_its_rest_has_come_takes_it_along() {
         _ => None,
     });
     left.effects.clear();
-    left.engine.rest_fetched(left.now, claim, messages);
+    left.engine.rest_fetched(left.now, claim, Some(messages));
     left.settle();
     let expected = [
         "CONNACK 0x00 present",

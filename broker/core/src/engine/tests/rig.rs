@@ -253,7 +253,7 @@ impl Rig {
                 self.grant(connection, session);
             }
             Effect::FetchRest { claim } if self.answers.rest => {
-                self.engine.rest_fetched(now, claim, Vec::new());
+                self.engine.rest_fetched(now, claim, None);
             }
             Effect::Interest { seq, .. } if self.answers.interest => {
                 self.engine.interest_confirmed(now, seq);

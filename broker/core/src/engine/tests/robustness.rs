@@ -137,7 +137,7 @@ impl World {
                 engine.claimed(now, connection, ClaimOutcome::Superseded);
             }
             Effect::Interest { seq, .. } => engine.interest_confirmed(now, seq),
-            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, Vec::new()),
+            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, None),
             Effect::Propose { proposal, .. } => {
                 let outcome =
                     if is_good { CommitOutcome::Committed } else { CommitOutcome::Failed };

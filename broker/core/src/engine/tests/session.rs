@@ -152,7 +152,7 @@ fn a_moved_session_is_announced_before_the_client_hears_of_it() {
     there.grant(a, Some(state));
     there.settle();
     assert_eq!(there.received(a), [""; 0]);
-    there.engine.interest_confirmed(there.now, InterestSeq(1));
+    there.engine.interest_confirmed(there.now, InterestSeq(2));
     there.settle();
     assert_eq!(there.received(a).len(), 5);
 }

@@ -376,7 +376,7 @@ impl Driver {
                 self.read(connection);
                 return self.lose(connection);
             }
-            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, Vec::new()),
+            Effect::FetchRest { claim } => engine.rest_fetched(now, claim, None),
             // This engine has only local sessions.
             Effect::Withdraw { .. }
             | Effect::Ask { .. }
