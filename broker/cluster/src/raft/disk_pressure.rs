@@ -199,8 +199,9 @@ impl<E: Environment> DiskMonitor<E> {
         {
             self.hold_ballast(false).await;
         }
+        // A deposed leader keeps its role while the full disk blocks Raft, and is stuck as well.
         if status.role == RaftRole::Leader {
-            return self.hand_over(status).await;
+            self.hand_over(status).await;
         }
         // The entries that free space may lie beyond more data than this disk can hold.
         let applied = status.last_applied_index.unwrap_or(0);
