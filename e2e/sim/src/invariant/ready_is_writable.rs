@@ -8,12 +8,29 @@ use openraft_rt_sim::SimRuntime;
 use crate::client::{Numbers, Script};
 use crate::cluster::Cluster;
 use crate::counters::Count;
-use crate::environment::sleep;
-use crate::liveness::within;
+use crate::environment::{elapsed, sleep};
+use crate::node::Node;
 use crate::random::Random;
 
-/// How long readiness may lag. A broker stays ready for five seconds without a leader.
+/// How long readiness may lag, including one [`LEADERLESS`] period.
 const LAG: Duration = Duration::from_secs(15);
+
+/// How long a broker stays ready each time that it loses the leader.
+const LEADERLESS: Duration = Duration::from_secs(5);
+
+/// Whether the broker stays ready for longer than readiness may lag.
+async fn stays_ready(node: &Node) -> bool {
+    let (since, mut had_leader, mut losses) = (elapsed(), true, 0_u32);
+    while node.is_ready() {
+        let has_leader = node.meta.status().hears_leader;
+        losses += u32::from(std::mem::replace(&mut had_leader, has_leader) && !has_leader);
+        if elapsed() >= since + LAG + LEADERLESS * losses.saturating_sub(1).min(2) {
+            return true;
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    false
+}
 
 /// Publishes retained messages, which always need a quorum, through one broker after another.
 pub(crate) async fn probe_ready_brokers(cluster: Cluster, mut random: Random, numbers: Numbers) {
@@ -34,10 +51,10 @@ pub(crate) async fn probe_ready_brokers(cluster: Cluster, mut random: Random, nu
                 sleep(Duration::from_millis(200)).await;
             }
         };
-        let claim = || node.is_ready().then(|| format!("{} accepts nothing for {LAG:?}", node.id));
         tokio::select! {
             biased;
-            claim = within(LAG, claim) => if let Some(what) = claim {
+            is_ready = stays_ready(&node) => if is_ready {
+                let what = format!("{} accepts nothing for {LAG:?}", node.id);
                 cluster.history.violate(format!("ready_is_writable: {what}"));
             },
             () = publish => cluster.history.count(Count::ReadyProbed),
