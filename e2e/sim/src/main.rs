@@ -10,6 +10,9 @@ use std::sync::{Mutex, PoisonError};
 use broker_sim::{Count, Counts, Report, run};
 use clap::Parser;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Events before a violation that are shown without `--trace`.
 const TAIL: usize = 60;
 
