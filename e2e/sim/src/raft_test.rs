@@ -124,6 +124,17 @@ fn a_leader_that_starts_again_at_once_leads_in_a_later_term() {
     });
 }
 
+#[test]
+fn the_scrub_reads_the_log_no_faster_than_its_rate_limit() {
+    SimRuntime::with_seed(1).block_on(async {
+        let (_cluster, nodes) = brokers(1).await;
+        found(&nodes[0]).await;
+        let started = elapsed();
+        nodes[0].meta.scrub_files(crate::disk::SIZES.log_segment_bytes / 8).await;
+        assert!(elapsed() - started >= Duration::from_secs(8));
+    });
+}
+
 /// Starts three voters, each with confirmed state.
 async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
     let (cluster, nodes) = brokers(3).await;
