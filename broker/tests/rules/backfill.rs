@@ -13,7 +13,9 @@ use super::{database, insert, republish, rule};
 use crate::streams::rig::{ROOMY, add_streams, publish, table};
 use crate::support::broker::Broker;
 use crate::support::client::{PUBACK, packet};
+use crate::support::disk::SmallDisk;
 use crate::support::eventually;
+use crate::support::metrics::number;
 
 const CREATE: &str = "CREATE TABLE t (id bigint, n int, client text, at bigint, arrival serial)";
 const COUNT: &str = "SELECT count(*) FROM t";
@@ -123,4 +125,22 @@ fn a_backfill_processes_messages_that_have_expired_for_subscribers() {
     let rule = rule("r", r#"SELECT * FROM "plant/a""#, &[&republish("out", "x")]);
     broker.edit(&(stream + &rule + "stream = { name = \"plant\", start = \"first\" }\n"));
     broker.until("r", |status| status.counts.delivered == 1);
+}
+
+#[test]
+fn a_stream_can_be_exported_under_disk_pressure() {
+    let Some(postgres) = Postgres::start() else { return };
+    let stream = table("plant", ROOMY);
+    let mut broker = Single::started(&stream);
+    broker.alone.kill();
+    let Some(disk) = SmallDisk::mount(&broker.path("data")) else { return };
+    broker.start();
+    publish(&broker, "plant/a", 0..600);
+    let free = number(broker.alone.metrics, "disk_free_bytes") as usize;
+    std::fs::write(disk.0.join("other"), vec![1; free - (12 << 20)]).unwrap();
+    eventually("the disk is nearly full", || number(broker.alone.metrics, "disk_low") == 1);
+    postgres.sql(CREATE);
+    broker.edit(&(stream + &tables(&postgres, "first")));
+    eventually("the rule exports the stream", || postgres.sql(COUNT) == "600");
+    broker.alone.kill();
 }

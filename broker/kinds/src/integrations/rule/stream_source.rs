@@ -26,6 +26,8 @@ use crate::integrations::thread::{BACKOFF, Context};
 const QUEUE_BYTES: u64 = 4 << 20;
 /// Maximum window size, unless it contains a single message.
 const WINDOW_BYTES: u64 = 256 << 10;
+/// Under disk pressure, the queue holds one window of this size.
+const DISK_PRESSURE_WINDOW_BYTES: u64 = 16 << 10;
 /// The approximate size of a stamp, excluding the publisher's names.
 const STAMP_BYTES: usize = 64;
 /// Maximum pages read per window. Pages at the end of a stream are short.
@@ -109,9 +111,6 @@ impl<'a> Filler<'a> {
         let from = self.place().await?;
         let next = next_of(self.streams.store(), &from);
         let (incarnation, first) = next.ok_or_else(|| format!("there is no stream {name:?}"))?;
-        if self.state.is_disk_low() {
-            return Err(in_words(FeedError::DiskFull));
-        }
         is_well();
         let Some((kept, pages)) = self.pages(incarnation, first).await else { return Ok(()) };
         let mut end = pages.last().map_or(kept, Page::end);
@@ -151,6 +150,11 @@ impl<'a> Filler<'a> {
             let lag = self.state.feeds().lag(&self.feed).unwrap_or_default();
             let messages = limits.messages_max.saturating_sub(lag.messages);
             let bytes = limits.bytes_max.saturating_sub(lag.bytes).min(WINDOW_BYTES);
+            let bytes = match self.state.is_disk_low() {
+                true if lag.messages > 0 => 0,
+                true => bytes.min(DISK_PRESSURE_WINDOW_BYTES),
+                false => bytes,
+            };
             if messages > 0 && bytes > 0 && lag.bytes < QUEUE_BYTES {
                 return Capacity { messages, bytes };
             }
