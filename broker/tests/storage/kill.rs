@@ -205,17 +205,20 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
 fn sessions_survive_the_loss_of_the_identity_its_copy_and_the_log() {
     let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
-    let (mut client, _) = enter(&broker, &connect_with_will("a", 3600, None));
-    client.ping();
-    broker.kill();
+    let _client = enter(&broker, &connect_with_will("survivor", 3600, None));
     let data = broker.path("data");
+    eventually("the session's entry is copied", || {
+        let copies = std::fs::read(data.join("queues/copies/entries")).unwrap();
+        String::from_utf8_lossy(&copies).contains("survivor")
+    });
+    broker.kill();
     std::fs::write(data.join("identity.json"), "?").unwrap();
     std::fs::write(data.join("checkpoint"), "?").unwrap();
     for segment in data.join("log").read_dir().unwrap() {
         std::fs::write(segment.unwrap().path(), [0xAA; 4096]).unwrap();
     }
     broker.start();
-    let (_client, is_present) = enter(&broker, &connect_with_will("a", 3600, None));
+    let (_client, is_present) = enter(&broker, &connect_with_will("survivor", 3600, None));
     assert!(is_present);
     broker.log("stored data was lost");
     assert_eq!(number(broker.metrics, "damaged_set_aside"), 1);
