@@ -233,7 +233,10 @@ async fn restore(
         log_index = header.log_index,
         "bootstrapping the cluster from a backup"
     );
-    let founded = context.meta.restore(state).await.map_err(|error| match error {
+    let meta = context.meta.clone();
+    let founded = tokio::spawn(async move { meta.restore(state).await }).await;
+    let founded = founded.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?;
+    let founded = founded.map_err(|error| match error {
         MembershipError::AlreadyInitialised => has_state(),
         error => ApiError::from(error),
     })?;

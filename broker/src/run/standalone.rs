@@ -73,7 +73,7 @@ pub(super) async fn start(
         let founded = match database.and_then(|file| first_state(file, policy)) {
             Some(first) => {
                 queues = first.bridge_queues;
-                meta.restore(first.state).await
+                meta.restore(first.state.latest()).await
             }
             None => meta.bootstrap().await,
         };

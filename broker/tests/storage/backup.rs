@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use test_servers::Pki;
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, connect};
+use crate::support::client::{CONNACK, Client, PUBCOMP, PUBLISH, PUBREC, PUBREL, connect, packet};
 use crate::support::durable::{self, Places, Publisher, until_flows};
 use crate::support::eventually;
 use crate::support::process::PROGRAM;
@@ -60,7 +60,7 @@ fn full() -> Broker {
     drop(away);
     let mut publisher = broker.plain("publisher");
     assert_eq!(publisher.publish_acknowledged("news", b"hello"), 0);
-    publisher.send(&crate::support::client::packet(0x33, b"\x00\x04kept\x00\x01\x00for ever"));
+    publisher.send(&packet(0x33, b"\x00\x04kept\x00\x01\x00for ever"));
     publisher.expect(crate::support::client::PUBACK);
     broker
 }
@@ -95,6 +95,47 @@ fn a_cluster_is_bootstrapped_from_a_backup_with_all_it_had_and_keeps_it() {
     broker.restart();
     eventually("it serves again", || broker.status().state == BrokerState::Serving);
     broker.plain("reader").ping();
+}
+
+/// Publishes at QoS 2, and does not release the Packet Identifier.
+fn publish_unreleased(client: &mut Client, topic: &[u8; 4], packet_id: u8) {
+    client.send(&packet(0x34, &[&[0, 4], &topic[..], &[0, packet_id, 0]].concat()));
+    client.expect(PUBREC);
+}
+
+#[test]
+fn packet_identifiers_from_before_a_restore_do_not_make_new_messages_duplicates() {
+    let before = Broker::founded();
+    let mut subscribers = ["tolerant", "strict"].map(|id| enter(&before, id).0);
+    subscribers.iter_mut().for_each(|client| client.subscribe("news", 2));
+    publish_unreleased(&mut enter(&before, "till").0, b"news", 1);
+    for client in &mut subscribers {
+        client.expect(PUBLISH);
+        client.send(&packet(PUBREC << 4, &[0, 1]));
+        client.expect(PUBREL);
+    }
+    let broker = Broker::start();
+    restored(&broker, path::RESTORE, &backup(&before));
+    eventually("clients are let in", || broker.try_log_in("probe", "pump"));
+    let (mut till, _) = enter(&broker, "till");
+    publish_unreleased(&mut till, b"news", 1);
+    let resume = |client_id| {
+        let (mut client, _) = enter(&broker, client_id);
+        assert_eq!(client.expect(PUBREL).body[..2], [0, 1]);
+        client
+    };
+    // The old cluster may have used the next identifier too.
+    let mut tolerant = resume("tolerant");
+    assert_eq!(tolerant.expect(PUBREL).body[..2], [0, 2]);
+    tolerant.send(&packet(PUBCOMP << 4, &[0, 2]));
+    tolerant.expect(PUBLISH);
+    tolerant.ping();
+    // A client that disconnects on such a PUBREL gets no more of them.
+    resume("strict").expect(PUBREL);
+    let mut strict = resume("strict");
+    strict.expect(PUBLISH);
+    publish_unreleased(&mut till, b"news", 2);
+    strict.expect(PUBLISH);
 }
 
 #[test]

@@ -1,12 +1,17 @@
 //! Exports the replicated state for a backup, and bootstraps a cluster from one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::cluster_state::{ClusterState, SnapshotError, StateSnapshot};
+use broker_core::cluster_state::{
+    ClusterState, Command, CommandBatch, Feature, SnapshotError, StateSnapshot,
+};
 use broker_core::message_store::{FileRange, MessageStore};
+use broker_core::state::LogGap;
+use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, Membership, RaftLogReader as _};
 
 use super::RaftGroup;
@@ -126,6 +131,7 @@ pub struct CheckedState {
     log_index: u64,
     log_term: u64,
     content: FileRange,
+    is_latest: bool,
 }
 
 impl CheckedState {
@@ -138,8 +144,25 @@ impl CheckedState {
             return Err(CheckError::OutOfRange { log_index, log_term });
         }
         StateSnapshot::read(&content)?;
-        Ok(Self { log_index, log_term, content })
+        Ok(Self { log_index, log_term, content, is_latest: false })
     }
+
+    /// Declares that no client has seen a later state, so that QoS 2 exchanges continue unchanged.
+    #[must_use]
+    pub fn latest(self) -> Self {
+        Self { is_latest: true, ..self }
+    }
+}
+
+type Payload = EntryPayload<CommandBatch, u64, MemberNode>;
+
+pub(super) fn stopped(error: impl Display) -> MembershipError {
+    MembershipError::Stopped { reason: error.to_string() }
+}
+
+fn former_leader(term: u64) -> Result<Vote, MembershipError> {
+    // No node has ID 0.
+    Vote::from_form(VoteForm::committed(term, 0)).map_err(stopped)
 }
 
 impl<E: Environment> RaftGroup<E> {
@@ -186,7 +209,8 @@ impl<E: Environment> RaftGroup<E> {
     }
 
     /// Bootstraps the cluster from a backup, with this node as its only voter. The log continues
-    /// after the backup's entry, as if a former leader had sent it as a snapshot.
+    /// after the backup's entry, as if a former leader had sent it as a snapshot. The future must
+    /// not be cancelled.
     ///
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
@@ -196,33 +220,62 @@ impl<E: Environment> RaftGroup<E> {
         if !self.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
-        let stopped = |reason: String| MembershipError::Stopped { reason };
-        let CheckedState { log_index, log_term, content } = restored;
+        let CheckedState { log_index, log_term, content, is_latest } = restored;
         let this = self.links.node_id().0;
         let last_log_id = LogId::from_form(LogIdForm::new(log_term, log_index));
-        let last_log_id = last_log_id.map_err(|error| stopped(error.to_string()))?;
+        let last_log_id = last_log_id.map_err(stopped)?;
         let node = MemberNode { name: self.links.name().to_owned() };
         let membership =
             Membership::new(vec![BTreeSet::from([this])], BTreeMap::from([(this, node)]))
-                .map_err(|error| stopped(error.to_string()))?;
+                .map_err(stopped)?;
         let meta = SnapshotMeta {
             last_log_id: Some(last_log_id),
             last_membership: StoredMembership::new(Some(last_log_id), membership),
         };
-        // No node has ID 0.
-        let vote = Vote::from_form(VoteForm::committed(log_term, 0));
-        let vote = vote.map_err(|error| stopped(error.to_string()))?;
+        let vote = former_leader(log_term)?;
         let snapshot = self.machine.write_snapshot(meta, content).await;
-        let snapshot = snapshot.map_err(|error| stopped(error.to_string()))?;
+        let snapshot = snapshot.map_err(stopped)?;
+        // The only voter would elect itself before the marker is appended.
+        self.raft.runtime_config().elect(false);
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        installed.map_err(|error| stopped(error.to_string()))?;
-        self.lead_after(log_index).await
+        installed.map_err(stopped)?;
+        let marker = self.rewind_marker(self.level.highest).filter(|_| !is_latest);
+        let last = self.append_as_leader(log_term, Some(last_log_id), Vec::from_iter(marker));
+        let last = last.await;
+        self.raft.runtime_config().elect(true);
+        self.lead_after(last?).await
+    }
+
+    /// The entry that must precede all clients' operations after history was lost.
+    pub(super) fn rewind_marker(&self, feature_level: u16) -> Option<Payload> {
+        let command = Command::LogGap(LogGap::Rewound).encode().ok()?;
+        let batch = CommandBatch::new(self.level.retained_limits, [&command]);
+        Feature::LogGaps.is_in(feature_level).then_some(EntryPayload::Normal(batch))
+    }
+
+    /// Appends entries as if a leader of `term` had sent them. Returns the last index.
+    pub(super) async fn append_as_leader(
+        &self,
+        term: u64,
+        prev_log_id: Option<LogId>,
+        payloads: Vec<Payload>,
+    ) -> Result<u64, MembershipError> {
+        let (mut entries, mut next) = (Vec::new(), index_after(prev_log_id));
+        for payload in payloads {
+            let log_id = LogId::from_form(LogIdForm::new(term, next)).map_err(stopped)?;
+            entries.push(Entry { log_id, payload });
+            next += 1;
+        }
+        let vote = former_leader(term)?;
+        let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
+        let response = self.raft.append_entries(request).await.map_err(stopped)?;
+        response.is_success().then_some(next.saturating_sub(1)).ok_or(MembershipError::Unsettled)
     }
 
     /// Elects this node, the only voter, and waits until it has applied an entry after `log_index`.
     pub(super) async fn lead_after(&self, log_index: u64) -> Result<GroupStatus, MembershipError> {
         let elected = self.raft.trigger().elect(false).await;
-        elected.map_err(|error| MembershipError::Stopped { reason: error.to_string() })?;
+        elected.map_err(stopped)?;
         let leads = |status: &GroupStatus| {
             status.role == RaftRole::Leader && status.last_applied_index > Some(log_index)
         };

@@ -1,23 +1,17 @@
 //! Forced recovery from a lost quorum, and the fencing of former members by [`Epoch`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 
 use broker_admin_api::{NodeId, Replica};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, Membership};
 
 use super::RaftGroup;
-use super::encoding::{Layout as _, LogIdForm, VoteForm};
+use super::backup_restore::stopped;
 use super::membership::MembershipError;
-use super::type_config::{Entry, LogId, MemberNode, Vote};
+use super::type_config::MemberNode;
 use crate::recovery_epoch::Epoch;
 use crate::storage_health::Part;
-
-fn stopped(error: impl Display) -> MembershipError {
-    MembershipError::Stopped { reason: error.to_string() }
-}
 
 impl RaftGroup {
     /// Describes this node's replica for planning a recovery.
@@ -53,21 +47,13 @@ impl RaftGroup {
         // Closes all links, so that no former member can adopt the new term.
         self.links.set_epoch(epoch);
         let (this, term) = (self.node_id().0, epoch.first_term());
-        // No node has ID 0.
-        let vote = Vote::from_form(VoteForm::committed(term, 0)).map_err(stopped)?;
-        let append = |prev_log_id: Option<LogId>, entries: Vec<Entry>| async move {
-            let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
-            let response = self.raft.append_entries(request).await.map_err(stopped)?;
-            response.is_success().then_some(()).ok_or(MembershipError::Unsettled)
-        };
         // A leader without a quorum keeps appending until this heartbeat deposes it.
-        append(None, Vec::new()).await?;
-        let last = self.log.last_id();
-        let index = last.map_or(0, |last| last.index + 1);
+        self.append_as_leader(term, None, Vec::new()).await?;
         let nodes = BTreeMap::from([(this, MemberNode { name: self.links.name().to_owned() })]);
         let alone = Membership::new(vec![BTreeSet::from([this])], nodes).map_err(stopped)?;
-        let log_id = LogId::from_form(LogIdForm::new(term, index)).map_err(stopped)?;
-        append(last, vec![Entry { log_id, payload: EntryPayload::Membership(alone) }]).await?;
+        let mut payloads = vec![EntryPayload::Membership(alone)];
+        payloads.extend(self.rewind_marker(*self.feature_level().borrow()));
+        let index = self.append_as_leader(term, self.log.last_id(), payloads).await?;
         self.trust().await.map_err(stopped)?;
         self.lead_after(index).await.map(drop)
     }

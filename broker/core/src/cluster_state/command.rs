@@ -67,7 +67,7 @@ pub enum Command {
     Sessions(SessionBatch),
     /// Record the time. Requires [`Feature::ClusterTime`](super::Feature::ClusterTime).
     MarkTime(TimeMark),
-    /// Mark lost entries. Written only by a log repair, since feature level 9.
+    /// Mark missing entries. Written only while there is one voter, since feature level 9.
     LogGap(LogGap),
     /// Set the cluster secret, unless it is already set.
     SetSecret(ClusterSecret),

@@ -67,7 +67,11 @@ impl Engine {
         slot: ConnectionSlot,
         ack: &PublishAck<'_>,
     ) -> Result<(), Fault> {
-        self.settle(now, slot, ack.packet_id, InFlight::complete)
+        self.settle(now, slot, ack.packet_id, InFlight::complete).or_else(|fault| {
+            let session = self.connections.at(slot).and_then(|state| state.session);
+            let is_due = session.is_some_and(|it| self.sessions.was_released(it, ack.packet_id));
+            is_due.then_some(()).ok_or(fault)
+        })
     }
 
     /// Completes a delivery, which frees the in-flight window for the next message. An unknown

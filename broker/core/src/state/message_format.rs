@@ -44,6 +44,11 @@ impl<'a> MessageForm<'a> {
         Message::from_frame(self.qos, self.retain, self.expires_at, [prefix, self.frame].concat())
     }
 
+    /// Whether it deletes its topic's retained message.
+    pub(super) fn clears_retained(&self) -> bool {
+        self.retain && decode_at_rest(self.frame).is_some_and(|publish| publish.payload.is_empty())
+    }
+
     /// The Topic Name; `None` if the frame holds no valid PUBLISH.
     pub(super) fn topic(&self) -> Option<&'a str> {
         decode_at_rest(self.frame).map(|publish| publish.topic)

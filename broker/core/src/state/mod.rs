@@ -74,6 +74,7 @@ pub use sessions::batched_fan_out::SESSIONS_AT_ONCE;
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::queue_age::{OldestQueued, QueueAges};
 pub use sessions::record::Outbound;
+pub(crate) use sessions::rewind::needs_release;
 pub use sessions::subscription_index::{DurableGroup, DurableRoute};
 pub use sessions::{SessionStore, SessionView};
 pub(crate) use snapshot::PreparedSnapshot;

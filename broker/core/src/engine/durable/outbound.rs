@@ -19,7 +19,7 @@ use crate::retained::RetainedMessage;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::state::{
     LeaseEnd, LiveMessage, MessageForm, Operation, Outbound, ReassignmentId, SessionRef,
-    packet_id_of, seq_of,
+    needs_release, packet_id_of, seq_of,
 };
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
@@ -158,6 +158,9 @@ impl Proposals<'_> {
                 return None;
             }
             None => return self.stop_at(slot, seq),
+        }
+        if qos == QoS::ExactlyOnce && !dup && needs_release(seq) {
+            self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
         let (share, number, since) = (reader, 0, Since::UNKNOWN);
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
@@ -335,6 +338,11 @@ impl Sessions {
     pub(in crate::engine) fn has_durable(&self, slot: SessionSlot) -> bool {
         let view = self.get(slot).and_then(|session| session.durable.as_ref());
         view.is_some_and(|view| view.has_more && view.leaving == 0)
+    }
+
+    /// Whether a PUBREL may have preceded the PUBLISH with this Packet Identifier.
+    pub(in crate::engine) fn was_released(&self, slot: SessionSlot, packet_id: PacketId) -> bool {
+        self.seq_at(slot, packet_id).is_some_and(needs_release)
     }
 
     fn seq_at(&self, slot: SessionSlot, packet_id: PacketId) -> Option<u64> {

@@ -89,6 +89,13 @@ impl Delayed {
         rest.cloned().collect()
     }
 
+    /// The number of the message that is due at this time, if there is exactly one.
+    pub(super) fn only_number_at(&self, due_at: Millis) -> Option<u64> {
+        let mut keys = self.starting_at((due_at, 0), 2).into_iter().map(|(key, _)| key);
+        let (at, number) = keys.next()?;
+        (at == due_at && keys.all(|(at, _)| at != due_at)).then_some(number)
+    }
+
     fn insert(&mut self, at: Millis, number: u64, held: Arc<DelayedEntry>) {
         self.last = self.last.max(number);
         if at == Millis::NEVER {

@@ -21,7 +21,7 @@ use super::sessions::is_membership;
 use super::sessions::record::SessionRecord;
 use super::{DurableRoute, ReplicatedState, SHARDS};
 use crate::topic::matches;
-use crate::types::{ClientId, QoS};
+use crate::types::ClientId;
 
 /// A shift without a known bound.
 const UNBOUNDED: u64 = u64::MAX;
@@ -29,16 +29,15 @@ const UNBOUNDED: u64 = u64::MAX;
 /// Maximum names in each line of the report.
 const NAMES_MAX: usize = 1_000;
 
-/// Maximum Packet Identifiers that a session releases for lost QoS 2 messages.
-const RELEASES_MAX: u64 = 64;
-
-/// A marker that a log repair writes. Persisted.
+/// A marker for missing log entries. Persisted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogGap {
     /// Replaces a lost entry.
     Lost(EntrySummary),
     /// Follows the last entry that was written before the repair.
     End,
+    /// Follows a restore or a forced recovery: clients may have seen later entries.
+    Rewound,
 }
 
 /// The state of a replay since its first lost entry. No snapshot is taken before its end.
@@ -117,14 +116,16 @@ impl ReplicatedState {
     /// Applies a marker. The last one returns descriptions of the losses.
     pub(crate) fn apply_gap(&self, gap: &LogGap) -> Option<Vec<String>> {
         let mut control = self.control();
+        if *gap == LogGap::Rewound {
+            self.change_sessions(|record| {
+                record.inbound = Default::default();
+                record.rewind(record.next_seq());
+            });
+            return None;
+        }
         let mut replay = control.replay.take().unwrap_or_else(|| self.begin_replay());
         let LogGap::Lost(summary) = gap else {
-            self.change_sessions(|record| {
-                let before = (record.messages, record.bytes);
-                renumber(record, &replay);
-                control.count(before, (record.messages, record.bytes));
-            });
-            self.publish_totals(&control);
+            self.change_sessions(|record| rewind_if_affected(record, &replay));
             for place in self.feeds().state().feeds.iter_mut().filter_map(|it| it.place.as_mut()) {
                 place.next = place.next.map(|(of, next)| (of, replay.offset(&place.stream, next)));
             }
@@ -200,28 +201,13 @@ impl ReplicatedState {
 }
 
 /// Keeps QoS 2 deduplication, in both directions, from discarding a message that is no duplicate.
-fn renumber(record: &mut SessionRecord, replay: &Replay) {
+fn rewind_if_affected(record: &mut SessionRecord, replay: &Replay) {
     if replay.reliable.is_some() {
         // A PUBREL may be lost.
         record.inbound = Default::default();
     }
     let from = replay.sessions.get(&record.client_id).map_or(0, |queue| queue.from);
-    let (from, shift) = (from.max(record.first_seq), replay.shift(record));
-    if shift == 0 || record.holder.is_none() && record.sent_to < from {
-        return;
+    if replay.shift(record) > 0 {
+        record.rewind(from.clamp(record.first_seq, record.next_seq()));
     }
-    // The client may know these Packet Identifiers from other messages: release and replace them.
-    let entries = record.entries_from(from).map(|(_, entry)| entry.clone());
-    let entries = Vec::from_iter(entries.filter(|entry| entry.stored().is_some()));
-    let Some(filler) = entries.iter().find(|it| it.qos() == QoS::ExactlyOnce) else { return };
-    (0..shift.min(RELEASES_MAX)).for_each(|_| record.push(filler.clone()));
-    for seq in from..record.next_seq() {
-        record.receive(seq);
-        if record.entries_from(seq).next().is_some_and(|(_, it)| it.stored().is_some()) {
-            record.finish(seq);
-        }
-    }
-    record.trim();
-    record.sent_to = record.window_end() - 1;
-    entries.into_iter().for_each(|entry| record.push(entry));
 }

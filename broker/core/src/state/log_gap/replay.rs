@@ -21,6 +21,18 @@ impl Applier<'_> {
     pub(in crate::state) fn replay(&mut self, mut operation: Operation<'_>) -> OperationOutcome {
         let (store, full) = (self.store, self.applied.drops.queue_full);
         let last_delayed = self.control.delayed.last();
+        if let Operation::DeleteDelayed { due_at, number } = operation
+            && self
+                .control
+                .replay
+                .as_ref()
+                .and_then(|it| it.reliable)
+                .is_some_and(|it| number > it.1)
+            && let Some(number) = self.control.delayed.only_number_at(due_at)
+        {
+            // The number may have shifted, but the due time identifies the message.
+            return self.carry_out(Operation::DeleteDelayed { due_at, number });
+        }
         if let Some(replay) = &mut self.control.replay
             && !replay.narrow(store, &mut operation, last_delayed)
         {

@@ -233,7 +233,7 @@ fn a_lost_entry_costs_no_consumer_any_other_message() {
 }
 
 #[test]
-fn only_recipients_of_a_lost_message_are_reported_and_get_new_packet_identifiers() {
+fn only_recipients_of_a_lost_message_are_reported_and_release_packet_identifiers() {
     let mut original = start();
     let messages = ["b", "a", "a", "a"].map(|topic| message(topic, topic, QoS::ExactlyOnce));
     let acks = [("all", 1), ("a", 2)]
@@ -244,7 +244,8 @@ fn only_recipients_of_a_lost_message_are_reported_and_get_new_packet_identifiers
     }));
     let (machine, report) = replay(&log, &[0], |it| Some(it.clone()));
     assert_eq!(machine.waiting("a"), original.waiting("a"));
-    assert_eq!(machine.payloads("all"), ["-", "-", "-", "a", "a"]);
+    assert_eq!(machine.payloads("all"), ["a", "a"]);
+    assert!(machine.waiting("all").iter().all(|(seq, _)| crate::state::needs_release(*seq)));
     let names = [
         "integration queues (rule",
         "sessions (all",
@@ -296,4 +297,37 @@ fn a_deletion_that_cannot_be_replayed_is_reported() {
     let log = commit_each(&[Operation::Reading(Reading::Look), deletion]);
     let (_, report) = replay(&log, &[0], |_| Some(Default::default()));
     assert_eq!(report, ["the deletion of 1 delayed messages: delete them again"]);
+}
+
+#[test]
+fn a_cancelled_delayed_message_stays_cancelled_when_its_number_has_shifted() {
+    let message = message("a", "later", QoS::AtLeastOnce);
+    let delay = |seconds| {
+        let limits = crate::state::DelayLimits { messages_max: 9, bytes_max: 9_999 };
+        let (publisher, username, message) = (None, None, MessageForm::of(&message));
+        let client_id = "device";
+        Operation::Delay(crate::state::DelayForm {
+            publisher,
+            client_id,
+            username,
+            seconds,
+            limits,
+            message,
+        })
+    };
+    let due_at = |seconds| start().now.plus_seconds(seconds);
+    let deletion = Operation::DeleteDelayed { due_at: due_at(2), number: 2 };
+    let log = commit_each(&[delay(1), delay(2), delay(3), deletion]);
+    let (machine, _) = replay(&log, &[0], |_| Some(Default::default()));
+    assert_eq!(machine.store.control().delayed.next(), Some(due_at(3)));
+}
+
+#[test]
+fn clearing_a_retained_message_is_copied_like_other_deletions() {
+    for (payload, retain) in [("", true), ("", false), ("open", true)] {
+        let message = message("a", payload, QoS::AtLeastOnce);
+        let message =
+            Message::from_frame(message.qos(), retain, message.expires_at(), message.frame());
+        assert_eq!(publish(&message, None).is_structural(), retain && payload.is_empty());
+    }
 }

@@ -2,11 +2,11 @@
 
 use crate::cluster_state::Command;
 use crate::state::feeds::FeedOperation as Feed;
-use crate::state::{ConsumerOperation as Reading, Operation};
+use crate::state::{ConsumerOperation as Reading, LogGap, Operation, StampedForm};
 
 impl Operation<'_> {
     /// Whether losing it would cost other messages, or bring back deleted data.
-    pub(in crate::state) const fn is_structural(&self) -> bool {
+    pub(in crate::state) fn is_structural(&self) -> bool {
         match self {
             // These determine the recipients of later messages.
             Self::Attach(_)
@@ -25,6 +25,8 @@ impl Operation<'_> {
             | Self::NodeGone { .. }
             | Self::Expire { .. }
             | Self::Will(_) => true,
+            // A later deletion could otherwise remove another delayed message in its place.
+            Self::Delay(_) => true,
             // Deletions that are not repeated.
             Self::Discard { .. }
             | Self::DiscardClaimed { .. }
@@ -33,17 +35,14 @@ impl Operation<'_> {
             | Self::Forget { .. }
             | Self::Withdraw { .. }
             | Self::Reading(Reading::DeleteGroup { .. }) => true,
-            // Messages, which the entry's summary counts.
-            Self::Publish { .. }
-            | Self::PublishShared { .. }
-            | Self::PublishAnywhere { .. }
-            | Self::PublishStamped(_)
-            | Self::PublishKeyed(_)
-            | Self::Delay(_)
-            | Self::Deliver { .. }
-            | Self::Feed(Feed::Offer { .. } | Feed::Publish { .. } | Feed::Retained { .. }) => {
-                false
-            }
+            // Messages, which the entry's summary counts, unless they are deletions too.
+            Self::Publish { message, .. }
+            | Self::PublishShared { message, .. }
+            | Self::PublishAnywhere { message, .. }
+            | Self::PublishStamped(StampedForm { message, .. })
+            | Self::Feed(Feed::Publish { message, .. }) => message.clears_retained(),
+            Self::PublishKeyed(form) => form.message.clears_retained(),
+            Self::Deliver { .. } | Self::Feed(Feed::Offer { .. } | Feed::Retained { .. }) => false,
             // Progress, whose loss causes the work or delivery to be repeated.
             Self::Acknowledge { .. }
             | Self::Receive { .. }
@@ -67,12 +66,12 @@ impl Command {
             | Self::SetSecret(_)
             | Self::RaiseFeatureLevel { .. }
             | Self::DeleteRetained(_)
+            | Self::LogGap(LogGap::Rewound)
             | Self::MarkTime(_) => true,
-            Self::Retain(_)
-            | Self::ExpireRetained { .. }
-            | Self::Checksum
-            | Self::LogGap(_)
-            | Self::Sessions(_) => false,
+            Self::Retain(change) => change.message.is_none(),
+            Self::ExpireRetained { .. } | Self::Checksum | Self::LogGap(_) | Self::Sessions(_) => {
+                false
+            }
         }
     }
 }

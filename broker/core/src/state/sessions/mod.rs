@@ -25,6 +25,7 @@ pub(super) mod queue_age;
 pub(super) mod queue_entry;
 pub(super) mod record;
 mod removed_queues;
+pub(super) mod rewind;
 pub(super) mod shard;
 pub(super) mod shared_subscription;
 pub(super) mod subscription_index;
@@ -150,7 +151,8 @@ impl SessionStore {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         let is_held = record.attachment == attachment && record.holder.is_some();
-        is_held.then(|| record.read(from..record.window_end(), count_max, into))
+        (is_held && record.sent_before_rewind().is_none())
+            .then(|| record.read(from..record.window_end(), count_max, into))
     }
 
     /// The number of queued messages, if the session exists.
