@@ -14,9 +14,10 @@ use tokio::sync::watch;
 static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::Sender::default);
 
 /// Runs a task whose panic stops the process.
-pub async fn task<T>(name: &str, task: impl Future<Output = T>) -> T {
-    let ended = AssertUnwindSafe(task).catch_unwind().await;
-    ended.unwrap_or_else(|panic| fail(name, panic))
+pub fn task<T>(name: &str, task: impl Future<Output = T>) -> impl Future<Output = T> {
+    // An `async fn` would store the task twice, and spawning would copy both on the stack.
+    let task = AssertUnwindSafe(Box::pin(task)).catch_unwind();
+    task.map(|ended| ended.unwrap_or_else(|panic| fail(name, panic)))
 }
 
 /// Runs a thread body whose panic stops the process.
