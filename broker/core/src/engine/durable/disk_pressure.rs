@@ -30,9 +30,16 @@ pub(super) struct DiskAdmission {
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,
+    /// A proposal whose acknowledgement delays rejections. Until they are sent, an accepted message
+    /// could overtake the retransmission of a rejected one.
+    rejects_until: Option<ProposalId>,
 }
 
 impl Durable {
+    fn rejects_messages(&self) -> bool {
+        self.store.is_disk_low() || self.disk.rejects_until.is_some()
+    }
+
     /// Whether feeds and streams miss the message being routed.
     pub(super) fn rejects_offer(&self) -> bool {
         self.store.is_disk_low() && !self.disk.is_will
@@ -163,6 +170,15 @@ impl Engine {
         }
     }
 
+    /// Prolongs disk pressure until its rejections have been sent.
+    pub(super) fn track_rejections(&mut self, has_rejected: bool) {
+        let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };
+        disk.rejects_until.take_if(|proposal| !self.proposals.contains_key(proposal));
+        if has_rejected && disk.rejects_until.is_none() && store.is_disk_low() {
+            disk.rejects_until = self.proposals.keys().max().copied();
+        }
+    }
+
     /// Whether the message is rejected if it must be stored.
     #[inline(never)]
     pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
@@ -174,7 +190,7 @@ impl Engine {
             disk.pending_bytes -= bytes;
         }
         let mut is_rejected =
-            durable.store.is_disk_low() || disk.pending_bytes > durable.store.burst_bytes_max();
+            disk.pending_bytes > durable.store.burst_bytes_max() || durable.rejects_messages();
         if is_rejected && publish.retain && publish.payload.is_empty() {
             // Deleting a retained message is allowed even if queues or streams store the deletion.
             let mut budget = usize::MAX;
@@ -194,7 +210,7 @@ impl Proposals<'_> {
         let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
         let durable = self.durable.get_mut().filter(|_| is_in_use)?;
         if durable.disk.is_will
-            || !durable.disk.is_rejected.unwrap_or_else(|| durable.store.is_disk_low())
+            || !durable.disk.is_rejected.unwrap_or_else(|| durable.rejects_messages())
         {
             return None;
         }

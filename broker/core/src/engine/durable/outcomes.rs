@@ -213,9 +213,11 @@ impl Engine {
     /// Fails the messages rejected for low disk space, like any refused proposal.
     pub(super) fn settle_turned_down(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
+        let has_rejected = !durable.turned_down.is_empty();
         for (now, proposal) in std::mem::take(&mut durable.turned_down) {
             self.settle_publish(now, proposal, ProposalResult::Refused, DISK_FULL);
         }
+        self.track_rejections(has_rejected);
     }
 
     /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown

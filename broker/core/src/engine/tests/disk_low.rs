@@ -182,3 +182,17 @@ fn a_consumer_connects_resubscribes_and_reads_after_the_allowance_is_used_up() {
     assert!(rig.received(consumer)[0].contains("97"));
     assert_eq!((rig.store().totals().messages, rig.engine.counters().limits.wills), (0, 1));
 }
+
+#[test]
+fn no_message_overtakes_a_rejection_that_waits_for_an_earlier_acknowledgement() {
+    let (mut rig, _, publisher) = rig();
+    rig.answers.sessions = false;
+    for packet_id in 1..=3 {
+        rig.store().set_disk_low(packet_id == 2);
+        rig.send(publisher, &Packet::Publish(publish("kept/t", AtLeastOnce, packet_id, "x")));
+    }
+    rig.answers.sessions = true;
+    rig.commit_held();
+    assert_eq!(rig.received(publisher), ["PUBACK #1", "PUBACK #2 0x97", "PUBACK #3 0x97"]);
+    assert_eq!(send(&mut rig, publisher, "kept/t", AtLeastOnce, false), ["PUBACK #1"]);
+}
