@@ -58,7 +58,7 @@ pub(super) async fn prepare(
     version: &'static str,
     permissions: &Privileges,
     clients: Option<Clients>,
-) -> Result<Prepared, StartError> {
+) -> Result<Box<Prepared>, StartError> {
     let budget = memory_monitor::budget(loaded.config.limits.memory_bytes_max);
     let config = config::within(loaded.config, budget);
     // Fail on an invalid file before touching any data.
@@ -109,7 +109,7 @@ pub(super) async fn prepare(
         tell_unreadable(&config, user);
     }
     let database = loaded.database;
-    Ok(Prepared {
+    Ok(Box::new(Prepared {
         config,
         facts,
         watch,
@@ -122,7 +122,7 @@ pub(super) async fn prepare(
         pid_file,
         enrolment,
         console,
-    })
+    }))
 }
 
 /// Retries briefly while another process holds the resource.

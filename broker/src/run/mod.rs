@@ -164,16 +164,21 @@ fn run_loaded(
     let result = runtime.block_on(async {
         let mut signals = Signals::listen().map_err(|source| StartError::Signals { source })?;
         let prepared = tokio::select! {
-            prepared = Box::pin(prepare(loaded, name, version, permissions, clients)) => prepared?,
+            prepared = on_heap(|| prepare(loaded, name, version, permissions, clients)) => prepared?,
             () = signals.stop() => {
                 tracing::info!("stopped during start-up");
                 return Ok(());
             }
         };
-        Box::pin(serve(prepared, signals, &reload, permissions, daemon, systemd)).await
+        on_heap(|| serve(prepared, signals, &reload, permissions, daemon, systemd)).await
     });
     runtime.shutdown_background();
     result
+}
+
+/// Boxes a large future without reserving space for it in the caller's stack frame.
+fn on_heap<F: Future>(create: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
+    Box::pin(create())
 }
 
 /// Default name of a stand-alone broker.
@@ -197,7 +202,7 @@ struct Broker {
 }
 
 async fn serve(
-    mut prepared: Prepared,
+    mut prepared: Box<Prepared>,
     mut signals: Signals,
     reload: &Reload<'_>,
     permissions: &Privileges,
@@ -205,7 +210,7 @@ async fn serve(
     systemd: Systemd,
 ) -> Result<(), RunError> {
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
-    let (mut broker, mut listening) = Box::pin(start(prepared)).await?;
+    let (mut broker, mut listening) = on_heap(|| start(prepared)).await?;
     // Held until shutdown.
     let mut pid_file = pid_file.or_else(|| match permissions.user() {
         Some(_) => None,
@@ -230,7 +235,7 @@ async fn serve(
                 Request::Stop => break Ok(()),
                 Request::Reload => {
                     systemd.reloading();
-                    reload.all(&broker).await;
+                    on_heap(|| reload.all(&broker)).await;
                     systemd.ready();
                 }
                 Request::Save => user_signals::save(&broker),
@@ -254,7 +259,7 @@ async fn serve(
         Err(RunError::Repair { .. }) => systemd.reloading(),
         _ => systemd.stopping(),
     }
-    stop::stop(broker).await;
+    on_heap(|| stop::stop(broker)).await;
     result
 }
 
@@ -266,10 +271,10 @@ fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), Sta
 
 /// Starts the threads. The receiver closes once all listeners are open, or immediately in a
 /// cluster, where that depends on other nodes.
-async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), StartError> {
+async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), StartError> {
     let started = Instant::now();
     let clock = Clock::start();
-    let Prepared { config, facts, watch, policy, directory, tls, listeners, .. } = prepared;
+    let Prepared { config, facts, watch, policy, directory, tls, listeners, .. } = *prepared;
     let version = facts.version;
     let counters: Vec<_> = listeners.iter().map(|(listener, _)| listener.published()).collect();
     let accepted = counters.iter().map(|(_, counters)| Arc::clone(counters)).collect();
@@ -311,9 +316,9 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     if let (Some(files), Some(records)) = (&broker.policy, records) {
         let database = prepared.database.as_ref();
         if let Err(source) =
-            standalone::start(&broker.cluster.meta, files, &records, database).await
+            on_heap(|| standalone::start(&broker.cluster.meta, files, &records, database)).await
         {
-            stop::stop(broker).await;
+            on_heap(|| stop::stop(broker)).await;
             return Err(StartError::Alone { source });
         }
     }
