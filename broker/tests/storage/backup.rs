@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use test_servers::Pki;
 
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, PUBCOMP, PUBLISH, PUBREC, PUBREL, connect, packet};
+use crate::support::client::{
+    CONNACK, Client, DISCONNECT, PUBCOMP, PUBLISH, PUBREC, PUBREL, connect, packet,
+};
 use crate::support::durable::{self, Places, Publisher, until_flows};
 use crate::support::eventually;
 use crate::support::process::PROGRAM;
@@ -114,11 +116,15 @@ fn packet_identifiers_from_before_a_restore_do_not_make_new_messages_duplicates(
         client.send(&packet(PUBREC << 4, &[0, 1]));
         client.expect(PUBREL);
     }
-    let broker = Broker::start();
+    let mut broker = Broker::start();
     restored(&broker, path::RESTORE, &backup(&before));
     eventually("clients are let in", || broker.try_log_in("probe", "pump"));
+    let _connected = enter(&broker, "tolerant");
+    publish_unreleased(&mut enter(&broker, "till").0, b"news", 1);
+    broker.process.kill();
+    broker.restart();
+    eventually("it serves again", || broker.status().state == BrokerState::Serving);
     let (mut till, _) = enter(&broker, "till");
-    publish_unreleased(&mut till, b"news", 1);
     let resume = |client_id| {
         let (mut client, _) = enter(&broker, client_id);
         assert_eq!(client.expect(PUBREL).body[..2], [0, 1]);
@@ -131,7 +137,10 @@ fn packet_identifiers_from_before_a_restore_do_not_make_new_messages_duplicates(
     tolerant.expect(PUBLISH);
     tolerant.ping();
     // A client that disconnects on such a PUBREL gets no more of them.
-    resume("strict").expect(PUBREL);
+    let mut strict = resume("strict");
+    strict.expect(PUBREL);
+    strict.send(&packet(DISCONNECT << 4, &[]));
+    strict.until_closed();
     let mut strict = resume("strict");
     strict.expect(PUBLISH);
     publish_unreleased(&mut till, b"news", 2);

@@ -57,7 +57,12 @@ impl Engine {
             let next = durable.store.sessions().read(id, view.attachment, from, room, &mut buffer);
             let Some(next) = next else {
                 durable.buffer = buffer;
-                return self.close_stale(now, connection);
+                let held = durable.store.sessions().holding(id);
+                return match held.is_some_and(|(_, attachment)| attachment == view.attachment) {
+                    // A forced recovery has renumbered the queue.
+                    true => self.close_with(now, connection, ReasonCode::ServerShuttingDown),
+                    false => self.close_stale(now, connection),
+                };
             };
             view.next_seq = next.max(from);
             view.has_more = buffer.len() == room;
@@ -76,9 +81,12 @@ impl Engine {
 
     /// Closes a connection whose session has been taken over.
     pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
+        self.close_with(now, connection, ReasonCode::SessionTakenOver);
+    }
+
+    fn close_with(&mut self, now: Millis, connection: ConnectionSlot, reason_code: ReasonCode) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
-            let fault = Some(ReasonCode::SessionTakenOver.into());
-            self.close(now, id, fault, WillAction::Published);
+            self.close(now, id, Some(reason_code.into()), WillAction::Published);
         }
     }
 
@@ -159,7 +167,7 @@ impl Proposals<'_> {
             }
             None => return self.stop_at(slot, seq),
         }
-        if qos == QoS::ExactlyOnce && !dup && needs_release(seq) {
+        if qos == QoS::ExactlyOnce && needs_release(seq) {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
         let (share, number, since) = (reader, 0, Since::UNKNOWN);

@@ -173,9 +173,11 @@ impl SessionRecord {
     /// Records the last message that may have been sent. `None` means the whole window.
     pub(super) fn note_sent(&mut self, sent_to: Option<u64>) {
         let last = self.window_end().saturating_sub(1);
-        let sent_to = self.sent_before_rewind().or(sent_to);
-        self.sent_to = self.sent_to.max(sent_to.unwrap_or(last)).min(last);
-        self.end_rejected_releases();
+        let known = self.sent_before_rewind().or(sent_to);
+        self.sent_to = self.sent_to.max(known.unwrap_or(last)).min(last);
+        if let Some(sent_to) = known {
+            self.end_rejected_releases(sent_to);
+        }
         self.fresh_until = 0;
     }
 

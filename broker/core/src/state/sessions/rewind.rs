@@ -2,7 +2,8 @@
 //!
 //! A client may still await the PUBREL for a delivery that a restore, a forced recovery or a log
 //! repair has undone. It would take the next message with that Packet Identifier for a duplicate.
-//! The first reuse of each identifier is therefore preceded by a PUBREL.
+//! The first reuse of each identifier is therefore preceded by a PUBREL. So is its retransmission,
+//! at the risk of a duplicate, because the first attempt may never have been sent.
 //!
 //! Sequence numbers record which messages need one, so sessions need no additional field: a rewind
 //! renumbers the queue so that those messages start at a multiple of [`STRIDE`].
@@ -26,6 +27,9 @@ pub(crate) const fn needs_release(seq: u64) -> bool {
 impl SessionRecord {
     /// Marks the messages at `from` and later as unsent, and in need of a release.
     pub(in crate::state) fn rewind(&mut self, from: u64) {
+        // Queued messages may still await the releases of an earlier rewind.
+        let pending = self.first_seq.max(from - from % STRIDE);
+        let from = if needs_release(pending) { pending } else { from };
         let lowest = from.max(FIRST_REWOUND) / STRIDE + 2;
         let strides = lowest + (from + PACKET_IDS - lowest % PACKET_IDS) % PACKET_IDS;
         let Some(start) = strides.checked_mul(STRIDE).filter(|it| *it < u64::MAX / 2) else {
@@ -46,15 +50,15 @@ impl SessionRecord {
 
     /// Stops the releases if a connection has ended during one. Some clients, such as rumqttc,
     /// disconnect on every PUBREL with an unknown Packet Identifier.
-    pub(super) fn end_rejected_releases(&mut self) {
-        let sent_to = self.sent_to;
+    pub(super) fn end_rejected_releases(&mut self, sent_to: u64) {
         if needs_release(sent_to)
             && self
                 .entries_from(sent_to - sent_to % STRIDE)
                 .take_while(|(seq, _)| *seq <= sent_to)
                 .any(|(_, entry)| entry.qos() == QoS::ExactlyOnce && entry.stored().is_some())
         {
-            self.renumber(PACKET_IDS);
+            // Older messages, which precede the range, must end up beyond it too.
+            self.renumber(2 * PACKET_IDS);
         }
     }
 
@@ -68,7 +72,17 @@ impl SessionRecord {
 mod tests {
     use super::*;
     use crate::state::packet_id_of;
+    use crate::state::sessions::queue_entry::{Entry, Progress};
     use crate::types::ClientId;
+
+    #[test]
+    fn a_second_rewind_keeps_pending_releases() {
+        let mut record = SessionRecord::new(ClientId::new("a"));
+        record.rewind(record.next_seq());
+        record.push(Entry::restored(None, Progress::Received, QoS::ExactlyOnce, false));
+        record.rewind(record.next_seq());
+        assert!(needs_release(record.first_seq));
+    }
 
     #[test]
     fn every_rewind_keeps_packet_identifiers_and_releases_each_once() {
