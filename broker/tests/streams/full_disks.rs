@@ -82,10 +82,12 @@ fn a_completely_full_follower_loses_no_will_and_recovers_once_the_data_fits_agai
     let mut watcher = Reader::of(&brokers[0], "watcher", "gone");
     let _device = eventually("a device connects", || with_will(&brokers[2], "gone"));
     let mut accepted = 0;
-    eventually("the stream exceeds the small disk", || {
-        accepted += burst(&brokers[0], 10);
-        accepted > 150 && !brokers[2].status().ready
-    });
+    // The stream exceeds the small disk.
+    while accepted <= 150 {
+        accepted +=
+            eventually("the leader accepts", || Some(burst(&brokers[0], 10)).filter(|n| *n > 0));
+    }
+    eventually("the follower is unready", || !brokers[2].status().ready);
     assert_eq!(watcher.numbers(1), [0], "the will");
     brokers[2].process.stop();
     let _ = std::fs::remove_file(disk.0.join("ballast"));
