@@ -18,7 +18,7 @@ use super::type_config::{LogId, SnapshotMeta};
 use super::vote_eligibility::Voting;
 use crate::runtime_traits::Environment;
 use crate::storage::{
-    Copies, DataDirectory, DiskPath, GroupId, LogWriter, Marker, NewLog, SnapshotError,
+    Copies, DataDirectory, DiskPath, GroupId, LogError, LogWriter, Marker, NewLog, SnapshotError,
     SnapshotStore, SpillStore, is_full, is_unreadable,
 };
 use crate::storage_health::Part;
@@ -106,6 +106,7 @@ impl<E: Environment> Stores<E> {
             (GroupId::META, &directory.checkpoint, Copies::new(directory));
         let has_copies = copies.path().exists();
         let has_state = snapshot.is_some() || has_copies;
+        let synced = checkpoint.get(|it| it.log_next);
         let (writer, mut groups, report) =
             LogWriter::open_checked(&directory.log_path(), checkpoint.clone(), has_state)
                 .map_err(|source| RaftStartError::Log { source })?;
@@ -121,6 +122,11 @@ impl<E: Environment> Stores<E> {
         let first = recovered.entries.front().map_or(end, |(index, _)| *index);
         if covered < first {
             return Err(RaftStartError::SnapshotMissing { first, covered });
+        }
+        // If the remaining segments have no entries, no gap reveals that earlier ones are missing.
+        if recovered.entries.is_empty() && covered < synced && !directory.is_rebuilding() {
+            let path = directory.log_path().path().to_owned();
+            return Err(RaftStartError::Log { source: LogError::Missing { path } });
         }
         let messages =
             SpillStore::open(&directory.segments_path(), config.cache_bytes_max).map_err(failed)?;
