@@ -123,8 +123,10 @@ impl<E: Environment> Stores<E> {
         if covered < first {
             return Err(RaftStartError::SnapshotMissing { first, covered });
         }
-        // If the remaining segments have no entries, no gap reveals that earlier ones are missing.
-        if recovered.entries.is_empty() && covered < synced && !directory.is_rebuilding() {
+        // Missing first segments leave no gap if the log is now empty, or was never purged.
+        if recovered.entries.is_empty() && covered < synced && !directory.is_rebuilding()
+            || first > 0 && recovered.purged.is_none()
+        {
             let path = directory.log_path().path().to_owned();
             return Err(RaftStartError::Log { source: LogError::Missing { path } });
         }
