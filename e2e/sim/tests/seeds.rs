@@ -85,3 +85,11 @@ fn nothing_is_wrong_under_further_seeds() {
 fn a_flipped_bit_costs_a_standalone_broker_at_most_one_message() {
     assert!(nothing_is_wrong(&[26, 84, 87, 95, 117, 122]).get(Count::StandaloneDamaged) > 0);
 }
+
+/// These seeds purge a log during its replication, and delete the first segment of one.
+#[test]
+fn a_log_never_has_a_gap() {
+    for seed in [4315, 4611] {
+        assert_eq!(run(seed).violation.map(|it| it.to_string()), None, "seed {seed}");
+    }
+}

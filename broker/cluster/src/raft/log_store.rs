@@ -182,7 +182,10 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let end = lock(&self.tail).limit(start..end, READ_BYTES_MAX);
-        self.read(start..end).await
+        let entries = self.read(start..end).await?;
+        // After a concurrent purge, openraft would replicate the rest as if it began at `start`.
+        let is_purged = entries.first().is_some_and(|first| first.index() != start);
+        Ok(if is_purged { Vec::new() } else { entries })
     }
 
     async fn entries_stream<RB>(
