@@ -178,6 +178,11 @@ impl<E: Environment> RaftGroup<E> {
         if member.is_voter {
             return Ok(status);
         }
+        let change = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
+        // A learner leads if it was elected before its demotion was committed.
+        if node == self.links.node_id() {
+            return self.change(change, false, &status).await;
+        }
         if !self.links.is_live(node) {
             return Err(MembershipError::NotLinked { node });
         }
@@ -191,7 +196,6 @@ impl<E: Environment> RaftGroup<E> {
         if lag > PromoteRequest::LAG_MAX || !self.views.has_applied_soon(node, has_lately).await {
             return Err(MembershipError::NotCaughtUp { node, lag });
         }
-        let change = ChangeMembers::AddVoterIds(BTreeSet::from([node.0]));
         self.change(change, false, &status).await
     }
 
