@@ -2,13 +2,13 @@
 //! It only reports: callers decide whether the broker may serve.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerHealth, Repair, RepairState};
-use broker_process::atomic_file::write_file_atomically;
 use broker_process::poison_free_lock::lock;
 use tokio::sync::Notify;
+
+use crate::storage::DiskPath;
 
 /// Maximum entries listed in each state. The broker's log output has all.
 const LISTED_MAX: usize = 16;
@@ -62,11 +62,21 @@ struct Record {
     open: BTreeMap<(Part, String), Repair>,
     finished: Vec<Repair>,
     has_finished: Arc<Notify>,
+    /// Stores `finished`. The lock serialises writers without blocking reports.
+    file: Option<Arc<Mutex<DiskPath>>>,
     clock: (i64, bool),
     backup_omissions: Vec<String>,
 }
 
 impl Health {
+    /// Loads the finished repairs and losses of earlier processes. A damaged file counts as empty.
+    pub(crate) fn load(file: DiskPath) -> Self {
+        let stored = if file.exists() { file.read().unwrap_or_default() } else { Vec::new() };
+        let finished = serde_json::from_slice(&stored).unwrap_or_default();
+        let file = Some(Arc::new(Mutex::new(file)));
+        Self(Arc::new(Mutex::new(Record { finished, file, ..Record::default() })))
+    }
+
     /// Reports damage whose repair has started. `name` is a file name, or empty for the whole part.
     /// Repeated reports are ignored. `detail` must not contain payloads.
     pub fn damaged(&self, part: Part, name: &str, detail: &str) {
@@ -92,11 +102,26 @@ impl Health {
     }
 
     /// Reports a permanent loss, which ends the file's repair. `detail` states what was lost.
+    ///
+    /// Blocks until the report is on disk. Call it before removing the evidence, so that a crash
+    /// cannot hide the loss.
     pub fn lost(&self, part: Part, name: &str, detail: &str) {
-        tracing::error!(part = part.as_str(), name, detail, "stored data was lost");
-        let mut record = lock(&self.0);
-        record.open.remove(&(part, name.to_owned()));
-        record.finish(entry(part, name, RepairState::Lost, detail));
+        self.lost_all(part, [(name.to_owned(), detail.to_owned())]);
+    }
+
+    /// [`Self::lost`] for several names and details, with one write.
+    pub(crate) fn lost_all(&self, part: Part, losses: impl IntoIterator<Item = (String, String)>) {
+        let mut is_changed = false;
+        for (name, detail) in losses {
+            tracing::error!(part = part.as_str(), name, detail, "stored data was lost");
+            let mut record = lock(&self.0);
+            record.finish(entry(part, &name, RepairState::Lost, &detail));
+            record.open.remove(&(part, name));
+            is_changed = true;
+        }
+        if is_changed {
+            self.save();
+        }
     }
 
     /// Reports the damaged messages that the latest backup omits.
@@ -131,24 +156,23 @@ impl Health {
         report
     }
 
-    /// Loads the finished repairs of earlier processes, and returns a task that saves new ones. The
-    /// file is only a report, so errors are ignored.
-    pub fn persist(&self, path: PathBuf) -> impl Future<Output = ()> + Send + use<> {
-        let stored = std::fs::read(&path).unwrap_or_default();
-        let mut record = lock(&self.0);
-        let earlier = serde_json::from_slice(&stored).unwrap_or_default();
-        for repair in std::mem::replace(&mut record.finished, earlier) {
-            record.finish(repair);
+    /// Saves finished repairs in the background.
+    pub async fn save_repairs(self) {
+        let has_finished = Arc::clone(&lock(&self.0).has_finished);
+        loop {
+            has_finished.notified().await;
+            let health = self.clone();
+            let _ = tokio::task::spawn_blocking(move || health.save()).await;
         }
-        let (health, has_finished) = (self.clone(), Arc::clone(&record.has_finished));
-        async move {
-            loop {
-                has_finished.notified().await;
-                let json = serde_json::to_vec(&lock(&health.0).finished).unwrap_or_default();
-                let path = path.clone();
-                let _ =
-                    tokio::task::spawn_blocking(move || write_file_atomically(&path, &json)).await;
-            }
+    }
+
+    /// A failure must not stop a repair. The broker's log output also has each report.
+    fn save(&self) {
+        let Some(file) = lock(&self.0).file.clone() else { return };
+        let file = lock(&file);
+        let json = serde_json::to_vec(&lock(&self.0).finished).unwrap_or_default();
+        if let Err(error) = file.write_atomically(&json) {
+            tracing::warn!(%error, path = %file.display(), "cannot save the repair report");
         }
     }
 }
@@ -182,25 +206,22 @@ fn now() -> i64 {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn a_loss_stays_listed_after_many_repairs_and_a_restart() {
+    fn states(health: &Health) -> Vec<RepairState> {
+        health.report().repairs.iter().map(|it| it.state).collect()
+    }
+
+    #[test]
+    fn a_loss_is_on_disk_at_once_and_stays_listed_after_many_repairs() {
         let directory = tempfile::tempdir().unwrap();
-        let (health, path) = (Health::default(), directory.path().join("repairs.json"));
+        let load = || Health::load(DiskPath::from(directory.path()).join("repairs.json"));
+        let health = load();
         (0..100).for_each(|file| health.damaged(Part::Segment, &file.to_string(), "bad checksum"));
         assert_eq!(health.report().repairs.len(), LISTED_MAX);
         health.lost(Part::Segment, "7", "1 message");
+        assert_eq!(states(&load()), [RepairState::Lost]);
         health.repaired_all(Part::Segment);
-        tokio::spawn(health.persist(path.clone()));
-        let saved = async {
-            while !path.exists() {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(60), saved).await.unwrap();
-        let restarted = Health::default();
-        drop(restarted.persist(path));
-        let states = Vec::from_iter(restarted.report().repairs.iter().map(|it| it.state));
-        assert_eq!(states[0], RepairState::Lost);
-        assert_eq!(states[1..], [RepairState::Repaired; LISTED_MAX]);
+        health.save();
+        assert_eq!(states(&load())[0], RepairState::Lost);
+        assert_eq!(states(&load())[1..], [RepairState::Repaired; LISTED_MAX]);
     }
 }

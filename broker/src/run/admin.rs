@@ -30,7 +30,7 @@ pub(super) async fn start(
     console: Option<ConsolePort>,
 ) -> Result<Addresses, StartError> {
     let (tasks, context) = (&mut broker.tasks, admin::context(parts));
-    tasks.spawn(broker.cluster.meta.health().persist(config.data_dir.join("repairs.json")).boxed());
+    tasks.spawn(broker.cluster.meta.health().clone().save_repairs().boxed());
     admin::start_tasks(tasks, &context);
     let console = console.map(|port| port.start(tasks, config, context.clone())).transpose()?;
     console.into_iter().for_each(|address| context.console_listens_at(address));

@@ -93,3 +93,16 @@ fn a_log_never_has_a_gap() {
         assert_eq!(run(seed).violation.map(|it| it.to_string()), None, "seed {seed}");
     }
 }
+
+/// The broker crashes again after it has repaired its log.
+#[test]
+fn a_loss_report_survives_a_crash() {
+    for seed in [5153, 6091, 8506, 8996] {
+        assert_eq!(run(seed).violation.map(|it| it.to_string()), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_demoted_leader_becomes_a_voter_again() {
+    assert_eq!(run(5643).violation.map(|it| it.to_string()), None);
+}

@@ -184,7 +184,8 @@ impl<E: Environment> StateMachine<E> {
 
     pub(super) fn report_losses(&self, losses: &[String]) {
         if let Some(copies) = &self.copies {
-            losses.iter().for_each(|detail| copies.directory.health.lost(Part::Log, "", detail));
+            let losses = losses.iter().map(|detail| (String::new(), detail.clone()));
+            copies.directory.health.lost_all(Part::Log, losses);
         }
         self.segments.ask_for_snapshot();
     }

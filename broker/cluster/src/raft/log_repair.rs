@@ -346,14 +346,14 @@ fn write_empty_snapshot(
     let batch = CommandBatch::new(config.retained_limits, [&level.map_err(io::Error::other)?]);
     let mut state = ClusterState::default();
     state.apply(index, &batch).map_err(io::Error::other)?;
+    let detail = format!("all state up to Raft log entry {index}");
+    directory.health.lost(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
     directory.quarantine(&directory.segments_path())?;
     directory.segments_path().create_dir()?;
     let store = SnapshotStore::new(&directory.snapshots_path());
     let mut file = store.begin(GroupId::META, &meta).map_err(into_io)?;
     state.snapshot().write(&mut file).map_err(io::Error::other)?;
     file.finish().and_then(|content| content.replace_earlier()).map_err(into_io)?;
-    let detail = format!("all state up to Raft log entry {index}");
-    directory.health.lost(Part::Snapshot, SnapshotStore::FILE_NAME, &detail);
     Ok(id)
 }
 

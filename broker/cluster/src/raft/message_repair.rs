@@ -188,7 +188,7 @@ impl<E: Environment> Repairer<E> {
         let meta = self.meta.clone();
         let give_up = move |state: &ReplicatedSnapshot| {
             let losses = state.losses(lost.iter().map(|one| &one.stored));
-            losses.iter().for_each(|loss| report(&meta, loss));
+            meta.health.lost_all(Part::Segment, losses.iter().map(|loss| note_loss(&meta, loss)));
             lost.iter().for_each(|one| one.stored.give_up());
             true
         };
@@ -208,10 +208,9 @@ impl<E: Environment> Repairer<E> {
     }
 }
 
-fn report<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) {
+/// Returns the file name and the detail to report.
+fn note_loss<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) -> (String, String) {
     loss.segment.iter().for_each(|id| meta.messages().damage().note_loss(*id));
-    let name = loss.segment.map(segment_name).unwrap_or_default();
-    meta.health.lost(Part::Segment, &name, &loss.to_string());
     if let MessageAddress::Chunk(stream, _) = &loss.address {
         tracing::error!(
             stream,
@@ -221,6 +220,7 @@ fn report<E: Environment>(meta: &RaftGroup<E>, loss: &Loss) {
             "messages of a stream are lost: their file is damaged, and no other broker has them"
         );
     }
+    (loss.segment.map(segment_name).unwrap_or_default(), loss.to_string())
 }
 
 /// Lets a backup thread wait for the [`Repairer`].

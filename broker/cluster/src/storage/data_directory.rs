@@ -148,9 +148,9 @@ impl DataDirectory {
         if root.free_bytes().is_ok_and(|free| free < super::ballast_bytes(&root)) {
             super::set_ballast(&root, false);
         }
-        let (checkpoint, (health, quarantine, _lock)) =
-            (Checkpoint::load(&root), Default::default());
-        let this = Self { health, checkpoint, quarantine, root, _lock };
+        let (checkpoint, health) =
+            (Checkpoint::load(&root), Health::load(root.join("repairs.json")));
+        let this = Self { health, checkpoint, quarantine: Arc::default(), root, _lock: None };
         for path in [&this.root, &this.log_path(), &this.snapshots_path(), &this.segments_path()] {
             path.create_dir().map_err(failed(path))?;
         }

@@ -26,7 +26,7 @@ pub fn plan_recovery(mut replicas: Vec<Replica>) -> Result<Recovery, String> {
     let lost =
         BTreeSet::from_iter(survivor.voters.iter().flatten().filter(is_lost).map(|it| &*it.1));
     let warning = format!(
-        "The Raft log of {} ends at entry {index}. The logs of {} are missing or damaged, and may \
+        "The Raft log of {} ends at entry {index}. The logs of {} are unavailable or damaged, and may \
          have had later entries. Any acknowledged messages, session changes, access changes, \
          revocations and erasures in those entries will be lost, and delivered messages may be \
          delivered again. All other brokers discard their data, including brokers that return later.",
