@@ -120,6 +120,12 @@ impl<E: Environment> LogStore<E> {
         self.try_read(range).await.inspect_err(|_| lock(&self.tail).has_read_failed = true)
     }
 
+    /// Like [`Self::read`], up to [`READ_BYTES_MAX`].
+    async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let end = lock(&self.tail).limit(range.clone(), READ_BYTES_MAX);
+        self.read(range.start..end).await
+    }
+
     async fn try_read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         for _ in 0..READ_TRIES {
             let (elsewhere, cached) = lock(&self.tail).find(range.clone());
@@ -180,12 +186,13 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
         self.read(bounds(&range)).await
     }
 
+    /// After a concurrent purge, returns later entries, which the RPC client rejects. That restarts
+    /// replication, whereas openraft would retry an empty read forever.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let end = lock(&self.tail).limit(start..end, READ_BYTES_MAX);
-        let entries = self.read(start..end).await?;
-        // After a concurrent purge, openraft would replicate the rest as if it began at `start`.
-        let is_purged = entries.first().is_some_and(|first| first.index() != start);
-        Ok(if is_purged { Vec::new() } else { entries })
+        match self.read_batch(start..end).await? {
+            entries if entries.is_empty() && start < end => self.read_batch(end..u64::MAX).await,
+            entries => Ok(entries),
+        }
     }
 
     async fn entries_stream<RB>(
@@ -199,9 +206,11 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
         let state = (self.clone(), bounds(&range), Vec::new().into_iter());
         let next = |(mut log, mut range, mut read): (Self, Range<u64>, IntoIter<Entry>)| async move {
             if read.len() == 0 && range.start < range.end {
-                read = log.limited_get_log_entries(range.start, range.end).await?.into_iter();
+                read = log.read_batch(range.clone()).await?.into_iter();
             }
-            let Some(entry) = read.next() else { return Ok(None) };
+            let Some(entry) = read.next().filter(|it| it.index() == range.start) else {
+                return Ok(None);
+            };
             range.start = entry.index() + 1;
             Ok(Some((entry, (log, range, read))))
         };

@@ -127,3 +127,20 @@ async fn a_log_larger_than_its_memory_is_read_back_whole_and_by_the_piece() {
     assert!(log.try_get_log_entries(..).await.unwrap() == expected[20..31]);
     log.writer.close();
 }
+
+#[tokio::test]
+async fn replication_reads_past_a_purge_so_that_the_gap_is_detected() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut log = open(directory.path());
+    append(&mut log, (1..=10).map(|index| log_id(3, index))).await;
+    log.purge(log_id(3, 5)).await.unwrap();
+    for (start, end, has_gap) in [(2, 4, true), (2, 8, true), (6, 8, false)] {
+        let request = openraft::raft::AppendEntriesRequest::<TypeConfig> {
+            vote: Vote::new(3, 7),
+            prev_log_id: Some(log_id(3, start - 1)),
+            entries: log.limited_get_log_entries(start, end).await.unwrap(),
+            leader_commit: None,
+        };
+        assert_eq!(crate::raft::rpc_client::has_gap(&request), has_gap, "{start}..{end}");
+    }
+}

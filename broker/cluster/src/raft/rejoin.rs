@@ -204,9 +204,8 @@ impl<E: Environment> RaftGroup<E> {
         request: AppendEntriesRequest<TypeConfig<E>>,
     ) -> io::Result<AppendEntriesResponse<TypeConfig<E>>> {
         let (vote, ids) = (request.vote, request.entries.iter().map(|entry| entry.log_id));
-        // An older leader can skip entries that it has just purged, and openraft does not check.
-        let next = super::open_storage::index_after(request.prev_log_id);
-        if ids.clone().zip(next..).any(|(id, index)| id.index != index) {
+        // An older leader can skip entries that it has just purged.
+        if super::rpc_client::has_gap(&request) {
             return Err(io::Error::other("the leader sent entries that are not consecutive"));
         }
         self.check_leader(vote, request.prev_log_id.into_iter().chain(ids))?;

@@ -265,6 +265,12 @@ fn link_error<E: Environment>(error: &LinkError) -> RPCError<TypeConfig<E>> {
     unreachable(&error.to_string())
 }
 
+/// Whether a request skips log entries, which openraft does not check.
+pub(super) fn has_gap<E: Environment>(request: &AppendEntriesRequest<TypeConfig<E>>) -> bool {
+    let next = super::open_storage::index_after(request.prev_log_id);
+    request.entries.iter().zip(next..).any(|(entry, index)| entry.log_id.index != index)
+}
+
 /// Truncates `entries` to fit one frame. Returns true if any were removed.
 fn cut_to_frame(entries: &mut Vec<Entry>) -> bool {
     let mut bytes = 0;
@@ -289,6 +295,9 @@ impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
         mut request: AppendEntriesRequest<TypeConfig<E>>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig<E>>, RPCError<TypeConfig<E>>> {
+        if has_gap(&request) {
+            return Err(unreachable("the next entries were purged"));
+        }
         let is_cut = cut_to_frame(&mut request.entries);
         let last = request.entries.last().map(|entry| entry.log_id);
         let timeout = if last.is_some() { APPEND_TIMEOUT } else { option.soft_ttl() };
