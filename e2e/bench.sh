@@ -37,6 +37,7 @@ revocation) revocation "$@" ;;
 clients) clients "$@" ;;
 fleet) fleet "$@" ;;
 streams) streams "$@" ;;
+overload) "$target/release/mqtt-bench" overload --binaries "$target/release" "$@" ;;
 capacity) capacity "$@" ;;
 operator) operator "$@" ;;
 *) echo "usage: e2e/bench.sh [compare [ARGUMENTS] | cluster [ARGUMENTS] | queued [ARGUMENTS] | interest [ARGUMENTS] | identity [ARGUMENTS] | storm [ARGUMENTS] | integrations [ARGUMENTS] | schemas [ARGUMENTS] | extensions [ARGUMENTS] | revocation [ARGUMENTS] | clients [ARGUMENTS] | fleet [ARGUMENTS] | streams [ARGUMENTS] | capacity [ARGUMENTS] | operator [ARGUMENTS]]; see --help of either" >&2 && exit 2 ;;

@@ -10,7 +10,7 @@ use clap::value_parser;
 use mqtt_client::{Message, Options, PacketId, QoS, request};
 
 use crate::brokers::{Admin, Brokers, until};
-use crate::load::check_puback;
+use crate::load::receive_puback;
 use crate::output::print_head;
 use crate::process::{binaries, runtime};
 use crate::reconnect::{self, Fleet, Settings};
@@ -166,8 +166,8 @@ impl Harness<'_> {
             let message = Message::new(&topic, b"x", QoS::AtLeastOnce);
             request::publish(connection.version(), PacketId::MIN, message, connection.output())?;
             let started = Instant::now();
-            let answer = tokio::time::timeout(WITHIN, connection.receive()).await;
-            check_puback(answer.context("no PUBACK received")??)?;
+            let answer = tokio::time::timeout(WITHIN, receive_puback(&mut connection)).await;
+            answer.context("no PUBACK received")??;
             longest = longest.max(started.elapsed());
             tokio::time::sleep(PAUSE).await;
         }

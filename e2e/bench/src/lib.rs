@@ -16,6 +16,7 @@ pub mod integrations;
 pub mod interest;
 pub mod load;
 pub mod output;
+pub mod overload;
 pub mod payload_header;
 pub mod process;
 pub mod queued;

@@ -36,6 +36,7 @@ enum Command {
     Capacity(mqtt_bench::capacity::CapacityArgs),
     Fleet(mqtt_bench::fleet::FleetArgs),
     Streams(mqtt_bench::streams::StreamsArgs),
+    Overload(mqtt_bench::overload::OverloadArgs),
 }
 
 fn main() -> ExitCode {
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
         Command::Capacity(args) => mqtt_bench::capacity::main(&args),
         Command::Fleet(args) => mqtt_bench::fleet::main(&args),
         Command::Streams(args) => mqtt_bench::streams::main(&args),
+        Command::Overload(args) => mqtt_bench::overload::main(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -85,6 +85,14 @@ impl Brokers {
         brokers.run(settings)
     }
 
+    /// As [`Self::start`], with a shared `library` preloaded into each broker.
+    pub(crate) fn start_with_preload(settings: &ClusterSettings, library: &Path) -> Result<Self> {
+        let mut brokers = Self::prepare(settings, "")?;
+        let preload = |it: Node| Node { launcher: it.launcher.env("LD_PRELOAD", library), ..it };
+        brokers.nodes = brokers.nodes.into_iter().map(preload).collect();
+        brokers.run(settings)
+    }
+
     fn run(mut self, settings: &ClusterSettings) -> Result<Self> {
         for node in &mut self.nodes {
             node.start()?;

@@ -9,7 +9,7 @@ use mqtt_client::{Options, PacketId, QoS, ReasonCode, Session, request};
 use super::LEADS_WITHIN;
 use super::row::Failover;
 use crate::brokers::Brokers;
-use crate::load::check_puback;
+use crate::load::receive_puback;
 use crate::payload_header::Stamp;
 use crate::process::runtime;
 use crate::target::{Connection, Target, Version};
@@ -90,7 +90,7 @@ impl Publisher<'_> {
             PublishTemplate::new(connection.version(), TOPIC, QoS::AtLeastOnce, Stamp::BYTES)?;
         template.append(self.next_id, stamp, connection.output());
         self.next_id = self.next_id.next();
-        check_puback(connection.receive().await?)
+        receive_puback(connection).await
     }
 
     /// The time from `killed` to the acknowledgement of a message that was sent after it.

@@ -29,7 +29,7 @@ pub use topology::{Plan, Topology};
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, usage};
 use crate::tally::Tally;
-use crate::target::{Target, TargetArgs};
+use crate::target::{Connection, Target, TargetArgs};
 use crate::template::{PublishTemplate, qos_of};
 use crate::window::Window;
 use shared::{Phase, Shared};
@@ -306,4 +306,10 @@ fn wait(length: Duration, threads: &[JoinHandle<Result<Tally>>]) {
         }
         std::thread::sleep(left.min(Duration::from_millis(50)));
     }
+}
+
+/// Waits for the next PUBACK, and fails unless it accepts its message.
+pub(crate) async fn receive_puback(connection: &mut Connection) -> Result<()> {
+    while !check_puback(connection.receive().await?)? {}
+    Ok(())
 }

@@ -71,11 +71,15 @@ impl Sender {
     }
 }
 
-/// Fails unless the packet is a PUBACK that accepts its message.
-pub(crate) fn check_puback(frame: Frame<'_>) -> Result<()> {
-    let ack = frame.ack()?;
+/// Returns `true` for a PUBACK that accepts its message, and `false` for a PINGRESP, which a paused
+/// publisher may receive without a PINGREQ. Fails for any other packet.
+pub(crate) fn check_puback(frame: Frame<'_>) -> Result<bool> {
+    let ack = match frame.ack() {
+        Err(_) if matches!(frame.packet(), Ok(Packet::PingResp)) => return Ok(false),
+        ack => ack?,
+    };
     ensure!(ack.kind == AckKind::PubAck, "the broker sent an unexpected {ack:?}");
-    check_accepted(ack)
+    check_accepted(ack).map(|()| true)
 }
 
 #[inline]
@@ -85,7 +89,7 @@ fn check_accepted(ack: Ack) -> Result<()> {
 }
 
 /// The error of a refused message, with its reason code.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Refused(u8);
 
 impl Refused {

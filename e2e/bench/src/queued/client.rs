@@ -100,7 +100,7 @@ impl Client {
     }
 
     fn take_acknowledgement(&mut self) -> Result<()> {
-        check_puback(self.connection.receive()?)?;
+        while !check_puback(self.connection.receive()?)? {}
         self.unacknowledged -= 1;
         Ok(())
     }

@@ -12,7 +12,7 @@ use mqtt_client::{Message, Options, PacketId, QoS, Session, request};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use crate::load::check_puback;
+use crate::load::receive_puback;
 use crate::output::OutputArgs;
 use crate::payload_header::Stamp;
 use crate::process::{allow_connections, runtime, settled, usage};
@@ -231,7 +231,7 @@ impl Fleet {
                 packet_id = packet_id.next();
             }
             for _ in some {
-                check_puback(connection.receive().await?)?;
+                receive_puback(&mut connection).await?;
             }
         }
         Ok(())
