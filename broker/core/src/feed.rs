@@ -121,6 +121,8 @@ pub enum PublishOutcome {
     /// The target feed is full and counted a drop. Alternatively, the retained store or all
     /// matching durable sessions are full; other subscribers still received it.
     Full,
+    /// A full queue has refused it, and nothing has stored it. Try again later.
+    QueueFull,
     /// The named feed does not exist.
     NoFeed,
     /// It can never be published: it is too large, or its topic is invalid or reserved.
@@ -152,6 +154,9 @@ pub enum FeedError {
     /// Nothing was proposed.
     #[error("the broker's disk is nearly full: free some space or enlarge the volume")]
     DiskFull,
+    /// See [`PublishOutcome::QueueFull`].
+    #[error("a queue with whenFull: Refuse is full")]
+    QueueFull,
     /// The feed was removed, or this member was evicted and must rejoin.
     #[error("the queue was removed, or has moved to another broker")]
     Lost,

@@ -22,6 +22,12 @@ pub trait Hooks: fmt::Debug + Send {
     /// Whether a publish hook applies to the topic.
     fn sees(&self, topic: &str) -> bool;
 
+    /// Publishes the messages of a connection's connect hooks, which wait for the end of the client's
+    /// previous connection, or discards them. True if a result for [`Ticket::Announce`] follows.
+    fn announce(&mut self, _connection: ConnectionId, _is_accepted: bool) -> bool {
+        false
+    }
+
     /// Calls the hooks, and returns the steps spent on this thread. A deferred result must follow
     /// through [`Engine::ruled`](crate::engine::Engine::ruled) within a time limit.
     fn ask(
@@ -110,8 +116,10 @@ pub enum Ticket {
     Delivery(ConnectionId),
     /// A will or a delayed message, by its number.
     Due(u64),
-    /// No result is required.
-    Nobody,
+    /// The messages of the connect hooks: see [`Hooks::announce`].
+    Announce(ConnectionId),
+    /// A closed connection.
+    Disconnect(ConnectionId),
 }
 
 /// The result of a hook call.

@@ -8,6 +8,7 @@ use broker_core::cluster_state::{FEATURE_LEVEL_MAX, RetainedLimits};
 use broker_core::codec::packet::{RetainHandling, SubscriptionOptions};
 use broker_core::engine::{
     AcknowledgeWhen, AutoSubscription, DelayedLimits, DurabilityRule, EngineConfig, ListenerRates,
+    UNCOMMITTED_BYTES_MAX,
 };
 use broker_core::state::{DelayLimits, SessionLimits};
 use broker_core::topic::{Rewrite, RewriteAction};
@@ -166,6 +167,7 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         sessions: config.sessions,
         retained: config.retained,
         redirect: config.redirect.clone(),
+        uncommitted_bytes_max: share(UNCOMMITTED_BYTES_MAX).max(UNCOMMITTED_BYTES_MAX / 4),
         queued_bytes_share: share(config.sessions.queued_bytes_total_max),
         queued_messages_share: share(config.sessions.queued_messages_total_max),
         clients_max: config.limits.clients_max,
@@ -299,6 +301,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         in_flight_max: u64::from(sessions.inflight_max),
         bytes_max: sessions.queued_bytes_max,
         bytes_total_max: sessions.durable_bytes_max,
+        refuses: sessions.refuses(),
         ..SessionLimits::default()
     }
 }

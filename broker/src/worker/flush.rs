@@ -43,6 +43,10 @@ impl Worker {
         loop {
             self.engine.borrow_mut().take_effects(&mut pass.effects);
             let has_effects = !pass.effects.is_empty();
+            if has_effects {
+                // A proposal or a barrier must not overtake earlier messages.
+                self.forward();
+            }
             for effect in pass.effects.drain(..) {
                 self.carry_out(effect);
             }
@@ -170,6 +174,7 @@ impl Worker {
             Effect::Release { client_id, claim } => {
                 self.hub.push(ToHub::Release { worker, client_id, claim });
             }
+            Effect::Barrier(barrier) => self.hub.push(ToHub::Barrier { worker, barrier }),
             Effect::FetchRest { claim } => self.hub.push(ToHub::FetchRest { worker, claim }),
             Effect::Rest { claim, messages } => self.hub.push(ToHub::Rest { claim, messages }),
             Effect::Interest { seq, changes } => {

@@ -63,6 +63,7 @@ fn delivered_bytes(message: &ToWorker) -> usize {
         ToWorker::Deliver { batch } => batch.len(),
         ToWorker::DeliverLocal { batch } => batch.len(),
         ToWorker::PublishLive(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
+        ToWorker::PublishLocal(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
         _ => 0,
     }
 }
@@ -103,9 +104,8 @@ impl Worker {
             }
             ToWorker::Claimed { connection, outcome } => engine.claimed(now, connection, outcome),
             ToWorker::TakeOver { client_id, claim, clean_start, reply } => {
-                let session = engine.hand_over(now, &client_id, claim, clean_start);
                 // If the requester gave up, the session is lost, as the claim protocol specifies.
-                let _ = reply.send(session);
+                engine.begin_takeover(now, &client_id, claim, clean_start, |it| _ = reply.send(it));
             }
             ToWorker::InterestUpdate { update, table, changes } => {
                 engine.set_remote_interest(&table, &changes);
@@ -132,6 +132,8 @@ impl Worker {
             ToWorker::SessionsReady { sessions } => {
                 engine.sessions_ready(now, sessions.as_deref());
             }
+            ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
+            ToWorker::BarrierPassed(barrier) => engine.barrier_passed(now, barrier),
             ToWorker::SessionDrops(drops) => {
                 drops.dropping.iter().for_each(tell_dropping);
                 engine.count_drops(&drops);

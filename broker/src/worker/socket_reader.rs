@@ -156,7 +156,7 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
             }
             // TLS or WebSocket may close in the same read as a final message. Defer EOF until that
             // message has been answered or processed.
-            ReadProgress::Ended if worker.engine.borrow().is_blocked(socket.connection) => {
+            ReadProgress::Ended if worker.engine.borrow().has_paused_input(socket.connection) => {
                 socket.pause()
             }
             ReadProgress::Ended => worker.forget(socket),

@@ -77,7 +77,8 @@ impl Hub {
             | ToHub::Forward { .. }
             | ToHub::Echo(_)
             | ToHub::PolicyEnforced { .. }
-            | ToHub::ProposeSessions { .. } => {}
+            | ToHub::ProposeSessions { .. }
+            | ToHub::Barrier { .. } => {}
         }
     }
 

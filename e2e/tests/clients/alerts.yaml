@@ -164,6 +164,14 @@
   series: ['0 peer_links_closed_total{} 0+1x6 6x24']
   minute: 8
   quiet: [MqttLinkUnstable]
+- name: a session's queue grows, and is not full yet
+  series: ['0,1,2 durable_queue_used_percent{limit="session"} 0+5x30']
+  minute: 13
+  fires: [MqttSessionQueueFilling]
+- name: all queues are less than half full
+  series: ['0,1,2 durable_queue_used_percent{limit="session"} 40x30']
+  minute: 13
+  quiet: [MqttSessionQueueFilling]
 - name: a connected client acknowledges nothing
   series: ['0,1,2 durable_queue_age_seconds{client="connected"} 0+60x30']
   minute: 17

@@ -48,7 +48,7 @@ async fn a_stream_outlives_a_broken_edit_and_a_restart_and_orphans_get_events() 
     let expected = json!({"name": "plant", "topics": ["line/#"], "when_full": "refuse",
         "retention": {"age_seconds": 604_800, "bytes": 1 << 30},
         "groups": [{"name": "billing", "start": "2026-02-01T00:00:00Z",
-            "ack_timeout_seconds": 120, "tries_max": 5}]});
+            "ack_timeout_seconds": 120, "tries_max": 30}]});
     apply(&world, PLANT, &STREAM.replace("02-01", "02-30"));
     let message = until(&world, PLANT, "Ready", "InvalidSpec").await;
     assert!(message.starts_with("spec.groups[0].start: write a valid date"), "{message}");

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use broker_core::cluster_state::Feature;
 use broker_core::engine::CommitLevel;
 use broker_core::feed::{
-    FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp,
+    FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp, WhenFull,
 };
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
@@ -91,6 +91,10 @@ impl<E: Environment> Feeds<E> {
     /// `TooOld`, `Unavailable`, `TooLarge`.
     pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
         feeds.sort_by(|a, b| a.name.cmp(&b.name));
+        if !self.store.has_feature(Feature::RefusingQueues) {
+            let refusing = feeds.iter_mut().filter(|it| it.when_full == WhenFull::Refuse);
+            refusing.for_each(|it| it.when_full = WhenFull::DropNewest);
+        }
         if feeds == self.store.declared_feeds() {
             return Ok(());
         }
@@ -268,6 +272,7 @@ fn accepted(outcome: OperationOutcome) -> PublishOutcome {
     match outcome {
         OperationOutcome::Done => PublishOutcome::Yes,
         OperationOutcome::Full => PublishOutcome::Full,
+        OperationOutcome::QueueFull => PublishOutcome::QueueFull,
         OperationOutcome::NoFeed => PublishOutcome::NoFeed,
         OperationOutcome::Refused => {
             PublishOutcome::Refused("stream of its topic: it is full".into())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
-use broker_core::engine::CommitOutcome;
+use broker_core::engine::{CommitLevel, CommitOutcome};
 use broker_core::interest::SLICE_FILTERS_MAX;
 use broker_core::state::WillStorage;
 use broker_core::types::Millis;
@@ -181,6 +181,7 @@ impl<E: Environment> HubTask<E> {
             ToHub::Propose { worker, proposal, change } => {
                 // Queue synchronously, so that a worker's proposals are committed in order.
                 let proposed = self.meta.propose(&Command::Retain(*change));
+                self.meta.note_retained();
                 let core = Arc::downgrade(core);
                 spawn::<E>(async move {
                     let outcome = commit_outcome(proposed.await);
@@ -193,12 +194,26 @@ impl<E: Environment> HubTask<E> {
             ToHub::ProposeSessions { worker, proposal, operations, reach } => {
                 let now = self.meta.now();
                 let proposed = self.meta.propose_operations(now, operations, reach);
+                if reach == CommitLevel::Retained {
+                    self.meta.note_retained();
+                }
                 let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
                 spawn::<E>(async move {
                     let outcome = sessions::outcome(&meta, reach, proposed).await;
                     if let Some(core) = core.upgrade() {
                         let message = ToWorker::SessionsCommitted { proposal, outcome };
                         answer(&core, worker, message);
+                    }
+                });
+                None
+            }
+            ToHub::Barrier { worker, barrier } => {
+                let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
+                spawn::<E>(async move {
+                    meta.barrier(barrier.kind).await;
+                    if let Some(core) = core.upgrade() {
+                        sessions::tell_workers(&core, &meta, meta.session_events().take());
+                        answer(&core, worker, ToWorker::BarrierPassed(barrier));
                     }
                 });
                 None

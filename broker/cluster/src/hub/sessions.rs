@@ -1,6 +1,6 @@
 //! Relays durable session operations and events between the workers and the Raft group.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use broker_core::engine::{CommitLevel, SessionsOutcome};
@@ -73,6 +73,11 @@ pub(super) fn tell_workers<E: Environment>(
     if news.drops != Drops::default() {
         core.answer(WorkerId(0), ToWorker::SessionDrops(news.drops));
     }
+    let local = Vec::from_iter(news.live.iter().filter(|it| it.local_number.is_some()).cloned());
+    for messages in local.chunks(LIVE_AT_ONCE).map(Arc::<[_]>::from) {
+        core.tell_workers(|| ToWorker::PublishLocal(Arc::clone(&messages)));
+    }
+    news.live.retain(|it| (it.node, it.start) == (meta.node_id(), meta.process_start()));
     let mut live = news.live.into_iter();
     while !live.as_slice().is_empty() {
         let messages = live.by_ref().take(LIVE_AT_ONCE).collect();

@@ -20,7 +20,9 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use broker_config::Listener;
-use broker_core::engine::{ClaimOutcome, CommitLevel, CommitOutcome, SessionsOutcome, SysValue};
+use broker_core::engine::{
+    Barrier, ClaimOutcome, CommitLevel, CommitOutcome, SessionsOutcome, SysValue,
+};
 use broker_core::interest::{
     Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest,
 };
@@ -79,6 +81,13 @@ pub struct InterestUpdateId(pub u64);
 /// From a worker to the hub.
 #[derive(Debug)]
 pub enum ToHub {
+    /// Requests [`ToWorker::BarrierPassed`].
+    Barrier {
+        /// The requesting worker.
+        worker: WorkerId,
+        /// The barrier.
+        barrier: Barrier,
+    },
     /// Answers [`ToWorker::Echo`]. The hub drops the senders.
     Echo(Vec<oneshot::Sender<()>>),
     /// Claims a client ID for a connection; answered by [`ToWorker::Claimed`].
@@ -268,6 +277,10 @@ pub enum ToWorker {
     },
     /// Messages from the replicated state for subscribers outside it.
     PublishLive(Vec<LiveMessage>),
+    /// Wills and delayed messages that each worker delivers to its own sessions.
+    PublishLocal(Arc<[LiveMessage]>),
+    /// The result of [`ToHub::Barrier`].
+    BarrierPassed(Barrier),
     /// Backpressure for a rule or bridge: the worker drops the sender once it accepts publishes.
     Pace(oneshot::Sender<()>),
     /// Returned as [`ToHub::Echo`], after all messages that the worker has routed.

@@ -204,7 +204,7 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
     {
         // Read in batches, because the range may not fit in memory.
         let state = (self.clone(), bounds(&range), Vec::new().into_iter());
-        let next = |(mut log, mut range, mut read): (Self, Range<u64>, IntoIter<Entry>)| async move {
+        let next = |(log, mut range, mut read): (Self, Range<u64>, IntoIter<Entry>)| async move {
             if read.len() == 0 && range.start < range.end {
                 read = log.read_batch(range.clone()).await?.into_iter();
             }

@@ -4,6 +4,7 @@
 //! creates a cluster; a node with an empty disk waits to be added.
 
 mod backup_restore;
+mod barriers;
 mod clock_sync;
 mod config;
 mod disk_pressure;

@@ -11,6 +11,7 @@ use openraft::{AsyncRuntime, Instant, ServerState};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use super::barriers::Progress;
 use super::encoding::encode_form;
 use super::proposal_stats::ProposalStats;
 use super::type_config::Raft;
@@ -77,6 +78,8 @@ pub(super) type Answer = Result<Proposed, ProposeError>;
 pub(super) struct PendingProposal<E: Environment> {
     pub(super) items: Bytes,
     pub(super) count: usize,
+    /// See [`Progress`]; 0 if it was forwarded.
+    pub(super) number: u64,
     pub(super) origin: Origin,
     /// Forwarded proposals need a deadline too, because they block the queue.
     pub(super) deadline: InstantOf<E>,
@@ -113,6 +116,7 @@ pub(super) struct ProposalQueue<E: Environment> {
     command_bytes_max: usize,
     queued_bytes: Arc<AtomicUsize>,
     stats: Arc<ProposalStats>,
+    pub(super) progress: Arc<Progress>,
 }
 
 impl<E: Environment> ProposalQueue<E> {
@@ -124,7 +128,13 @@ impl<E: Environment> ProposalQueue<E> {
         let (sender, receiver) = mpsc::channel(QUEUE_MAX);
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let (for_queue, stats) = (Arc::clone(&queued_bytes), Arc::default());
-        let queue = Self { sender, command_bytes_max, queued_bytes: for_queue, stats };
+        let queue = Self {
+            sender,
+            command_bytes_max,
+            queued_bytes: for_queue,
+            stats,
+            progress: Arc::default(),
+        };
         (queue, receiver, queued_bytes)
     }
 
@@ -175,15 +185,22 @@ impl<E: Environment> ProposalQueue<E> {
         let (answer, receiver) = oneshot::channel();
         let deadline = InstantOf::<E>::now() + PROPOSE_TIMEOUT;
         let origin = Origin::Local { answer };
+        let number = self.progress.numbered.fetch_add(1, Ordering::AcqRel) + 1;
         match self.queue(PendingProposal {
             items,
             count: 1,
+            number,
             origin,
             deadline,
             can_wait,
             is_unclear: false,
         }) {
-            Ok(()) => Ok(receiver),
+            Ok(()) => {
+                if !can_wait {
+                    self.progress.urgent.fetch_max(number, Ordering::AcqRel);
+                }
+                Ok(receiver)
+            }
             Err(_) => Err(ProposeError::Overloaded),
         }
     }
@@ -209,6 +226,7 @@ impl<E: Environment> ProposalQueue<E> {
             items,
             count,
             origin,
+            number: 0,
             deadline,
             can_wait: false,
             is_unclear: false,

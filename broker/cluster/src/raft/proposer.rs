@@ -19,6 +19,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
+use super::barriers::Progress;
 use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
 use super::proposals::{
@@ -89,6 +90,7 @@ pub(super) struct Proposer<E: Environment> {
     /// Already dequeued for the next entry.
     next: Option<PendingProposal<E>>,
     queued_bytes: Arc<AtomicUsize>,
+    progress: Arc<Progress>,
     /// Proposals with deadlines up to this one predate the most recent timeout.
     given_up: Option<InstantOf<E>>,
     /// On the leader: the earliest start of the next entry.
@@ -117,6 +119,7 @@ impl<E: Environment> Proposer<E> {
             receiver,
             next,
             queued_bytes,
+            progress: Arc::clone(&queue.progress),
             given_up,
             next_entry,
         };
@@ -128,7 +131,10 @@ impl<E: Environment> Proposer<E> {
         while let Some(units) = self.take_units().await {
             let bytes: usize = units.iter().map(|unit| unit.items.len()).sum();
             hold_back::<E>(&self.messages).await;
+            let last =
+                units.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
             self.settle(units).await;
+            self.progress.settled.set(last);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
                 let millis = (bytes / RESERVE_BYTES_PER_MILLI).min(1_000);
@@ -222,7 +228,10 @@ impl<E: Environment> Proposer<E> {
                 }
             };
             match result {
-                Some((log_index, outcomes)) => return answer(units, log_index, outcomes),
+                Some((log_index, outcomes)) => {
+                    self.progress.log_index.store(log_index, Ordering::Release);
+                    return answer(units, log_index, outcomes);
+                }
                 None => E::Runtime::sleep(RETRY_PAUSE).await,
             }
         }
@@ -437,6 +446,7 @@ mod tests {
             let origin = Origin::Local { answer };
             let (items, can_wait, is_unclear_yet) = (Bytes::new(), false, false);
             let mut units = [PendingProposal::<Process> {
+                number: 0,
                 items,
                 count: 1,
                 origin,

@@ -69,6 +69,9 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             self.proposals.take_forwarded(&self.raft, body, replier);
             return;
         }
+        if kind == kind::APPLIED && body.is_empty() {
+            return self.meta.answer_retained(replier);
+        }
         if kind == kind::APPLIED {
             return self.views.answer_applied(&body, replier);
         }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker_core::cluster_state::{Command, Outcome};
+use broker_core::cluster_state::{Command, Feature, Outcome};
 use broker_core::state::{
-    BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, SessionBatch, SessionLimits,
+    BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, ReplicatedState, SessionBatch,
+    SessionLimits,
 };
 use broker_core::types::{ClientId, Millis, NodeId};
 use bytes::Bytes;
@@ -23,6 +24,7 @@ pub(super) struct SessionProposer<E: Environment> {
     start: u64,
     pub(super) limits: SessionLimits,
     queue: ProposalQueue<E>,
+    state: Arc<ReplicatedState>,
     batches: Arc<Mutex<Batches>>,
 }
 
@@ -62,8 +64,9 @@ impl<E: Environment> SessionProposer<E> {
         start: u64,
         limits: SessionLimits,
         queue: ProposalQueue<E>,
+        state: Arc<ReplicatedState>,
     ) -> Self {
-        Self { node, start, limits, queue, batches: Arc::default() }
+        Self { node, start, limits, queue, state, batches: Arc::default() }
     }
 
     /// This process's start counter.
@@ -89,7 +92,13 @@ impl<E: Environment> SessionProposer<E> {
         batches.open.insert(seq);
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
-        let batch = SessionBatch { origin, now, limits: self.limits, operations };
+        let refuses = self.limits.refuses && self.state.has_feature(Feature::RefusingQueues);
+        let batch = SessionBatch {
+            origin,
+            now,
+            limits: SessionLimits { refuses, ..self.limits },
+            operations,
+        };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);

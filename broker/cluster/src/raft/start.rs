@@ -70,8 +70,13 @@ impl<E: Environment> RaftGroup<E> {
         spawn::<E>(proposer.run(machine.state()));
         let (sender, leadership) = watch::channel(Leadership::default());
         spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));
-        let session_proposer =
-            SessionProposer::new(this, start, config.session_limits, proposals.clone());
+        let session_proposer = SessionProposer::new(
+            this,
+            start,
+            config.session_limits,
+            proposals.clone(),
+            machine.state(),
+        );
         let views = ReadLeases::new(raft.clone(), links.clone(), machine.applied());
         let level = FeatureLevel {
             raft: raft.clone(),

@@ -334,7 +334,8 @@ impl<E: Environment> StateMachine<E> {
                             self.events.sessions_ready(node, start, sessions);
                         }
                         Effect::Live { message } => {
-                            let is_own = (message.node, message.start) == self.this;
+                            let is_own = (message.node, message.start) == self.this
+                                || message.local_number.is_some();
                             self.events.transit.note(log_index, &message, is_own);
                             if is_own {
                                 self.events.live(message);

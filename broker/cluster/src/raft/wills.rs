@@ -1,7 +1,8 @@
 //! Delivers wills from the Raft log to subscribers outside the replicated state (ADR 21).
 //!
-//! The node that proposed a will's publication routes it. The client may reconnect to another node,
-//! so its CONNACK waits until the will has reached every broker.
+//! Each node delivers a will to its own subscribers, and the proposer to shared subscriptions. Below
+//! feature level 9 the proposer does both. The client may reconnect to another node, so its CONNACK
+//! waits until the will has reached every broker.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -89,7 +90,12 @@ impl<E: Environment> RaftGroup<E> {
             return;
         }
         let log_index = self.machine.applied().get();
-        join_all(routers.keys().map(|node| self.routed_by(*node, log_index))).await;
+        let members = self.status().members.into_iter().map(|member| member.node);
+        let is_local = self.state().has_feature(Feature::LocalWills);
+        let others = members.filter(|node| is_local && !routers.contains_key(node));
+        let others = join_all(others.map(|node| self.routed_by(node, log_index)));
+        let proposers = join_all(routers.keys().map(|node| self.routed_by(*node, log_index)));
+        let _ = join(proposers, E::Runtime::timeout(APPLIED_TIMEOUT, others)).await;
         lock(&events.transit.routers).retain(|node, last| routers.get(node) != Some(last));
     }
 

@@ -52,6 +52,9 @@ impl<E: Environment> Streams<E> {
         if !self.state.has_feature(Feature::ClusterTime) {
             streams = streams.iter().map(StreamSpec::with_dates_as_ids).collect();
         }
+        if !self.state.has_feature(Feature::GroupBackoff) {
+            streams.iter_mut().flat_map(|it| &mut it.groups).for_each(|it| it.is_ordered = false);
+        }
         if streams == self.state.declared_streams() {
             return Ok(());
         }

@@ -86,6 +86,15 @@ pub enum Feature {
     LogGaps,
     /// A message's checksum in a segment also covers its location.
     SaltedSegments,
+    /// Each broker delivers a will to its own subscribers when it applies the entry.
+    LocalWills,
+    /// Unsent and declined messages move between the members of a shared subscription.
+    WorkQueues,
+    /// Consumer groups back off, accept late acknowledgements, can keep each topic's order, and keep
+    /// their position when a filter changes.
+    GroupBackoff,
+    /// A full queue of a session, rule or bridge can refuse a message.
+    RefusingQueues,
 }
 
 impl Feature {
@@ -112,7 +121,11 @@ impl Feature {
             | Self::LogGaps
             | Self::SaltedSegments
             | Self::ClusterTime
-            | Self::QueueExpiry => 9,
+            | Self::QueueExpiry
+            | Self::LocalWills
+            | Self::WorkQueues
+            | Self::GroupBackoff
+            | Self::RefusingQueues => 9,
         }
     }
 

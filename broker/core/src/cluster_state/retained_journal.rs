@@ -63,7 +63,7 @@ impl Journal {
         if done < known && done + 1 < first {
             return None;
         }
-        let notes = self.notes.iter().skip_while(|note| note.number <= done);
+        let notes = self.notes.range(self.notes.partition_point(|note| note.number <= done)..);
         Some(notes.take_while(|note| note.number <= known).cloned().collect())
     }
 }

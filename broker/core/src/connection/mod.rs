@@ -2,6 +2,7 @@
 
 mod auth_exchange;
 mod external_acl_cache;
+mod flow;
 mod hook_state;
 mod inbound_alias;
 mod origin;
@@ -11,17 +12,19 @@ mod pause;
 mod pending_ack;
 mod rate_limit;
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub(crate) use auth_exchange::{AuthExchange, ExchangeStep};
 pub(crate) use external_acl_cache::TopicAuthCache;
 pub use external_acl_cache::TopicDecision;
+pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
 pub(crate) use inbound_alias::TopicAliases;
 pub use origin::{AuthMethod, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
-pub(crate) use output::{BufferPool, Output};
+pub(crate) use output::{BufferPool, Output, packet_ends};
 pub(crate) use pause::{PauseReason, Pauses};
 pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
 pub use rate_limit::RateLimit;
@@ -59,6 +62,8 @@ pub(crate) struct PendingConnect {
     pub(crate) session_present: bool,
     /// CONNACK waits until the replicated state has stored the will or dropped an earlier one.
     pub(crate) awaits_will: bool,
+    /// CONNACK waits until the messages of the connect hooks are published.
+    pub(crate) awaits_hooks: bool,
     /// Authentication Data for CONNACK, after an exchange.
     pub(crate) authentication_data: Option<Box<[u8]>>,
 }
@@ -170,11 +175,12 @@ pub(crate) struct Connection {
     /// `None` if the client accepts no Topic Aliases.
     pub(crate) outbound_aliases: Option<Box<OutboundAliases>>,
     pub(crate) pending_acks: Option<Box<PendingAcks>>,
+    pub(crate) flow: Option<Box<Flow>>,
     /// Stamps of routes that the client may publish to, latest first.
     pub(crate) publish_permissions: [u64; 2],
     pub(crate) rate_limit: Option<Box<RateLimit>>,
-    /// When a pause for [`PauseReason::RateLimit`] ends.
-    pub(crate) rate_limited_until: Millis,
+    /// When CONNACK was sent.
+    pub(crate) connected_at: Millis,
     /// Bytes published under memory pressure in the current interval.
     pub(crate) pressed_bytes: u32,
     pub(crate) certificate_name: Option<Arc<str>>,
@@ -218,9 +224,10 @@ impl Connection {
             topic_aliases: None,
             outbound_aliases: None,
             pending_acks: None,
+            flow: None,
             publish_permissions: [0; 2],
             rate_limit: None,
-            rate_limited_until: now,
+            connected_at: now,
             pressed_bytes: 0,
             certificate_name,
             certificate_valid_from,
@@ -273,6 +280,14 @@ pub(crate) struct Outlet<'a> {
     pub(crate) out: &'a mut Vec<u8>,
 }
 
+/// A shared subscription's message that a member cannot receive.
+#[derive(Debug, Clone)]
+pub(crate) struct Declined {
+    pub(crate) at: Millis,
+    pub(crate) tag: Arc<str>,
+    pub(crate) message: Arc<Message>,
+}
+
 /// The connections of an engine.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
@@ -290,6 +305,8 @@ pub(crate) struct Connections {
     pub(crate) taps: Option<Box<Taps>>,
     /// `None` until the engine first has extensions. It is here for the same reason.
     pub(crate) hooked: Option<Box<HookState>>,
+    /// Messages that return to their groups at the end of the iteration.
+    pub(crate) declined: VecDeque<Declined>,
 }
 
 /// The slot encoded in a connection ID.
@@ -349,6 +366,10 @@ impl Connections {
 
     pub(crate) fn at_mut(&mut self, slot: ConnectionSlot) -> Option<&mut Connection> {
         self.slots.get_mut(slot as usize)
+    }
+
+    pub(crate) fn flow(&mut self, id: ConnectionId) -> Option<&mut Flow> {
+        Some(self.get_mut(id)?.flow.get_or_insert_default())
     }
 
     pub(crate) fn remove(&mut self, id: ConnectionId) -> Option<Connection> {

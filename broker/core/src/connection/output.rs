@@ -25,7 +25,7 @@ impl Output {
             self.release(pool);
         } else if self.written >= COMPACT_BYTES {
             // The buffer always starts at a packet boundary.
-            let whole = packets(&self.bytes).take_while(|end| *end <= self.written).last();
+            let whole = packet_ends(&self.bytes).take_while(|end| *end <= self.written).last();
             let whole = whole.unwrap_or(0);
             self.bytes.drain(..whole);
             self.written -= whole;
@@ -34,7 +34,7 @@ impl Output {
 
     /// Number of packets not fully written.
     pub(crate) fn packets(&self) -> u64 {
-        packets(&self.bytes).filter(|end| *end > self.written).count() as u64
+        packet_ends(&self.bytes).filter(|end| *end > self.written).count() as u64
     }
 
     /// The end of the buffer, to append to.
@@ -59,7 +59,7 @@ impl Output {
 }
 
 /// The ends of the packets in a buffer. Spec: MQTT 5.0 section 2.1.
-fn packets(bytes: &[u8]) -> impl Iterator<Item = usize> {
+pub(crate) fn packet_ends(bytes: &[u8]) -> impl Iterator<Item = usize> {
     let mut at = 0;
     std::iter::from_fn(move || {
         let length = bytes.get(at + 1..)?;

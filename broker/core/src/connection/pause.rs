@@ -15,13 +15,26 @@ pub(crate) enum PauseReason {
     RateLimit,
     /// Memory is low, and the client is one of the heaviest publishers.
     MemoryPressure,
-    /// Too many messages for integrations and streams are not yet committed to the Raft log.
+    /// Too many events for integrations are not yet committed to the Raft log.
+    EventBacklog,
+    /// A PUBLISH is blocked until the Raft log has caught up.
     LogBacklog,
+    /// A packet is blocked until the connection's earlier packets have taken effect.
+    Order,
+    /// A PUBLISH is blocked until the connection's timer fires.
+    Timer,
+}
+
+impl PauseReason {
+    /// Whether it blocks a packet before any ACL, schema or extension has seen it.
+    pub(crate) const fn precedes_admission(self) -> bool {
+        matches!(self, Self::LogBacklog | Self::Order | Self::Timer)
+    }
 }
 
 /// A set of pause reasons.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Pauses(u8);
+pub(crate) struct Pauses(u16);
 
 impl Pauses {
     pub(crate) const fn is_empty(self) -> bool {
@@ -34,8 +47,11 @@ impl Pauses {
 
     /// Whether the first buffered packet is partly handled, and must be retried.
     pub(crate) fn blocks_packet(self) -> bool {
-        use PauseReason::{Authorisation, Extension, Stream, ValidationBudget};
-        [ValidationBudget, Authorisation, Extension, Stream].into_iter().any(|it| self.contains(it))
+        let mut others = self;
+        [PauseReason::RateLimit, PauseReason::MemoryPressure, PauseReason::EventBacklog]
+            .into_iter()
+            .for_each(|it| others.remove(it));
+        !others.is_empty()
     }
 
     pub(crate) const fn insert(&mut self, reason: PauseReason) {

@@ -11,8 +11,7 @@ use crate::types::Millis;
 /// The burst size, in microseconds of quota.
 const BURST_MICROS: u64 = 1_000_000;
 const MICROS_PER_SECOND: u64 = 1_000_000;
-/// Maximum seconds of quota per packet. A paused client gets no PINGRESP, so after a longer pause
-/// it would consider the connection dead.
+/// Maximum seconds of quota per packet.
 const PACKET_SECONDS_MAX: u64 = 30;
 /// Packets up to this size are accepted under any quota: a CONNECT with every field set.
 const PACKET_BYTES_MIN: u64 = 1024;
@@ -83,7 +82,12 @@ impl RateLimit {
     /// Whether the buckets have refilled.
     #[must_use]
     pub fn is_at_rest(&self, now: Millis) -> bool {
-        self.used_until() / 1000 < now.0
+        self.refilled_at() < now
+    }
+
+    /// When the buckets are full again.
+    pub(crate) fn refilled_at(&self) -> Millis {
+        Millis(self.used_until() / 1000)
     }
 
     fn used_until(&self) -> u64 {

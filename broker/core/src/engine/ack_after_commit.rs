@@ -14,6 +14,11 @@ impl Engine {
     /// 3.1.1 has neither: a failure closes the connection unacknowledged so that the client
     /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
     pub fn committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
+        self.settle_retained(now, proposal, outcome);
+        self.release_log(now, proposal);
+    }
+
+    fn settle_retained(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let failure = match outcome {

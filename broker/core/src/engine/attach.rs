@@ -278,8 +278,9 @@ impl Engine {
     pub(super) fn finish_connect(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         let session = connection.session;
-        if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will)
+        if !matches!(&connection.stage, Stage::Settling(pending) if !pending.awaits_will && !pending.awaits_hooks)
             || session.is_some_and(|session| self.sessions.awaits_rest(session))
+            || self.announce(id)
         {
             return;
         }
@@ -290,13 +291,14 @@ impl Engine {
             self.config.granted_keep_alive(&pending, self.connections.version(slot_of(id)));
         if let Some(connection) = self.connections.get_mut(id) {
             connection.keep_alive_millis = u32::from(keep_alive) * 1500;
-            connection.last_received = now;
+            (connection.last_received, connection.connected_at) = (now, now);
         }
         if !self.deliveries().send_connack(id, session, &pending, keep_alive) {
             self.emit_connack(now, id, Attempt::Pending(&pending), ReasonCode::PacketTooLarge);
             return self.refuse_unanswered(now, id);
         }
         self.counters.connects_accepted += 1;
+        self.begin_order(id, pending.client_id.as_str());
         self.note(now, id, ClientEventKind::Connected, "");
         self.emit_connected(now, id, &pending, keep_alive);
         if keep_alive > 0 {

@@ -105,12 +105,12 @@ impl Engine {
         self.readers.connection_ended(id);
         if let Some(slot) = session {
             self.pause_readers(now, slot);
-            self.detach(now, slot, will);
+            self.depart(now, id, slot, will);
         }
     }
 
     /// Marks the session as offline.
-    fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
+    pub(super) fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
             self.part_durable(now, slot, fate);
@@ -196,7 +196,7 @@ impl Engine {
             self.publish_will(now, &will, &authorizer, Publisher::gone(&client_id), names);
         }
         if !client_id.is_http() {
-            self.effects.push(Effect::Release { client_id, claim });
+            self.release_claim(client_id, claim);
         }
     }
 

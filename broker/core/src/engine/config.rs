@@ -10,6 +10,9 @@ use super::{AutoSubscription, DelayedLimits, DurabilityRule};
 use crate::topic::Rewrite;
 use crate::types::{NodeId, QoS};
 
+/// The uncommitted bytes of all engines of a broker: one full log entry.
+pub const UNCOMMITTED_BYTES_MAX: u64 = 512 << 10;
+
 /// The settings and client limits of an engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineConfig {
@@ -32,6 +35,8 @@ pub struct EngineConfig {
     pub queued_bytes_share: u64,
     /// Its share of `sessions.queued_messages_total_max`.
     pub queued_messages_share: u64,
+    /// The uncommitted bytes at which this engine pauses publishers.
+    pub uncommitted_bytes_max: u64,
     /// `limits.clients_max`; 0 is unlimited.
     pub clients_max: u32,
     /// Publish rate limits by listener index; empty if no listener has any.
@@ -68,6 +73,7 @@ impl Default for EngineConfig {
             redirect: Redirect::default(),
             queued_bytes_share: 1 << 30,
             queued_messages_share: u64::MAX,
+            uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
             clients_max: 0,
             listener_rates: Arc::default(),
             listeners: Arc::default(),

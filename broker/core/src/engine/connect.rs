@@ -124,6 +124,7 @@ impl Engine {
             identity: None,
             session_present: false,
             awaits_will: false,
+            awaits_hooks: false,
             authentication_data: None,
         })
     }

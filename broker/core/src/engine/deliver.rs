@@ -87,6 +87,7 @@ impl Engine {
             self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
         } else if is_refused {
             self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
+            self.connections.decline(now, delivery.share.as_ref(), || Some(delivery.message));
         } else {
             self.deliveries().start_delivery(now, slot, connection, delivery);
         }
@@ -341,6 +342,7 @@ impl Outputs<'_> {
         let bytes_max = packet_bytes_max as usize;
         let Outgoing { publish, expires_at, .. } = *outgoing;
         let Some(mount_bytes) = mount_bytes(self.config, listener, publish.topic) else {
+            self.decline(now, outgoing, header);
             return self.unsent(slot, publish, DropReason::ReceiveDenied, TracedDrop::Unmounted);
         };
         let start = out.len();
@@ -366,6 +368,7 @@ impl Outputs<'_> {
         }
         if out.len() == start {
             counts.too_large = counts.too_large.saturating_add(1);
+            self.decline(now, outgoing, header);
             return self.unsent(slot, publish, DropReason::TooLarge, TracedDrop::TooLarge);
         }
         counts.sent += 1;
@@ -373,6 +376,15 @@ impl Outputs<'_> {
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
         self.tap(move |tap| tap.delivered(slot, outgoing, header));
         Sent::Yes
+    }
+
+    /// A QoS 2 message that the client may have must not go to another member. [MQTT-4.8.2-5]
+    #[cold]
+    #[inline(never)]
+    pub(super) fn decline(&mut self, now: Millis, outgoing: &Outgoing<'_>, header: PublishHeader) {
+        let tag = outgoing.share.as_ref().filter(|_| !header.dup || header.qos != QoS::ExactlyOnce);
+        self.connections
+            .decline(now, tag, || Outgoing::new(outgoing.publish, outgoing.expires_at).kept());
     }
 
     #[cold]

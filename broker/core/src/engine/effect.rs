@@ -172,6 +172,10 @@ pub enum Effect {
         /// The replication progress to wait for.
         reach: CommitLevel,
     },
+    /// Send the forwarded messages, wait as the barrier requires, then call
+    /// [`barrier_passed`](super::Engine::barrier_passed). Only an engine with a replicated state
+    /// requests it.
+    Barrier(super::Barrier),
     /// Resume reading from a connection that [`receive`](super::Engine::receive) paused.
     Resume {
         /// The connection.

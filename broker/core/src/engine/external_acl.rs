@@ -158,6 +158,9 @@ impl Deliveries<'_> {
             self.enqueue(now, slot, publish, delivery);
         } else {
             self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Denied));
+            if let Some(Delivery { share, message, .. }) = delivery {
+                self.connections.decline(now, share.as_ref(), || Some(message));
+            }
         }
     }
 

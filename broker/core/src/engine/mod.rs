@@ -19,6 +19,7 @@
 //! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages |
 //! | `durable` | serves the sessions in the replicated state |
 //! | `streams` | serves stream subscriptions |
+//! | `order` | keeps a client's packets in order across brokers and the Raft log |
 //! | `rate_limit`, `backpressure` | throttle publishers |
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
@@ -53,6 +54,7 @@ mod hooks;
 mod http_callers;
 mod inspector;
 mod listener_restrictions;
+mod order;
 mod outgoing;
 mod output_buffers;
 mod policy_update;
@@ -101,6 +103,7 @@ pub(crate) use events::failure_event;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
 pub use http_callers::{HttpCaller, PublishOptions, REPEATED};
 pub use inspector::{Admission, AdmissionError, Inspector};
+pub use order::{Barrier, BarrierKind};
 pub use rate_limit::ListenerRates;
 pub use rebalance::RebalanceStep;
 pub use rewrite_auto_subscribe::AutoSubscription;
@@ -162,6 +165,8 @@ pub struct Engine {
     /// Access to the durable sessions in the replicated state.
     durable: durable::DurablePart,
     readers: streams::Readers,
+    order: order::Order,
+    balancer: shared_subscriptions::Balancer,
     effects: Vec<Effect>,
     counters: Counters,
 }
@@ -195,6 +200,7 @@ impl Engine {
             drain_reference: None,
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
+            durable: durable::DurablePart::new(config.uncommitted_bytes_max),
             newcomers: retained_catch_up::RetainedCatchUp::default(),
             config,
             policy,
@@ -215,7 +221,8 @@ impl Engine {
             proposal_ids: ProposalIds::default(),
             orphaned_claims: HashMap::new(),
             assigned_ids: 0,
-            durable: durable::DurablePart::default(),
+            order: order::Order::default(),
+            balancer: shared_subscriptions::Balancer::default(),
             readers: streams::Readers::default(),
             effects: Vec::new(),
             counters: Counters::default(),
@@ -242,11 +249,15 @@ impl Engine {
     /// Appends the effects since the last call to `into`.
     pub fn take_effects(&mut self, into: &mut Vec<Effect>) {
         self.release_held();
+        if !self.connections.declined.is_empty() {
+            self.pass_declined();
+        }
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }
         self.offer_events();
         self.propose_batches();
+        self.issue_barriers();
         into.append(&mut self.effects);
     }
 

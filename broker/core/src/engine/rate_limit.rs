@@ -9,6 +9,10 @@ use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
+/// A packet that exceeds its quota by more waits before it is handled. A reconnect can then wait
+/// for the quota to refill, and gains nothing.
+const DEBT_MILLIS_MAX: u64 = 1_000;
+
 /// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
@@ -38,7 +42,11 @@ impl Engine {
         let at = own.max(all);
         if at > now {
             connection.pauses.insert(PauseReason::RateLimit);
-            connection.rate_limited_until = at;
+            let flow = connection.flow.get_or_insert_default();
+            flow.rate_limited_until = at;
+            if own.since(now) > DEBT_MILLIS_MAX {
+                flow.admit_at = Millis(own.0 - DEBT_MILLIS_MAX);
+            }
             self.counters.quota_pauses += 1;
             self.arm_connection(id, at);
         }

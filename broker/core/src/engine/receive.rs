@@ -54,15 +54,28 @@ impl Engine {
             self.process_buffered(now, connection);
         }
         match self.connections.get(connection) {
-            Some(state) if state.is_paused && !state.is_closing() => ReadState::Paused,
+            Some(state) if state.is_paused && !state.is_closing() => {
+                self.keep_paused_alive(now, connection);
+                ReadState::Paused
+            }
             _ => ReadState::Open,
         }
     }
 
     /// Whether a packet of this connection waits for authorisation, validation or the Raft log.
-    #[must_use]
-    pub fn is_blocked(&self, id: ConnectionId) -> bool {
+    pub(super) fn is_blocked(&self, id: ConnectionId) -> bool {
         self.connections.get(id).is_some_and(|it| it.is_open() && it.pauses.blocks_packet())
+    }
+
+    /// Whether closing the connection now would discard packets that wait for the broker.
+    #[must_use]
+    pub fn has_paused_input(&self, id: ConnectionId) -> bool {
+        self.connections.get(id).is_some_and(|it| {
+            it.is_open()
+                && it.is_paused
+                && !it.input.is_empty()
+                && !self.config.is_output_full(it.output.len())
+        })
     }
 
     /// Removes one pause reason and retries the packet that it blocked. Other reasons stay in effect.
@@ -73,7 +86,7 @@ impl Engine {
         // The pause does not count towards the Keep Alive.
         connection.last_received = now;
         if was_blocked && !connection.pauses.blocks_packet() {
-            self.retry_blocked(now, id);
+            self.retry_blocked(now, id, reason);
         }
         self.try_resume(now, id);
     }
@@ -86,19 +99,21 @@ impl Engine {
             self.process_buffered(now, id);
             if self.connections.get(id).is_some_and(|it| !it.is_paused && !it.is_closing()) {
                 self.effects.push(super::Effect::Resume { connection: id });
+            } else {
+                self.keep_paused_alive(now, id);
             }
         }
     }
 
     /// Handles the first buffered packet again. It is already traced and charged to the rate limits.
-    fn retry_blocked(&mut self, now: Millis, id: ConnectionId) {
+    fn retry_blocked(&mut self, now: Millis, id: ConnectionId, reason: PauseReason) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (mut input, version) = (std::mem::take(&mut connection.input), connection.version);
         // The handler must not resume the connection while its buffer is taken out.
         connection.is_paused = false;
         let limits = self.config.decode_limits(connection);
         if let Ok(Decoded::Packet { packet, consumed }) = decode(&input, Some(version), &limits) {
-            self.gating.has_waited = true;
+            self.gating.has_waited = !reason.precedes_admission();
             let handled = self.handle(now, id, &packet);
             self.gating.has_waited = false;
             if let Err(interrupt) = handled {
@@ -191,6 +206,7 @@ impl Engine {
     /// Handles the less frequent packet types, out of line to keep the packet loop fast.
     #[inline(never)]
     fn handle_rarer(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
+        self.order_packet(id, packet)?;
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
             Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,

@@ -9,7 +9,7 @@ use super::outgoing::Outgoing;
 use super::{DropReason, Engine};
 use crate::engine::split_borrows::{Deliveries, Registry};
 use crate::engine::trace::TracedDrop;
-use crate::session::{Delivery, SessionSlot};
+use crate::session::{Delivery, SessionSlot, share_tag};
 use crate::topic::is_shared;
 use crate::types::Millis;
 
@@ -36,7 +36,11 @@ impl Engine {
     /// Gives messages to other members of their groups, in order.
     pub(super) fn redispatch(&mut self, now: Millis, left: Vec<Delivery>) {
         for Delivery { message, share, .. } in left {
-            let (Some(publish), Some(key)) = (message.publish(), share) else { continue };
+            let (Some(publish), Some(key)) =
+                (message.publish(), share.as_deref().map(share_tag::group))
+            else {
+                continue;
+            };
             if message.expires_at() <= now {
                 self.counters.dropped.count(DropReason::Expired);
                 self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
@@ -44,17 +48,17 @@ impl Engine {
             }
             let mut route = self.router.take_route(publish.topic, &self.sessions);
             self.durable.refresh_durable(&mut route, publish.qos);
-            let group = route.groups.iter().find(|group| group.key == key);
+            let group = route.groups.iter().find(|group| *group.key == *key);
             let mut outgoing = Outgoing::again(&publish, &message);
             let is_taken = match group {
                 Some(group) => self.sharing().share_again(now, &mut outgoing, group, &route),
-                None => self.sharing().share_left(now, &mut outgoing, &key, &route),
+                None => self.sharing().share_left(now, &mut outgoing, key, &route),
             };
             if is_taken {
                 self.counters.shared_redispatched += 1;
             } else {
                 self.counters.dropped.count(DropReason::NoSharedMember);
-                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(&key)));
+                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(key)));
             }
             self.durable.propose_left(&message, &outgoing.for_state);
             self.router.put_route(route);
@@ -81,8 +85,18 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         is_meant: impl Fn(&str) -> bool,
     ) -> Vec<Delivery> {
+        self.take_queued_if(slot, |it| {
+            it.share.as_deref().map(share_tag::group).is_some_and(&is_meant)
+        })
+    }
+
+    pub(super) fn take_queued_if(
+        &mut self,
+        slot: SessionSlot,
+        is_meant: impl FnMut(&Delivery) -> bool,
+    ) -> Vec<Delivery> {
         let Some(session) = self.sessions.get_mut(slot) else { return Vec::new() };
-        let taken = session.queue.take(|delivery| delivery.share.as_deref().is_some_and(&is_meant));
+        let taken = session.queue.take(is_meant);
         self.counters.queued_messages -= taken.len() as u64;
         let bytes = taken.iter().map(|delivery| delivery.message.bytes() as u64).sum::<u64>();
         self.counters.queued_bytes -= bytes;

@@ -13,7 +13,7 @@ use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Deliveries, Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
-use crate::router::{Author, Message};
+use crate::router::{Author, Message, hash_topic};
 use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot, Since};
 use crate::types::{Millis, ProposalId, QoS};
 
@@ -79,7 +79,7 @@ impl Engine {
                 now,
                 budget,
                 &mut |message| match self.withholds(message)
-                    || self.proposals().offer_retained(now, slot, &cursor, message)
+                    || self.offer_in_order(now, slot, &cursor, message)
                 {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
@@ -102,6 +102,24 @@ impl Engine {
                 return;
             }
         }
+    }
+
+    /// A copy for a durable queue must precede the client's own later messages.
+    fn offer_in_order(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        cursor: &RetainedCursor,
+        message: &RetainedMessage,
+    ) -> bool {
+        let position = self.durable.backlog.position();
+        let is_taken = self.proposals().offer_retained(now, slot, cursor, message);
+        if self.durable.backlog.position() != position
+            && let Some(connection) = self.sessions.get(slot).and_then(|it| self.connections.of(it))
+        {
+            self.note_proposed(connection.id, hash_topic(message.topic()), message.qos());
+        }
+        is_taken
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.
@@ -197,6 +215,9 @@ impl Proposals<'_> {
         };
         self.propose_retained_batches();
         let proposal = self.proposal_ids.next();
+        self.durable
+            .backlog
+            .add_retained(proposal, message.as_ref().map_or(publish.topic.len(), Message::bytes));
         let change = Box::new(RetainedChange { topic: publish.topic.into(), message });
         self.effects.push(Effect::Propose { proposal, change });
         Some(proposal)
@@ -282,9 +303,11 @@ impl Deliveries<'_> {
         }
         if let Some(new) = &session.new_subscriptions
             && let Some(publish) = message.publish()
-            && new.ahead(publish.topic).is_some_and(|last| last != payload_digest(publish.payload))
+            && let payload = payload_digest(publish.payload)
+            && (new.ahead(publish.topic).is_some_and(|last| last != payload)
+                || new.received(publish.topic) == Some(payload) && !session.client_id.is_http())
         {
-            // The session already received the value that is about to replace this one.
+            // The session already received this value, or the one that is about to replace it.
             return None;
         }
         Some(self.config.sent_qos(message.qos(), cursor.options.qos))

@@ -21,10 +21,10 @@ use crate::topic::matches;
 use crate::types::{Millis, QoS};
 
 /// Maximum time from PUBLISH to retained commit: the proposal timeout plus a margin.
-const UNDER_WAY_MILLIS_MAX: u64 = 6_000;
+pub(super) const UNDER_WAY_MILLIS_MAX: u64 = 6_000;
 
 /// The check interval. A change must be at least this old, as it may still arrive live.
-const LOOK_MILLIS: u64 = 50;
+pub(super) const LOOK_MILLIS: u64 = 50;
 
 /// Sessions with new subscriptions, and the progress through retained changes.
 #[derive(Debug, Default)]
@@ -53,7 +53,12 @@ impl Engine {
         }
     }
 
-    fn watch_retained(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
+    pub(super) fn watch_retained(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        cursors: &[RetainedCursor],
+    ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let until = now.plus(UNDER_WAY_MILLIS_MAX);
         if let Some(known) = &mut session.new_subscriptions {
@@ -217,13 +222,7 @@ impl Engine {
     /// Sends a session the topic's current retained message.
     fn make_good(&mut self, now: Millis, slot: SessionSlot, note: &RetainedNote) {
         let Some(target) = self.sessions.target_of_new(slot, &note.topic) else { return };
-        let mut found: Option<RetainedMessage> = None;
-        let source = Arc::clone(&self.retained);
-        let mut visit = |message: &RetainedMessage| {
-            found = (!self.withholds(message)).then(|| message.clone());
-            ControlFlow::Break(())
-        };
-        let _ = source.for_each_match(&note.topic, None, now, &mut 1, &mut visit);
+        let found = self.read_retained(now, &note.topic);
         self.frames.clear();
         if let Some(message) = found.map(Arc::new) {
             let Some(publish) = message.publish() else { return };
@@ -239,6 +238,16 @@ impl Engine {
                 &target,
             );
         }
+    }
+
+    /// A topic's retained message, unless it is withheld.
+    pub(super) fn read_retained(&mut self, now: Millis, topic: &str) -> Option<RetainedMessage> {
+        let (source, mut found) = (Arc::clone(&self.retained), None);
+        let _ = source.for_each_match(topic, None, now, &mut 1, &mut |message| {
+            found = (!self.withholds(message)).then(|| message.clone());
+            ControlFlow::Break(())
+        });
+        found
     }
 
     /// Restarts the retained lookup for new subscriptions after the change history overflows.
@@ -285,16 +294,44 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         let connection = self.connections.of(session);
         let Some(new) = &mut session.new_subscriptions else { return };
-        // QoS 0 reaches open connections only.
-        if connection.is_some_and(|connection| connection.is_open())
+        // QoS 0 reaches only open connections that keep up.
+        let bytes_max = self.config.mqtt.output_bytes_max as usize;
+        if connection.is_some_and(|it| it.is_open() && it.owed_bytes() <= bytes_max)
             || publish.qos.min(target.qos) != QoS::AtMostOnce
         {
-            new.got_live(publish.topic, payload_digest(publish.payload));
+            let payload = payload_digest(publish.payload);
+            new.got_live(publish.topic, payload);
+            if session.durable.is_none() || publish.qos.min(target.qos) == QoS::AtMostOnce {
+                new.set_received(publish.topic, payload);
+            }
         }
     }
 }
 
 impl Sessions {
+    /// Whether a message in a durable queue is a retained copy that a live value has overtaken.
+    /// Otherwise records it, so that a retained lookup does not repeat it.
+    pub(super) fn is_overtaken(
+        &mut self,
+        slot: SessionSlot,
+        seq: u64,
+        message: &RetainedMessage,
+        retain: bool,
+    ) -> Option<bool> {
+        let session = self.get_mut(slot)?;
+        let new = session
+            .new_subscriptions
+            .as_mut()
+            .filter(|it| it.first_seq.is_some_and(|first| seq >= first))?;
+        let publish = message.publish()?;
+        if retain {
+            let is_copy = || !session.subscriptions.iter().any(|it| it.options.retain_as_published);
+            return Some(new.received(publish.topic).is_some() && is_copy());
+        }
+        new.set_received(publish.topic, payload_digest(publish.payload));
+        Some(false)
+    }
+
     fn note_given(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
         let session = self.get_mut(slot);
         if let Some(new) = session.and_then(|session| session.new_subscriptions.as_mut()) {
@@ -323,7 +360,7 @@ impl Sessions {
 }
 
 /// The empty PUBLISH that deletes a topic's retained message.
-fn removal(topic: &str) -> Publish<'_> {
+pub(super) fn removal(topic: &str) -> Publish<'_> {
     Publish {
         dup: false,
         qos: QoS::AtLeastOnce,

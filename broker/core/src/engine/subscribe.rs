@@ -91,6 +91,7 @@ impl Engine {
                 std::mem::take(&mut hook_results);
         }
         let served = served?;
+        self.connections.flow(id).into_iter().for_each(|flow| flow.subscribes += 1);
         self.connections.explain(slot_of(id), subscribe.packet_id, &hook_results);
         if self.sessions.get(session).is_some_and(|session| session.durable.is_some())
             && (served.is_empty() || served.len() < filters.iter().count())
@@ -132,7 +133,7 @@ impl Engine {
         if seq > self.router.confirmed() {
             self.wait_for(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.answer_subscribe(now, id, *answer);
+            self.sync_retained(now, id, *answer);
         }
         Ok(())
     }
@@ -175,7 +176,7 @@ impl Engine {
             match waiting {
                 Waiting::ConnAck { connection } => self.finish_connect(now, connection),
                 Waiting::SubAck { connection, answer } => {
-                    self.answer_subscribe(now, connection, *answer);
+                    self.sync_retained(now, connection, *answer);
                 }
                 Waiting::FetchRest { claim } => self.fetch_rest(claim),
                 Waiting::JoinRest { claim, rest } => self.join_rest(now, claim, *rest),
@@ -216,6 +217,7 @@ impl Engine {
             }
         }
         self.pump(now, slot);
+        self.end_change(now, id, |flow| &mut flow.subscribes);
     }
 
     pub(super) fn handle_unsubscribe(

@@ -29,6 +29,9 @@ impl Engine {
         }
         self.continue_searches(now);
         self.look_for_newcomers(now);
+        self.check_conflicts(now);
+        self.time_departures(now);
+        self.balance_groups(now);
         self.publish_delayed(now);
         self.propose_lost(now);
         self.time_readers(now);
@@ -54,6 +57,9 @@ impl Engine {
             self.searches.next(),
             self.next_turn(),
             self.newcomers.next(),
+            self.order.conflicts.next_check,
+            self.order.departures.next_timeout(),
+            self.next_balance(),
             self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
             self.readers.next_timeout(),
@@ -99,11 +105,15 @@ impl Engine {
     fn check_open_connection(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         if connection.pauses.contains(PauseReason::RateLimit) {
-            match connection.rate_limited_until {
+            match connection.flow.as_ref().map_or(now, |flow| flow.rate_limited_until) {
                 at if at > now => self.arm_connection(id, at),
                 _ => self.resume(now, id, PauseReason::RateLimit),
             }
         }
+        if self.connections.get(id).is_some_and(|it| it.pauses.contains(PauseReason::Timer)) {
+            self.resume(now, id, PauseReason::Timer);
+        }
+        self.keep_paused_alive(now, id);
         let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };
         let patience = u64::from(connection.keep_alive_millis);
         if patience == 0 {

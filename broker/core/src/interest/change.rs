@@ -60,15 +60,20 @@ impl InterestChange {
 pub struct SharedMembers {
     /// Connected members.
     pub connected: u32,
-    /// Offline members.
+    /// Offline members, and busy ones: those without a free in-flight slot.
     pub offline: u32,
-    /// Connected members that receive QoS 1 and 2 messages from the replicated state.
+    /// Connected members that receive QoS 1 and 2 messages from the replicated state, or are busy.
     pub served_by_state: u32,
 }
 
 impl SharedMembers {
     /// No members.
     pub const NONE: Self = Self { connected: 0, offline: 0, served_by_state: 0 };
+
+    /// Live, busy and offline members.
+    pub(crate) const fn in_memory(self) -> u32 {
+        self.live().saturating_add(self.offline)
+    }
 
     /// Connected members that receive QoS 1 and 2 messages from engines.
     #[must_use]

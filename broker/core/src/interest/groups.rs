@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::client_id_claims::WorkerIndex;
 use crate::interest::SharedMembers;
+use crate::session::share_tag;
 use crate::types::QoS;
 
 /// The members of each group by worker.
@@ -92,7 +93,11 @@ impl NodeGroups {
         position: u32,
         qos: QoS,
     ) -> Option<(WorkerIndex, u32)> {
+        let (filter, declines) = share_tag::split(filter);
         let group = self.groups.get_mut(filter)?;
+        if declines > 0 {
+            return group.locate(position, |members| members.in_memory());
+        }
         if self.is_sticky
             && let Some(worker) = group.stuck_to
             && let Some(position) = position.checked_rem(group.connected(worker, qos))

@@ -18,6 +18,9 @@ pub(crate) struct Subscriber {
     pub(crate) id: Option<SubscriptionId>,
     /// Whether the replicated state gives it messages of QoS 1 and 2.
     pub(crate) is_served_by_state: bool,
+    /// Whether it is a connected group member without a free in-flight slot. For QoS 1 and 2, it
+    /// then counts as offline.
+    pub(crate) is_busy: bool,
 }
 
 impl Subscriber {
@@ -28,7 +31,12 @@ impl Subscriber {
     ) -> Self {
         let SubscriptionOptions { qos, no_local, retain_as_published, .. } = options;
         let is_served_by_state = false;
-        Self { session, qos, no_local, retain_as_published, id, is_served_by_state }
+        Self { session, qos, no_local, retain_as_published, id, is_served_by_state, is_busy: false }
+    }
+
+    /// Whether engines can send this connected member a QoS 1 or 2 message now.
+    pub(crate) const fn is_live(&self) -> bool {
+        !self.is_served_by_state && !self.is_busy
     }
 
     /// Applies the session's durability. The replicated state never serves QoS 0.

@@ -27,7 +27,7 @@ pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
 pub(crate) use recipients::{OwnMessages, Route, RouteChecks, Target, merge};
 pub(crate) use route_cache::hash_topic;
-pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, PickState};
+pub(crate) use shared::{GroupIndex, LocalMember, MemberHolder, MemberPlace, PickState};
 pub(crate) use shared_route::{Presence, SharedRoute};
 
 use cache_invalidation::Changes;
@@ -183,6 +183,15 @@ impl Router {
         self.concern_if_any(concerned);
     }
 
+    pub(crate) fn set_busy(&mut self, group: GroupIndex, session: SessionSlot, is_busy: bool) {
+        let concerned = self.groups.set_busy(group, session, is_busy, self.next_seq());
+        self.concern_if_any(concerned);
+    }
+
+    pub(crate) const fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
     /// Whether a group has members anywhere whose clients are connected.
     pub(crate) fn has_connected(&self, key: &str) -> bool {
         self.groups.of_key(key).is_some_and(|group| {
@@ -191,10 +200,10 @@ impl Router {
         })
     }
 
-    /// Whether a group has members anywhere that are connected and not served by the state.
+    /// Whether a group has members anywhere that [are live](Subscriber::is_live).
     pub(crate) fn has_live(&self, key: &str) -> bool {
         self.groups.of_key(key).is_some_and(|group| {
-            group.connected.iter().any(|member| !member.is_served_by_state)
+            group.connected.iter().any(Subscriber::is_live)
                 || group.remote.iter().any(|remote| remote.members.live() > 0)
         })
     }

@@ -91,6 +91,11 @@ impl Route {
         }
     }
 
+    /// Whether a durable session receives QoS 1 and 2 messages.
+    pub(crate) const fn has_durable(&self) -> bool {
+        self.durable.shards != 0 || !self.durable.groups.is_empty()
+    }
+
     /// Fills `targets` with one target per session that may receive from the topic. `matched` is
     /// emptied; it is scratch space.
     pub(super) fn fill(&mut self, matched: &mut Vec<Subscriber>, sessions: &Sessions) {

@@ -2,7 +2,7 @@
 //!
 //! Groups have a separate trie, so they cost nothing when unused. Spec: MQTT 5.0 section 4.8.2.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use slab::Slab;
@@ -11,7 +11,7 @@ use super::entry::Subscriber;
 use crate::interest::{Destination, InterestChange, InterestSeq, SharedMembers};
 use crate::session::SessionSlot;
 use crate::topic::{FilterTrie, TopicFilter};
-use crate::types::NodeId;
+use crate::types::{ClientId, Millis, NodeId};
 
 /// A group's index in its router. Routes are rebuilt before an index is reused.
 pub(crate) type GroupIndex = u32;
@@ -42,6 +42,11 @@ pub(crate) struct PickState {
     pub(crate) place: Option<MemberPlace>,
     /// The sticky local session.
     pub(crate) session: Option<SessionSlot>,
+    /// When to search the queues of offline durable members next, and after which member.
+    pub(crate) search_at: Millis,
+    pub(crate) searched_to: Option<ClientId>,
+    /// Whether a proposal to reassign their messages is outstanding.
+    pub(crate) is_reassigning: bool,
 }
 
 /// Where a member is: its position among those here, a destination and its position there, or the
@@ -51,6 +56,15 @@ pub(crate) enum MemberPlace {
     Here(u32),
     There(Destination, u32),
     State,
+}
+
+/// A group member on this engine.
+#[derive(Debug)]
+pub(crate) struct LocalMember {
+    pub(crate) group: GroupIndex,
+    pub(crate) position: usize,
+    pub(crate) key: Arc<str>,
+    pub(crate) subscriber: Subscriber,
 }
 
 /// The members that one Topic Filter and share name have.
@@ -74,11 +88,12 @@ pub(super) struct Group {
 }
 
 impl Group {
-    fn members(&self) -> SharedMembers {
-        let served = self.connected.iter().filter(|member| member.is_served_by_state).count();
+    pub(super) fn members(&self) -> SharedMembers {
+        let served = self.connected.iter().filter(|member| !member.is_live()).count();
+        let busy = self.connected.iter().filter(|member| member.is_busy).count();
         SharedMembers {
             connected: self.connected.len() as u32,
-            offline: self.offline.len() as u32,
+            offline: (self.offline.len() + busy) as u32,
             served_by_state: served as u32,
         }
     }
@@ -119,6 +134,8 @@ pub(crate) struct Groups {
     by_key: HashMap<Arc<str>, GroupIndex>,
     /// Groups with membership changes to advertise.
     untold: Vec<GroupIndex>,
+    /// Groups with local members.
+    local: BTreeSet<GroupIndex>,
 }
 
 impl Groups {
@@ -128,6 +145,7 @@ impl Groups {
             by_filter: FilterTrie::with_seed(seed),
             by_key: HashMap::new(),
             untold: Vec::new(),
+            local: BTreeSet::new(),
         }
     }
 
@@ -208,10 +226,50 @@ impl Groups {
             true => (&mut group.offline, &mut group.connected),
             false => (&mut group.connected, &mut group.offline),
         };
-        insert(to, remove(from, session)?);
+        insert(to, Subscriber { is_busy: false, ..remove(from, session)? });
         let filter = Arc::clone(&group.filter);
         self.tell(index, next);
         Some(filter)
+    }
+
+    /// Marks a connected member as busy or free, and returns the affected filter.
+    pub(super) fn set_busy(
+        &mut self,
+        index: GroupIndex,
+        session: SessionSlot,
+        is_busy: bool,
+        next: InterestSeq,
+    ) -> Option<Arc<str>> {
+        let group = self.groups.get_mut(index as usize)?;
+        let at = group.connected.binary_search_by_key(&session, |known| known.session).ok()?;
+        group.connected[at].is_busy = is_busy;
+        let filter = Arc::clone(&group.filter);
+        self.tell(index, next);
+        Some(filter)
+    }
+
+    /// The local members from a group index and a position in that group on.
+    pub(crate) fn members_from(
+        &self,
+        (first, position): (GroupIndex, usize),
+    ) -> impl Iterator<Item = LocalMember> {
+        let groups =
+            self.local.range(first..).filter_map(|index| Some((*index, self.get(*index)?)));
+        groups.flat_map(move |(index, group)| {
+            let members = group.connected.iter().chain(&group.offline).enumerate();
+            members.skip(if index == first { position } else { 0 }).map(
+                move |(position, subscriber)| LocalMember {
+                    group: index,
+                    position,
+                    key: Arc::clone(&group.key),
+                    subscriber: *subscriber,
+                },
+            )
+        })
+    }
+
+    pub(crate) fn has_local(&self) -> bool {
+        !self.local.is_empty()
     }
 
     /// Updates a destination's member counts, and returns the affected filter.
@@ -256,8 +314,7 @@ impl Groups {
 
     /// Keys of the groups that have members here.
     pub(super) fn local_keys(&self) -> impl Iterator<Item = &Arc<str>> {
-        let has_local = |group: &&Group| group.members() != SharedMembers::NONE;
-        self.groups.iter().map(|(_, group)| group).filter(has_local).map(|group| &group.key)
+        self.local.iter().filter_map(|index| self.get(*index)).map(|group| &group.key)
     }
 
     fn find_or_create(&mut self, key: &str) -> Option<GroupIndex> {
@@ -285,7 +342,11 @@ impl Groups {
     /// Schedules the group's local membership for the next interest change.
     fn tell(&mut self, index: GroupIndex, next: InterestSeq) {
         let Some(group) = self.groups.get_mut(index as usize) else { return };
-        group.seq = next;
+        (group.seq, group.turn.search_at) = (next, Millis(0));
+        match group.connected.is_empty() && group.offline.is_empty() {
+            true => self.local.remove(&index),
+            false => self.local.insert(index),
+        };
         if !std::mem::replace(&mut group.is_untold, true) {
             self.untold.push(index);
         }

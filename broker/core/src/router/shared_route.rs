@@ -18,7 +18,7 @@ pub(crate) enum Presence {
     Connected,
     /// Connected members that receive QoS 1 and 2 from engines, not from the replicated state.
     Live,
-    /// Offline members.
+    /// Offline and busy members.
     Offline,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct SharedRoute {
     pub(crate) connected: Vec<Target>,
     /// The subset not served by the replicated state; `None` if it equals `connected`.
     live: Option<Vec<Target>>,
-    /// Offline local members.
+    /// Offline and busy local members.
     pub(crate) offline: Vec<Target>,
     /// Local members that lack permission to receive the topic.
     pub(crate) denied: u64,
@@ -49,6 +49,8 @@ pub(crate) struct SharedRoute {
     remote: Vec<RemoteMembers>,
     /// The index in `remote` at which the local members sort.
     here_at: usize,
+    /// The number of local in-memory members that other engines see.
+    in_memory_here: u32,
 }
 
 impl SharedRoute {
@@ -73,8 +75,13 @@ impl SharedRoute {
             let members = members.iter().filter(may_receive);
             members.map(|member| merge(member.session, std::iter::once(member))).collect()
         };
-        let (connected, offline) = (targets(&group.connected), targets(&group.offline));
-        let is_served = |member: &&Subscriber| member.is_served_by_state;
+        let (connected, mut offline) = (targets(&group.connected), targets(&group.offline));
+        let busy = group.connected.iter().filter(|member| member.is_busy);
+        let busy = busy.filter_map(|it| {
+            connected.binary_search_by_key(&it.session, |target| target.session).ok()
+        });
+        offline.extend(busy.map(|at| connected[at].clone()));
+        let is_served = |member: &&Subscriber| !member.is_live();
         let served = group.connected.iter().filter(is_served).map(|member| member.session);
         let served: Vec<SessionSlot> = served.collect();
         let is_live = |target: &&Target| served.binary_search(&target.session).is_err();
@@ -82,7 +89,17 @@ impl SharedRoute {
         let live = (!served.is_empty()).then(live);
         let here_at = group.remote.partition_point(|remote| remote.holder < here);
         let (key, remote) = (Arc::clone(&group.key), group.remote.clone());
-        Self { group: index, key, connected, live, offline, denied, remote, here_at }
+        Self {
+            group: index,
+            key,
+            connected,
+            live,
+            offline,
+            denied,
+            remote,
+            here_at,
+            in_memory_here: group.members().in_memory(),
+        }
     }
 
     /// The group's contribution to the route's cache cost.
@@ -118,6 +135,14 @@ impl SharedRoute {
         }
         position -= here;
         among(after, &mut position, presence)
+    }
+
+    /// The number of in-memory members at each destination (`None`: here), in the same order on all
+    /// engines.
+    pub(crate) fn in_memory(&self) -> impl Iterator<Item = (Option<Destination>, u32)> {
+        let (before, after) = self.remote.split_at(self.here_at);
+        let count = |it: &RemoteMembers| (Some(it.destination), it.members.in_memory());
+        before.iter().map(count).chain([(None, self.in_memory_here)]).chain(after.iter().map(count))
     }
 
     /// The member elsewhere at a position below [`Self::elsewhere`].

@@ -16,6 +16,7 @@ mod new_subscriptions;
 mod queue;
 mod reader_tag;
 mod serialised_state;
+pub(crate) mod share_tag;
 mod subscriptions;
 mod table;
 

@@ -1,5 +1,6 @@
 //! Tracks new subscriptions, which may race with retained message commits. Pure.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::topic::matches;
@@ -35,6 +36,10 @@ pub(crate) struct NewSubscriptions {
     /// Live values equal to an early one. Each is either its late copy or a new publish, so a commit
     /// may or may not follow. The topic's next value ends the doubt.
     repeated: Vec<Value>,
+    /// Each topic's last value that the session receives as a subscriber. Lookups skip it.
+    received: BTreeMap<Box<str>, u64>,
+    /// The end of a durable session's queue at its last SUBSCRIBE.
+    pub(crate) first_seq: Option<u64>,
     /// The change number on arrival, while a moved session awaits its remaining messages.
     pub(crate) arrived: Option<u64>,
 }
@@ -44,6 +49,24 @@ impl NewSubscriptions {
     pub(crate) fn subscribed(&mut self, filter: &str) {
         self.live.retain(|value| !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
+        self.received.retain(|topic, _| !matches(filter, topic));
+    }
+
+    pub(crate) fn received(&self, topic: &str) -> Option<u64> {
+        self.received.get(topic).copied()
+    }
+
+    pub(crate) fn set_received(&mut self, topic: &str, payload: u64) {
+        if let Some(known) = self.received.get_mut(topic) {
+            *known = payload;
+        } else if self.received.len() < VALUES_MAX {
+            self.received.insert(topic.into(), payload);
+        }
+    }
+
+    /// Records that a retained copy, which is newer than all received values, is being queued.
+    pub(crate) fn copy_queued(&mut self, topic: &str) {
+        self.received.remove(topic);
     }
 
     /// Records the start of a filter's retained message search.

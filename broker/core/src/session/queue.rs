@@ -107,7 +107,7 @@ impl Queue {
     }
 
     /// Removes and returns the matching messages, in order.
-    pub(crate) fn take(&mut self, is_meant: impl Fn(&Delivery) -> bool) -> Vec<Delivery> {
+    pub(crate) fn take(&mut self, is_meant: impl FnMut(&Delivery) -> bool) -> Vec<Delivery> {
         let all = std::mem::take(&mut self.deliveries).into_iter();
         let (taken, left): (VecDeque<_>, VecDeque<_>) = all.partition(is_meant);
         self.deliveries = left;

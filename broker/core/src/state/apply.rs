@@ -1,6 +1,7 @@
 //! Applies batches of operations. Deterministic: the outcome depends on the state and the batch.
 
 use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
 
 use super::apply_cost::MESSAGE;
 use super::bookkeeping::{Bookkeeping, Proposer};
@@ -135,6 +136,9 @@ impl<'a> Applier<'a> {
         self.control.totals.operations += outcomes.len() as u64;
         self.control.work.total += outcomes.len() as u64 * MESSAGE;
         self.control.wake_keeper();
+        if self.applied.is_congested {
+            self.store.congested_at.store(self.now.0, Ordering::Relaxed);
+        }
         self.store.publish_totals(&self.control);
         self.store.streams().end_batch();
         self.control.woken.drain(..).for_each(std::task::Waker::wake);
@@ -202,6 +206,7 @@ impl<'a> Applier<'a> {
             Operation::Reading(operation) => self.change_reading(operation),
             Operation::Orphan(operation) => self.change_orphans(operation),
             Operation::DropExpired { client_id } => self.drop_expired(client_id),
+            Operation::Reassign(form) => self.reassign_unsent(&form),
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),

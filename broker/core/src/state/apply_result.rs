@@ -82,6 +82,9 @@ pub struct LiveMessage {
     pub message: LiveBody,
     /// For a will: when the node proposed its publication.
     pub will_at: Option<crate::types::Millis>,
+    /// Set if every worker delivers it to its own sessions, and the node only to groups. The number
+    /// identifies its copies during a session handover.
+    pub local_number: Option<u64>,
 }
 
 /// Dropped messages, for the proposing node's metrics.
@@ -112,6 +115,8 @@ pub struct SessionBatchResult {
     pub drops: Drops,
     /// Whether later operations may depend on this batch.
     pub(crate) is_structural: bool,
+    /// Whether a connected session with a long queue accepted a message.
+    pub(super) is_congested: bool,
     /// Whether [`Drops::undelivered`] is filled.
     pub(super) lists_undelivered: bool,
 }

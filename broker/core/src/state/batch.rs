@@ -38,6 +38,9 @@ pub struct SessionLimits {
     /// Whether a long queue is searched for expired messages only once a second. Set in the same way.
     #[serde(skip)]
     pub has_bounded_searches: bool,
+    /// Whether a full queue refuses messages. Since feature level 9; a byte after the header sets it.
+    #[serde(skip)]
+    pub refuses: bool,
 }
 
 impl Default for SessionLimits {
@@ -50,6 +53,7 @@ impl Default for SessionLimits {
             bytes_total_max: 1 << 30,
             has_long_queues: false,
             has_bounded_searches: false,
+            refuses: false,
         }
     }
 }
@@ -67,6 +71,9 @@ pub struct SessionBatch {
     pub operations: Bytes,
 }
 
+/// Encodes [`SessionLimits::refuses`]. No operation starts with this byte.
+const REFUSES: u8 = 0x7F;
+
 #[derive(Serialize, Deserialize)]
 struct Header {
     origin: BatchOrigin,
@@ -78,13 +85,17 @@ impl SessionBatch {
     /// Encodes the header. Returns `None` on failure, which never occurs in practice.
     pub(crate) fn header(&self) -> Option<Vec<u8>> {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
-        postcard::to_stdvec(&header).ok()
+        let mut bytes = postcard::to_stdvec(&header).ok()?;
+        bytes.extend(self.limits.refuses.then_some(REFUSES));
+        Some(bytes)
     }
 
     /// Decodes the header. The operations are decoded when applied.
     pub(crate) fn decode(body: &Bytes) -> Option<Self> {
         let (header, operations) = postcard::take_from_bytes::<Header>(body).ok()?;
-        let Header { origin, now, limits } = header;
+        let Header { origin, now, mut limits } = header;
+        limits.refuses = operations.first() == Some(&REFUSES);
+        let operations = &operations[usize::from(limits.refuses)..];
         Some(Self { origin, now, limits, operations: body.slice_ref(operations) })
     }
 }
@@ -113,4 +124,6 @@ pub enum OperationOutcome {
     Key(super::KeyOutcome),
     /// A stream is full, so the message was not stored for any recipient. Since feature level 8.
     Refused,
+    /// The same for a queue with `whenFull: Refuse`. Since feature level 9.
+    QueueFull,
 }

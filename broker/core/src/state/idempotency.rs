@@ -164,7 +164,9 @@ impl Applier<'_> {
         let for_feeds = (!topic.starts_with(EVENTS_PREFIX)).then(|| stamp.clone());
         // `publish` would give the message to feeds before it knows whether it can be retained.
         if message.retain()
-            && (self.is_refused_by_stream(topic, form, stamp) || !self.retain(&message))
+            && (self.is_refused_by_stream(topic, form, stamp)
+                || self.is_refused_by_any_queue(topic, form, stamp)
+                || !self.retain(&message))
         {
             return OperationOutcome::Full;
         }

@@ -31,6 +31,7 @@ mod orphans;
 mod personal_data;
 mod publish;
 mod reassigned_messages;
+mod refusal;
 mod sessions;
 mod snapshot;
 mod store;
@@ -54,7 +55,7 @@ pub use consumer_groups::{
     ConsumerOperation, GroupStatus, LeaseEnd, MemberId, Position, ReaderState, Report, Scan,
     Selection,
 };
-pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
+pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY, ScanRequest};
 pub use delayed::validation::Unvalidated;
 pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
@@ -73,6 +74,7 @@ pub use sessions::admin_scan::ShardTotals;
 pub use sessions::batched_fan_out::SESSIONS_AT_ONCE;
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::queue_age::{OldestQueued, QueueAges};
+pub use sessions::reassignment::ReassignForm;
 pub use sessions::record::Outbound;
 pub(crate) use sessions::rewind::needs_release;
 pub use sessions::subscription_index::{DurableGroup, DurableRoute};

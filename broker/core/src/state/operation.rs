@@ -42,6 +42,8 @@ pub enum Pick {
     Sticky,
     /// The next member connected to this node, if any.
     Near(NodeId),
+    /// The offline member at this position, if there is one. Requires [`Feature::WorkQueues`].
+    Offline(u32),
 }
 
 /// A target shared subscription group. One member receives the message.
@@ -339,6 +341,8 @@ pub enum Operation<'a> {
         /// The session's client ID.
         client_id: &'a str,
     },
+    /// Moves a group's messages from one member to others. Requires [`Feature::WorkQueues`].
+    Reassign(#[serde(borrow)] super::ReassignForm<'a>),
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

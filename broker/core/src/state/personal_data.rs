@@ -113,7 +113,7 @@ impl ReplicatedState {
                 seq = outbound.seq + 1;
                 let stored = outbound.message.filter(|it| it.health() != Health::Lost);
                 let Some(stored) = stored else { continue };
-                let (message, reader) = (stored.load()?, outbound.reader.as_deref());
+                let (message, reader) = (stored.load()?, outbound.share.as_deref());
                 bytes += message.bytes();
                 if is_own || has_topic(person, message.topic()) {
                     seqs.push(outbound.seq);

@@ -10,10 +10,9 @@ use super::delayed::DelayedEntry;
 use super::sessions::queue_entry::Entry;
 use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
-use super::sessions::shared_subscription::{MEMBERS_ASKED_MAX, Member};
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, LiveMessage, MessageForm,
-    OperationOutcome, PublisherForm, SessionKey, SessionRef, StampedForm,
+    OperationOutcome, PublisherForm, SessionRef, StampedForm,
 };
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
@@ -72,6 +71,18 @@ impl Applier<'_> {
         }
         let is_for_feeds_only =
             stamp.is_some() && !is_retained && receivers.shards == 0 && receivers.groups.is_empty();
+        let mut route = DurableRoute::default();
+        let Receivers { shards, groups, served } = receivers;
+        let groups = match served {
+            Some(served) => {
+                self.store.sessions().route(topic, &mut route);
+                with_others(groups, served, &route)
+            }
+            None => groups,
+        };
+        if self.is_refused_by_queue(topic, form, stamp.as_ref(), shards, &groups) {
+            return OperationOutcome::QueueFull;
+        }
         let is_fed = stamp.is_some_and(|stamp| self.offer(topic, form, stamp));
         if is_for_feeds_only {
             self.remember_inbound(publisher);
@@ -82,15 +93,7 @@ impl Applier<'_> {
             return OperationOutcome::Full;
         }
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
-        let mut route = DurableRoute::default();
-        let Receivers { shards, groups, served } = receivers;
-        let groups = match served {
-            Some(served) => {
-                self.store.sessions().route(topic, &mut route);
-                with_others(groups, served, &route)
-            }
-            None => groups,
-        };
+
         let kept = self.keep(&message, topic, from, shards, &groups);
         if kept.sessions == 0 && kept.full > 0 && !is_retained && !is_fed {
             return OperationOutcome::Full;
@@ -197,7 +200,7 @@ impl Applier<'_> {
     }
 
     /// Whether `bytes` more would exceed the total queue limit.
-    fn lacks_room_for(&self, bytes: u64) -> bool {
+    pub(super) fn lacks_room_for(&self, bytes: u64) -> bool {
         let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
         promised.saturating_add(bytes) > self.limits.bytes_total_max
     }
@@ -217,71 +220,17 @@ impl Applier<'_> {
         self.applied.drops.queue_full += sessions;
     }
 
-    /// Assigns a message to one group member with capacity, preferring connected members (durable
-    /// or not) to offline ones. `left` is the session that it is being reassigned from.
-    pub(super) fn share(
-        &mut self,
-        incoming: Incoming<'_>,
-        form: GroupForm<'_>,
-        left: Option<&SessionKey>,
-    ) -> KeepCount {
-        let mut kept = KeepCount::default();
-        if self.share_among(&incoming, form, true, left, &mut kept) {
-            return kept;
-        }
-        if form.has_live {
-            self.reassign(form.key, incoming.message);
-            return KeepCount { sessions: 1, ..KeepCount::default() };
-        }
-        self.share_among(&incoming, form, false, left, &mut kept);
-        kept
-    }
-
-    /// Assigns a message to the first connected or offline member with capacity; false if none.
-    fn share_among(
-        &mut self,
-        incoming: &Incoming<'_>,
-        form: GroupForm<'_>,
-        are_connected: bool,
-        left: Option<&SessionKey>,
-        kept: &mut KeepCount,
-    ) -> bool {
-        let (index, mut last, mut is_taken) = (self.store.sessions.read_index(), None, false);
-        let Some((key, group)) = index.groups.get_key_value(form.key) else { return false };
-        let candidates = group.candidates(form.pick, index.turns.value(key), are_connected);
-        for (asked, (session, member)) in (1..).zip(candidates) {
-            if left == Some(session) {
-                continue;
-            }
-            let Some(entry) = shared_entry(incoming, key, *member) else { continue };
-            self.catch_up(session.as_str());
-            let applied = &mut self.applied;
-            let mut shard = self.store.sessions.shard(session.as_str());
-            let one = shard.give(session.as_str(), entry, incoming, applied);
-            drop(shard);
-            self.count_kept(one, incoming.message.bytes() as u64);
-            if one.sessions > 0 {
-                (*kept, last, is_taken) = (one, Some(session.clone()), true);
-                break;
-            }
-            kept.full = 1;
-            if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
-                last = Some(session.clone());
-                break;
-            }
-        }
-        let key = Arc::clone(key);
-        drop(index);
-        if let Some(last) = last {
-            self.store.sessions.write_index().turns.set(&key, last);
-        }
-        is_taken
-    }
-
     /// Makes the proposing node deliver a message to non-durable subscribers.
     pub(super) fn send_live(&mut self, audience: LiveAudience, message: LiveBody) {
         let BatchOrigin { node, start, .. } = self.origin;
-        self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
+        self.applied.live.push(LiveMessage {
+            node,
+            start,
+            audience,
+            message,
+            will_at: None,
+            local_number: None,
+        });
     }
 
     /// Enqueues a message for a single session.
@@ -394,7 +343,14 @@ impl Applier<'_> {
             let stamp = Stamp::of(self.now, client_id.as_str(), username);
             self.offer(topic, MessageForm::of(&message), stamp);
         }
+        let earlier = self.applied.live.len();
         self.distribute(client_id.clone(), &Arc::new(message));
+        if self.store.has_feature(Feature::LocalWills)
+            && let Some(live) = self.applied.live[earlier..].last_mut()
+        {
+            let BatchOrigin { node, seq, .. } = self.origin;
+            live.local_number = Some(node.0 ^ (seq << 24) ^ earlier as u64);
+        }
     }
 
     /// Publishes the message of a rule or a bridge.
@@ -407,6 +363,9 @@ impl Applier<'_> {
         let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
         if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
             return OperationOutcome::Refused;
+        }
+        if self.is_refused_by_any_queue(topic, form, &stamp) {
+            return OperationOutcome::QueueFull;
         }
         // No client ID contains U+0000, so No Local never suppresses this message.
         let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
@@ -455,12 +414,3 @@ fn with_others<'a>(
 
 /// The prefix of broker command topics, which are never routed.
 const CONTROL_PREFIX: &str = "$CONTROL";
-
-fn shared_entry(incoming: &Incoming<'_>, key: &Arc<str>, member: Member) -> Option<Entry> {
-    let qos = member.options.qos.min(incoming.message.qos());
-    let retain = member.options.retain_as_published && incoming.message.retain();
-    (qos != QoS::AtMostOnce).then(|| {
-        let ids = member.id.map(|id| [id].into());
-        Entry::new(incoming.message, qos, retain).by(ids, Some(Arc::clone(key)))
-    })
-}

@@ -31,6 +31,9 @@ pub struct ReplicatedState {
     /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
+    pub(super) has_unvalidated: AtomicBool,
+    /// The last time at which a connected session with a long queue accepted a message.
+    pub(super) congested_at: AtomicU64,
     control: Mutex<Bookkeeping>,
     pub(super) coverage: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
@@ -68,6 +71,8 @@ impl ReplicatedState {
             queued_messages: AtomicU64::default(),
             queued_bytes: AtomicU64::default(),
             confirmed_until: AtomicU64::new(u64::MAX),
+            has_unvalidated: AtomicBool::default(),
+            congested_at: AtomicU64::default(),
             control: Mutex::default(),
             coverage: Mutex::default(),
             wills: WillStore::default(),
@@ -235,6 +240,7 @@ impl ReplicatedState {
     pub(super) fn publish_totals(&self, control: &Bookkeeping) {
         self.queued_messages.store(control.totals.messages, Ordering::Relaxed);
         self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
+        self.has_unvalidated.store(!control.delayed.unjudged().is_empty(), Ordering::Release);
     }
 
     /// The next deadline of a will, delayed message, work batch or expiry, if any.
@@ -297,6 +303,7 @@ impl ReplicatedState {
         }
         let record = shard.remove(slot)?;
         self.consumers.lock().session_ended(client_id);
+        lock(&self.sessions.windows).take(&record.client_id);
         control.totals.sessions -= 1;
         control.let_go(record.holder);
         if record.holder.is_none() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_extension::{CallOutcome, Event, Hook, Step};
 
-use super::extension::{Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
+use super::extension::{DeferredMessages, Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
 use super::shared_runtime::Platform;
 
 /// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
@@ -54,18 +54,23 @@ impl Chain {
     pub(super) async fn ask(self, event: Box<Event>) -> (Box<Event>, Conclusion) {
         let (threads, hook) = (self.platform.threads.clone(), event.hook());
         let first = self.extensions.first().cloned();
-        let asked = threads.spawn(Job { chain: self, event, at: 0, begun: None }.finish()).await;
+        let asked =
+            threads.spawn(Job { chain: self, event, at: 0, begun: None }.finish(None)).await;
         asked.unwrap_or_else(|_| (Event::new(hook), first.zip(Some(Outcome::Unavailable))))
     }
 }
 
 impl Job {
     /// Runs on the `extension` threads.
-    pub(super) async fn finish(self) -> (Box<Event>, Conclusion) {
+    pub(super) async fn finish(
+        self,
+        mut deferred: Option<&mut DeferredMessages>,
+    ) -> (Box<Event>, Conclusion) {
         let Self { chain, mut event, at, mut begun } = self;
         for extension in &chain.extensions[at..] {
             if begun.is_some() || extension.takes(&event) {
-                let outcome = extension.call(&mut event, begun.take()).await;
+                let outcome =
+                    extension.call(&mut event, begun.take(), deferred.as_deref_mut()).await;
                 if !extension.lets_pass(&outcome) {
                     return (event, Some((Arc::clone(extension), outcome)));
                 }

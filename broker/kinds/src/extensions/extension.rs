@@ -29,6 +29,9 @@ const WAITING_MAX: usize = 100_000;
 /// The name prefix of an extension's queue and identity provider.
 pub(super) const PREFIX: &str = "extension/";
 
+/// Messages that extensions have asked to publish.
+pub(super) type DeferredMessages = Vec<(Arc<Extension>, Vec<Publication>)>;
+
 /// The outcome of a hook call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
@@ -238,6 +241,7 @@ impl Extension {
         self: &Arc<Self>,
         event: &mut Box<Event>,
         begun: Option<StartedCall>,
+        deferred: Option<&mut DeferredMessages>,
     ) -> Outcome {
         let Some(StartedCall { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
             return Outcome::Unavailable;
@@ -265,7 +269,7 @@ impl Extension {
         drop(lease);
         let (answer, is_transient) = match ending {
             Ok(CallOutcome { answer, deeds }) => {
-                match timeout(self.timeout(), self.act(event, deeds)).await {
+                match timeout(self.timeout(), self.act(event, deeds, deferred)).await {
                     Ok(Ok(())) => (answer, false),
                     Ok(Err(PublishError { why, is_transient })) => (Err(why), is_transient),
                     Err(_) => (Err(self.late(event.hook())), true),
@@ -325,8 +329,13 @@ impl Extension {
         }
     }
 
-    /// Publishes the call's messages, and then disconnects its clients.
-    async fn act(&self, cause: &Event, deeds: Vec<SideEffect>) -> Result<(), PublishError> {
+    /// Publishes or defers the call's messages, and then disconnects its clients.
+    async fn act(
+        self: &Arc<Self>,
+        cause: &Event,
+        deeds: Vec<SideEffect>,
+        deferred: Option<&mut DeferredMessages>,
+    ) -> Result<(), PublishError> {
         let (mut publications, mut clients) = (Vec::new(), Vec::new());
         for deed in deeds {
             match deed {
@@ -336,8 +345,10 @@ impl Extension {
                 SideEffect::Disconnect(client_id) => clients.push(client_id),
             }
         }
-        if !publications.is_empty() {
-            self.platform.outlet.publish(&self.setup, publications).await?;
+        match deferred {
+            _ if publications.is_empty() => {}
+            Some(deferred) => deferred.push((Arc::clone(self), publications)),
+            None => self.platform.outlet.publish(&self.setup, publications, cause.hook()).await?,
         }
         for client_id in clients {
             let (done, is_done) = oneshot::channel();
@@ -345,6 +356,19 @@ impl Extension {
             let _ = is_done.await;
         }
         Ok(())
+    }
+
+    /// Publishes the deferred messages of a connect hook. False if a failure rejects the client.
+    pub(super) async fn announce(&self, publications: Vec<Publication>) -> bool {
+        let is_required = publications.iter().any(|it| it.message.qos().as_u8() > 0);
+        let published = self.platform.outlet.publish(&self.setup, publications, Hook::Connect);
+        let why = match timeout(self.timeout(), published).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => error.why,
+            Err(_) => self.late(Hook::Connect),
+        };
+        self.setup.hint(why);
+        !is_required || self.lets_pass(&Outcome::Unavailable)
     }
 
     fn publication(&self, cause: &Event, mut message: Box<Event>) -> Option<Publication> {

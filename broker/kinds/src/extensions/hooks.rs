@@ -1,5 +1,6 @@
 //! Implements the hook interfaces of the engine and the feeds by calling extensions.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
@@ -9,14 +10,14 @@ use broker_core::codec::packet::Publish;
 use broker_core::hooks::{
     ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket,
 };
-use broker_core::types::QoS;
+use broker_core::types::{ClientId, ConnectionId, QoS};
 use broker_core::validation::{Decision, Memory};
 use broker_extension::{Attributes, Event, Field, Hook, Number};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::Loaded;
 use super::chain::{Chain, Runner};
-use super::extension::{Outcome, PREFIX};
+use super::extension::{DeferredMessages, Outcome, PREFIX};
 use super::hook_result::{hook_result, refusal};
 
 /// The delay before a delivery is retried on an unavailable extension.
@@ -28,13 +29,19 @@ type HookResultSender = mpsc::Sender<(Ticket, HookResult)>;
 struct WorkerHooks {
     runner: Runner,
     hook_results: HookResultSender,
+    /// The messages of connect hooks, until their connection is accepted or closed.
+    announcements: HashMap<ConnectionId, oneshot::Receiver<DeferredMessages>>,
 }
 
 impl Loaded {
     /// The hooks of the worker with this number; `None` without extensions.
     pub fn hooks(&self, worker: usize, hook_results: &HookResultSender) -> Option<Box<dyn Hooks>> {
         let runner = Runner::new(self.chain.clone()?, worker + 1);
-        Some(Box::new(WorkerHooks { runner, hook_results: hook_results.clone() }))
+        Some(Box::new(WorkerHooks {
+            runner,
+            hook_results: hook_results.clone(),
+            announcements: HashMap::new(),
+        }))
     }
 
     /// Whether any extension, or the one selected by `only`, implements the hook.
@@ -156,14 +163,29 @@ impl Hooks for WorkerHooks {
         };
         let (hook_results, ticket, now) =
             (self.hook_results.clone(), question.ticket, question.now);
+        let announcement = match ticket {
+            Ticket::Connect(id) if question.client_id != ClientId::HTTP => {
+                let (sender, receiver) = oneshot::channel();
+                self.announcements.insert(id, receiver);
+                Some(sender)
+            }
+            _ => None,
+        };
         self.runner.chain.platform.threads.spawn(async move {
             let hook_result = match rest {
                 Ok(it) => HookResult::Refused(
                     refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into(),
                 ),
                 Err(job) => {
-                    let (event, conclusion) = job.finish().await;
-                    hook_result(&event, conclusion, now)
+                    let mut deferred = Vec::new();
+                    let (event, conclusion) =
+                        job.finish(announcement.is_some().then_some(&mut deferred)).await;
+                    let result = hook_result(&event, conclusion, now);
+                    match announcement.filter(|_| !matches!(result, HookResult::Refused(_))) {
+                        Some(sender) => _ = sender.send(deferred),
+                        None => _ = announce(deferred).await,
+                    }
+                    result
                 }
             };
             if is_paced
@@ -171,13 +193,34 @@ impl Hooks for WorkerHooks {
             {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
-            if ticket != Ticket::Nobody {
-                // The worker may have ended.
-                let _ = hook_results.send((ticket, hook_result)).await;
-            }
+            // The worker may have ended.
+            let _ = hook_results.send((ticket, hook_result)).await;
         });
         (None, steps)
     }
+
+    fn announce(&mut self, id: ConnectionId, is_accepted: bool) -> bool {
+        let messages = self.announcements.remove(&id).and_then(|mut it| it.try_recv().ok());
+        let Some(messages) = messages.filter(|it| is_accepted && !it.is_empty()) else {
+            return false;
+        };
+        let hook_results = self.hook_results.clone();
+        self.runner.chain.platform.threads.spawn(async move {
+            let _ = hook_results.send((Ticket::Announce(id), announce(messages).await)).await;
+        });
+        true
+    }
+}
+
+async fn announce(messages: DeferredMessages) -> HookResult {
+    for (extension, publications) in messages {
+        if !extension.announce(publications).await {
+            return HookResult::Refused(
+                refusal(extension.name(), Hook::Connect, Outcome::Unavailable).into(),
+            );
+        }
+    }
+    HookResult::Pass
 }
 
 impl fmt::Debug for WorkerHooks {
@@ -216,7 +259,7 @@ pub(super) fn evaluate(mut schemas: Option<Validator>, chain: Chain) -> Validato
             };
             let (sender, ruled) = sync_channel(1);
             runner.chain.platform.threads.spawn(async move {
-                let (event, conclusion) = job.finish().await;
+                let (event, conclusion) = job.finish(None).await;
                 let _ = sender.send(hook_result(&event, conclusion, now));
             });
             let lost =

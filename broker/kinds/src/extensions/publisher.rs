@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_cluster::feeds::Feeds;
 use broker_core::feed::{FeedError, Publication, PublishOutcome};
-use broker_extension::Setup;
+use broker_extension::{Hook, Setup};
 use broker_process::blocking::spawn_blocking;
 use broker_redact::Sensitive;
 use tokio::runtime::Handle;
@@ -44,15 +44,18 @@ impl PublishQueue {
         Self { parcels, room: Arc::new(Semaphore::new(BYTES_MAX)) }
     }
 
-    /// Queues the messages of a call. It waits for their commit unless all have QoS 0.
+    /// Queues the messages of a call. It waits for their commit if one has QoS 1 or 2, or if they
+    /// must precede a client's next messages.
     pub(super) async fn publish(
         &self,
         setup: &Arc<Setup>,
         publications: Vec<Publication>,
+        hook: Hook,
     ) -> Result<(), PublishError> {
         let ended = || PublishError { why: "the broker is stopping".into(), is_transient: true };
         let bytes: usize = publications.iter().map(|it| it.message.bytes()).sum();
-        let is_awaited = publications.iter().any(|it| it.message.qos().as_u8() > 0);
+        let is_awaited = matches!(hook, Hook::Connect | Hook::Disconnect)
+            || publications.iter().any(|it| it.message.qos().as_u8() > 0);
         let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
         let (setup, (done, result)) = (Arc::clone(setup), oneshot::channel());
         let parcel = CallMessages { setup, publications, done, _room: room.map_err(|_| ended())? };
@@ -71,7 +74,7 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<CallMessages>) {
                 let (why, is_transient) = match answers.as_mut().map(Iterator::next) {
                     Ok(Some(PublishOutcome::Yes | PublishOutcome::Marked(_))) => return None,
                     Ok(Some(PublishOutcome::Refused(reason))) => (reason, false),
-                    Ok(Some(PublishOutcome::Full)) => {
+                    Ok(Some(PublishOutcome::Full | PublishOutcome::QueueFull)) => {
                         ("the queues or the retained message store are full".into(), true)
                     }
                     Ok(_) => ("it is too large, or its topic is reserved".into(), false),

@@ -45,7 +45,7 @@ async fn tick(extension: Arc<Extension>) {
     loop {
         ticks.tick().await;
         if extension.platform.site.gate.is_open() {
-            extension.call(&mut Event::new(Hook::Timer), None).await;
+            extension.call(&mut Event::new(Hook::Timer), None, None).await;
         }
     }
 }
@@ -60,7 +60,7 @@ async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
                 event.reset(Hook::Event);
                 event.set_message(&publish);
                 event.hops = stamp.hops;
-                if extension.call(&mut event, None).await != Outcome::Unavailable {
+                if extension.call(&mut event, None, None).await != Outcome::Unavailable {
                     break;
                 }
                 sleep(RETRY_PAUSE).await;

@@ -110,6 +110,7 @@ pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
         name: group.name,
         ack_timeout_millis: u64::from(group.ack_timeout_seconds) * 1_000,
         tries_max: group.tries_max,
+        is_ordered: group.ordered,
     };
     StreamSpec {
         name: spec.name,

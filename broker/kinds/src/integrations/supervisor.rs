@@ -159,6 +159,17 @@ impl Supervisor {
         let feeds = self.declare().await;
         self.is_declared = streams.is_ok() && feeds.is_ok();
         for unit in self.units.values_mut().filter(|unit| !unit.is_declared) {
+            let state = self.shared.site.meta.state();
+            if let Some((feature, setting)) = unit.planned.definition.required_feature()
+                && !state.has_feature(feature)
+            {
+                unit.health.fail(format!(
+                    "{setting} needs feature level {}: upgrade all brokers",
+                    feature.level()
+                ));
+                self.is_declared = false;
+                continue;
+            }
             match (&unit.planned.definition, &streams, feeds) {
                 (Definition::Stream(spec), Ok(in_effect), _) => {
                     unit.is_declared =

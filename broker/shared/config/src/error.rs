@@ -106,6 +106,9 @@ pub enum ConfigError {
          /metrics, /healthz and /readyz"
     )]
     MetricsInCluster,
+    /// Only durable sessions can refuse messages.
+    #[error("sessions.when_full = \"refuse\" needs durable sessions: change durability")]
+    RefuseInMemory,
     /// Metrics are exposed to the network without `acknowledge_plaintext`.
     #[error(
         "metrics.address is {address}, which exposes metrics to the network: set \
@@ -322,6 +325,7 @@ impl ConfigError {
             Self::Discovery(_) | Self::DuplicatePeer { .. } | Self::PeerAddress { .. } => {
                 "peers.discovery".into()
             }
+            Self::RefuseInMemory => "sessions.when_full".into(),
             Self::MetricsInCluster | Self::MetricsInPlaintext { .. } => "metrics".into(),
             Self::PolicyInCluster | Self::NoPolicy => "policy".into(),
             Self::NoListener | Self::TooManyListeners { .. } => "listeners".into(),

@@ -93,7 +93,9 @@ pub use integrations::{
     SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
 };
 pub use key_path::{KeyPath, Step};
-pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
+pub use limits::{
+    BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, SessionWhenFull, Sessions,
+};
 pub use listener::{
     Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerPolicy,
     Protocol, ProtocolVersion,

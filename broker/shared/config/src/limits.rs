@@ -85,6 +85,24 @@ pub struct Sessions {
     /// (default): 32 MiB, or a tenth of the memory budget if lower.
     #[serde(skip_serializing_if = "is_default")]
     pub durable_cache_bytes: u64,
+    /// How a durable session's full queue handles a new message; default: `drop_newest`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub when_full: SessionWhenFull,
+}
+
+/// How a durable session's full queue handles a new message.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum SessionWhenFull {
+    /// Drops it for this session.
+    #[default]
+    #[serde(alias = "DropNewest")]
+    DropNewest,
+    /// Rejects it for all durable subscribers.
+    #[serde(alias = "Refuse")]
+    Refuse,
 }
 
 impl Default for Sessions {
@@ -101,11 +119,18 @@ impl Default for Sessions {
             durable_max: 0,
             durable_bytes_max: 0,
             durable_cache_bytes: 0,
+            when_full: SessionWhenFull::DropNewest,
         }
     }
 }
 
 impl Sessions {
+    /// Whether a full queue rejects messages.
+    #[must_use]
+    pub fn refuses(&self) -> bool {
+        self.when_full == SessionWhenFull::Refuse
+    }
+
     pub(crate) fn validate(&self, mqtt: &Mqtt) -> Result<(), ConfigError> {
         let (inflight, queued) = (self.inflight_max, self.queued_messages_max);
         range("sessions.inflight_max", inflight, 1, u16::MAX)?;

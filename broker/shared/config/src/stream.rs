@@ -69,8 +69,11 @@ pub struct StreamGroup {
     pub start: String,
     /// How long a member has to acknowledge a message, 1 to 86,400; default: 30.
     pub ack_timeout_seconds: u32,
-    /// Maximum delivery attempts per message, 1 to 1,000; default: 5.
+    /// Maximum delivery attempts per message, 1 to 1,000; default: 30.
     pub tries_max: u32,
+    /// Whether a message waits until the earlier ones on its topic are finished.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ordered: bool,
 }
 
 impl Default for StreamGroup {
@@ -80,6 +83,7 @@ impl Default for StreamGroup {
             start: "first".to_owned(),
             ack_timeout_seconds: Self::ACK_TIMEOUT_SECONDS,
             tries_max: Self::TRIES_MAX,
+            ordered: false,
         }
     }
 }
@@ -88,7 +92,7 @@ impl StreamGroup {
     /// The default of `ack_timeout_seconds`.
     pub const ACK_TIMEOUT_SECONDS: u32 = 30;
     /// The default of `tries_max`.
-    pub const TRIES_MAX: u32 = 5;
+    pub const TRIES_MAX: u32 = 30;
 
     /// Returns the start position of a validated group.
     #[must_use]

@@ -20,6 +20,9 @@ impl TryFrom<RawConfig> for Config {
         range("workers", raw.workers, 0, WORKERS_MAX)?;
         raw.mqtt.validate(raw.cluster.is_some())?;
         raw.sessions.validate(&raw.mqtt)?;
+        if raw.sessions.refuses() && raw.durability == crate::Durability::Memory {
+            return Err(ConfigError::RefuseInMemory);
+        }
         raw.retained.validate()?;
         raw.limits.validate()?;
         crate::topic_rules::validate(&raw)?;

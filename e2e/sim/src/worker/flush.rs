@@ -23,6 +23,7 @@ impl Worker {
         loop {
             self.engine.take_effects(&mut effects);
             if !effects.is_empty() {
+                self.forward();
                 effects.drain(..).for_each(|effect| self.carry_out(effect));
                 continue;
             }
@@ -88,6 +89,7 @@ impl Worker {
                     socket.is_paused = false;
                     let waiting = std::mem::take(&mut socket.waiting);
                     self.receive(now, connection, &waiting);
+                    self.read_end(now, connection);
                 }
             }
             Effect::Claim { connection, client_id, clean_start } => {
@@ -105,6 +107,7 @@ impl Worker {
             Effect::Release { client_id, claim } => {
                 self.tell_hub(ToHub::Release { worker, client_id, claim });
             }
+            Effect::Barrier(barrier) => self.tell_hub(ToHub::Barrier { worker, barrier }),
             Effect::FetchRest { claim } => self.tell_hub(ToHub::FetchRest { worker, claim }),
             Effect::Rest { claim, messages } => self.tell_hub(ToHub::Rest { claim, messages }),
             Effect::Interest { seq, changes } => {

@@ -87,6 +87,8 @@ struct Socket {
     /// Bytes that came meanwhile.
     waiting: Vec<u8>,
     is_closing: bool,
+    /// Whether the client has closed the connection.
+    has_ended: bool,
 }
 
 struct Worker {
@@ -196,9 +198,9 @@ impl Worker {
                 if self.held.contains_key(&client_id) {
                     self.parts.history.count(Count::TakenOver);
                 }
-                let session = engine.hand_over(now, &client_id, claim, clean_start);
+
                 // The caller may have cancelled the request.
-                drop(reply.send(session));
+                engine.begin_takeover(now, &client_id, claim, clean_start, |it| _ = reply.send(it));
             }
             ToWorker::InterestUpdate { update, table, changes } => {
                 engine.set_remote_interest(&table, &changes);
@@ -228,6 +230,8 @@ impl Worker {
             ToWorker::PublishLive(messages) => {
                 messages.iter().for_each(|message| engine.publish_live(now, message));
             }
+            ToWorker::PublishLocal(messages) => engine.publish_local(now, &messages),
+            ToWorker::BarrierPassed(barrier) => engine.barrier_passed(now, barrier),
             ToWorker::SessionDrops(drops) => engine.count_drops(&drops),
             ToWorker::Drain { clients_per_second, .. } => {
                 self.drains_at = (clients_per_second > 0).then(instant);
@@ -251,7 +255,15 @@ impl Worker {
                 let id = self.engine.connection_opened(now, ConnectionOrigin::default());
                 let waiting = Vec::new();
                 let (last, is_paused, is_closing) = (None, false, false);
-                let socket = Socket { number, bytes, last, is_paused, waiting, is_closing };
+                let socket = Socket {
+                    number,
+                    bytes,
+                    last,
+                    is_paused,
+                    waiting,
+                    is_closing,
+                    has_ended: false,
+                };
                 self.sockets.insert(id, socket);
                 self.by_number.insert(number, id);
             }
@@ -262,7 +274,8 @@ impl Worker {
             }
             FromClient::Close { connection } => {
                 if let Some(id) = self.by_number.get(&connection).copied() {
-                    self.forget(now, id);
+                    self.sockets.entry(id).and_modify(|socket| socket.has_ended = true);
+                    self.read_end(now, id);
                 }
             }
         }
@@ -274,6 +287,15 @@ impl Worker {
             socket.waiting.extend_from_slice(bytes);
         } else if self.engine.receive(now, id, bytes) == ReadState::Paused {
             socket.is_paused = true;
+        }
+    }
+
+    /// The end of the stream follows the client's packets.
+    fn read_end(&mut self, now: Millis, id: ConnectionId) {
+        if self.sockets.get(&id).is_some_and(|it| it.has_ended && it.waiting.is_empty())
+            && !self.engine.has_paused_input(id)
+        {
+            self.forget(now, id);
         }
     }
 

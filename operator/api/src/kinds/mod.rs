@@ -32,11 +32,11 @@ macro_rules! each_declared {
     ($K:ident => $value:expr) => {
         [
             { type $K = $crate::MqttSink; $value },
-            { type $K = $crate::MqttRule; $value },
-            { type $K = $crate::MqttBridge; $value },
+            { type $K = $crate::latest::MqttRule; $value },
+            { type $K = $crate::latest::MqttBridge; $value },
             { type $K = $crate::MqttSchema; $value },
             { type $K = $crate::MqttExtension; $value },
-            { type $K = $crate::MqttStream; $value },
+            { type $K = $crate::latest::MqttStream; $value },
         ]
     };
 }

@@ -5,11 +5,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Console, IdentitySource, Listener};
+use super::{Console, IdentitySource, Listener, Sessions};
 use crate::cluster::{
     Discovery, Durability, DurabilityRule, Enrolment, FoundedFrom, Image, Monitoring,
-    MqttClusterStatus, PartitionPolicy, PolicySettings, Resources, Retained, Rollout, Sessions,
-    Storage, Tls, VOTERS_DEFAULT,
+    MqttClusterStatus, PartitionPolicy, PolicySettings, Resources, Retained, Rollout, Storage, Tls,
+    VOTERS_DEFAULT,
 };
 use crate::schema;
 

@@ -7,11 +7,17 @@
 mod authentication;
 mod cluster;
 mod console;
+mod integration;
 mod listener;
+mod sessions;
+mod stream;
 
 pub use authentication::{
     CertificateField, CertificateIdentity, CertificateSource, IdentitySource,
 };
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, Queue, WhenFull};
 pub use listener::Listener;
+pub use sessions::{SessionWhenFull, Sessions};
+pub use stream::{Group, MqttStream, MqttStreamSpec};

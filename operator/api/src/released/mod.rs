@@ -8,17 +8,26 @@
 mod authentication;
 mod cluster;
 mod console;
+mod integration;
 mod listener;
+mod sessions;
+mod stream;
 
 pub use authentication::{CertificateSource, IdentitySource};
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, Queue, WhenFull};
 pub use listener::Listener;
+pub use sessions::Sessions;
+pub use stream::{Group, MqttStream, MqttStreamSpec};
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_released_cluster_type_generates_the_current_crd() {
+    fn the_released_types_generate_the_current_crds() {
+        assert!(crate::crd::<super::MqttRule>() == crate::crd::<crate::latest::MqttRule>());
+        assert!(crate::crd::<super::MqttBridge>() == crate::crd::<crate::latest::MqttBridge>());
+        assert!(crate::crd::<super::MqttStream>() == crate::crd::<crate::latest::MqttStream>());
         assert!(crate::crd::<super::MqttCluster>() == crate::crd::<crate::latest::MqttCluster>());
     }
 }

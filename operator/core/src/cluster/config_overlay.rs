@@ -48,6 +48,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("sessions.inflight_max", "spec.sessions.inflightMax"),
     ("sessions.queued_messages_max", "spec.sessions.queuedMessagesMax"),
     ("sessions.queued_bytes_max", "spec.sessions.queuedBytesMax"),
+    ("sessions.when_full", "spec.sessions.whenFull"),
     ("retained.messages_max", "spec.retained.messagesMax"),
     ("retained.bytes_max", "spec.retained.bytesMax"),
 ];

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use operator_api::cluster::{
     Discovery, Durability, DurabilityRule, FoundedFrom, PartitionPolicy, PolicySettings,
-    PullPolicy, Resources, Retained, Sessions, WhenDeleted,
+    PullPolicy, Resources, Retained, WhenDeleted,
 };
-use operator_api::latest::{IdentitySource, Listener, MqttCluster};
+use operator_api::latest::{IdentitySource, Listener, MqttCluster, Sessions};
 use operator_api::{SecretKeyRef, measure};
 
 use super::build::pod_template::check_overlay;
@@ -19,6 +19,7 @@ use super::names::ClusterNames;
 use super::server_certificates::{self, ServerChain};
 use super::{Problem, ProblemReason, authentication};
 use crate::cert_manager::cluster::{AUTHORITY_FIELD, pending};
+use crate::enum_conversion::ToConfig;
 use crate::lenient_decode::is_dropped;
 use crate::policy::Editor;
 use crate::rollout::ValidatedRollout;
@@ -300,6 +301,7 @@ fn sessions(spec: &Sessions, read: &mut Reader) -> broker_config::Sessions {
         inflight_max: spec.inflight_max.try_into().unwrap_or(u16::MAX),
         queued_messages_max: spec.queued_messages_max,
         queued_bytes_max: read.bytes("sessions.queuedBytesMax", &spec.queued_bytes_max),
+        when_full: spec.when_full.unwrap_or_default().to_config(),
         ..Default::default()
     }
 }

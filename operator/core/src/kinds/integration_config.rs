@@ -3,8 +3,9 @@
 //! An out-of-range number becomes a value that fails the broker's validation.
 
 use broker_config as config;
-use operator_api::integration::{Queue, bridge, rule, sink};
-use operator_api::{MqttBridge, MqttRule, MqttSink, measure};
+use operator_api::integration::{bridge, rule, sink};
+use operator_api::latest::{MqttBridge, MqttRule, Queue};
+use operator_api::{MqttSink, measure};
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;

@@ -6,7 +6,8 @@ use broker_integration_spec::{BridgeRecord, Rule, RuleRecord, SinkRecord, Stream
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::{IntegrationStatus, MqttBridge, MqttRule, MqttSink};
+use operator_api::latest::{MqttBridge, MqttRule};
+use operator_api::{IntegrationStatus, MqttSink};
 
 use super::schema::need_schemas;
 use super::status::{last_error, time};

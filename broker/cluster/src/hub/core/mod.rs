@@ -55,7 +55,7 @@ pub(super) struct Core<E: Environment = Process> {
     /// When the next batch of filters or claims is sent or cleaned up.
     step_due: Option<Millis>,
     rests: Backlogs,
-    extractions: takeover::Extractions,
+
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
     /// On the leader: whether a quorum has acknowledged it recently.
@@ -108,7 +108,7 @@ impl<E: Environment> Core<E> {
                     .with_sticky_groups(parts.is_sticky),
                 step_due: None,
                 rests: Backlogs::default(),
-                extractions: BTreeMap::new(),
+
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
                 is_quorum_fresh: false,
@@ -165,7 +165,7 @@ impl<E: Environment> Core<E> {
                 self.enforcement.enforced(worker, serial);
             }
             ToHub::Echo(senders) => drop(senders),
-            ToHub::Propose { .. } | ToHub::ProposeSessions { .. } => {
+            ToHub::Propose { .. } | ToHub::ProposeSessions { .. } | ToHub::Barrier { .. } => {
                 debug_assert!(false, "proposals go to the Raft group");
             }
         }
@@ -362,10 +362,7 @@ impl<E: Environment> Core<E> {
                 let (reply, session) = oneshot::channel();
                 let message = ToWorker::TakeOver { client_id, claim, clean_start, reply };
                 self.tell_worker(usize::from(worker.0), message);
-                match will {
-                    Some(will) => self.await_will((ticket, session), will),
-                    None => self.await_session(worker, (ticket, session)),
-                }
+                self.await_session(ticket, session, will);
             }
             NodeAction::Answer { place, client_id: _, answer } => {
                 let outcome = match answer {

@@ -234,7 +234,7 @@ impl Engine {
             self.proposals().hand_over_batches();
         }
         self.registry().remove_session(slot);
-        self.effects.push(Effect::Release { client_id, claim });
+        self.release_claim(client_id, claim);
     }
 }
 

@@ -214,9 +214,14 @@ impl Proposals<'_> {
         {
             return None;
         }
-        let proposal = self.proposal_ids.next();
-        durable.turned_down.push((now, proposal));
         self.counters.dropped.count(DropReason::DiskFull);
+        self.refuse(now, DISK_FULL)
+    }
+
+    /// Returns a proposal ID that fails with this Reason String at the end of the iteration.
+    pub(super) fn refuse(&mut self, now: Millis, reason: &'static str) -> Option<ProposalId> {
+        let proposal = self.proposal_ids.next();
+        self.durable.get_mut()?.turned_down.push((now, proposal, reason));
         Some(proposal)
     }
 }

@@ -18,8 +18,8 @@ use crate::state::feeds::FeedOperation;
 use crate::state::{MessageForm, Operation, ReplicatedState};
 use crate::types::{ConnectionId, Millis};
 
-/// Maximum uncommitted bytes of fire-and-forget messages. Above it their publishers are paused, so
-/// that they cannot fill the shared proposal queue.
+/// Maximum uncommitted bytes of fire-and-forget messages. Above it, clients that cause events are
+/// paused, so that they cannot fill the shared proposal queue.
 const OFFERED_BYTES_MAX: usize = 2 << 20;
 
 /// The accounting overhead per fire-and-forget message.
@@ -54,7 +54,7 @@ impl Engine {
         durable.feeding.offered_bytes -= bytes;
         if durable.feeding.offered_bytes <= OFFERED_BYTES_MAX / 2 {
             for id in std::mem::take(&mut durable.feeding.slowed) {
-                self.resume(now, id, PauseReason::LogBacklog);
+                self.resume(now, id, PauseReason::EventBacklog);
             }
         }
     }
@@ -88,11 +88,14 @@ impl DurablePart {
         !topic.starts_with(EVENTS_PREFIX) && self.feeds_want(topic)
     }
 
-    /// Whether a stream matches the topic.
+    /// Whether a stream, or a feed that refuses messages when full, matches the topic.
     #[inline(never)]
-    pub(in crate::engine) fn is_streamed(&self, topic: &str) -> bool {
+    pub(in crate::engine) fn needs_commit(&self, topic: &str) -> bool {
         let store = self.proposer().map(|durable| &durable.store);
-        store.is_some_and(|store| !store.streams().is_empty() && store.feeds().is_streamed(topic))
+        store.is_some_and(|store| {
+            !store.streams().is_empty() && store.feeds().is_streamed(topic)
+                || !store.feeds().refusing(topic).is_empty()
+        })
     }
 
     /// Whether a feed not yet replicated to this node could accept client messages on the topic.
@@ -186,18 +189,17 @@ impl Proposals<'_> {
     #[inline(never)]
     pub(super) fn offer_from(&mut self, now: Millis, publish: &Publish<'_>, slot: SessionSlot) {
         self.offer(publish, self.stamp_of(now, slot));
-        self.slow_if_ahead(slot);
     }
 
-    /// Pauses a publisher while the Raft log is too far behind.
+    /// Pauses a client while the Raft log is too far behind.
     pub(in crate::engine) fn slow_if_ahead(&mut self, slot: SessionSlot) {
         if let Some(durable) = self.durable.get_mut()
             && durable.feeding.offered_bytes > OFFERED_BYTES_MAX
             && let Some(slot) = self.sessions.get(slot).and_then(|session| session.connection)
             && let Some(connection) = self.connections.at_mut(slot)
-            && !connection.pauses.contains(PauseReason::LogBacklog)
+            && !connection.pauses.contains(PauseReason::EventBacklog)
         {
-            connection.pauses.insert(PauseReason::LogBacklog);
+            connection.pauses.insert(PauseReason::EventBacklog);
             durable.feeding.slowed.push(connection.id);
         }
     }

@@ -39,8 +39,7 @@ impl Engine {
     ) {
         let KeyedPublisher { connection, packet_id, session, key, .. } = keyed;
         self.durable.refresh_durable(&mut route, publish.qos);
-        let is_queued = publish.qos != QoS::AtMostOnce
-            && (route.durable.shards != 0 || !route.durable.groups.is_empty());
+        let is_queued = publish.qos != QoS::AtMostOnce && route.has_durable();
         let is_wanted = is_queued
             || !route.targets.is_empty()
             || !route.groups.is_empty()

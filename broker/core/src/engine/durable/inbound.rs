@@ -3,11 +3,12 @@
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
+use super::outcomes::REFUSED;
 use super::{CommitLevel, Completion, DurableRecipients};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::slot_of;
+use crate::connection::{Declined, slot_of};
 use crate::engine::durable::DurablePart;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -107,6 +108,9 @@ impl Proposals<'_> {
         let has_room = (is_wanted || is_retained_here)
             && self.durable.has_capacity(self.config, kept.as_ref());
         let is_full = is_wanted && !has_room;
+        if is_full && self.config.sessions.refuses() {
+            return Proposed { proposal: self.refuse(now, REFUSED), is_full };
+        }
         if is_retained_here && has_room {
             // A session that subscribes before the commit receives it as a live message.
             for_state.shards = ALL_SHARDS;
@@ -156,10 +160,7 @@ impl Proposals<'_> {
     ) -> Completion {
         match published.publisher.session() {
             _ if published.is_awaited => Completion::Ack(proposal),
-            Some(slot) if published.is_fed => {
-                self.slow_if_ahead(slot);
-                self.durable.begin_offer(message)
-            }
+            Some(_) if published.is_fed => self.durable.begin_offer(message),
             _ => Completion::Nothing,
         }
     }
@@ -256,6 +257,16 @@ impl DurablePart {
             let operation = publish_operation(message, None, for_state, false, None);
             self.push_publish(&operation, false, Completion::Nothing);
         }
+    }
+
+    /// Like [`Self::propose_left`], and retried because the declining member has dropped its copy.
+    pub(in crate::engine) fn propose_declined(
+        &mut self,
+        declined: &Declined,
+        for_state: &DurableRecipients,
+    ) {
+        let operation = publish_operation(&declined.message, None, for_state, false, None);
+        self.push_publish(&operation, false, Completion::Decline(declined.clone()));
     }
 
     /// Like [`Self::propose_left`], for a message forwarded by another engine.

@@ -28,6 +28,7 @@ pub(super) use recipients::DurableRecipients;
 pub(super) use retry::is_lost;
 pub(super) use wills::WillEnd;
 
+use super::backpressure::LogBacklog;
 use super::{Effect, Engine, ProposalId};
 use crate::engine::events::Events;
 use crate::engine::split_borrows::Proposals;
@@ -46,11 +47,16 @@ pub enum CommitLevel {
     Later,
     /// Committed by a quorum.
     Committed,
+    /// Like `Committed`, for a batch with retained messages, which new subscriptions wait for.
+    Retained,
     /// Applied on this node, so the engine can read the result.
     AppliedHere,
     /// Applied on every reachable node, so it affects all publishers.
     AppliedEverywhere,
 }
+
+/// An encoded operation that waits for a barrier.
+pub(super) type DeferredOperation = (Vec<u8>, Completion, CommitLevel);
 
 /// Operations that are proposed together, each with its completion action.
 #[derive(Debug)]
@@ -58,6 +64,8 @@ struct Batch {
     operations: Vec<u8>,
     waits: Vec<Completion>,
     reach: CommitLevel,
+    /// The position of its end in the [`LogBacklog`].
+    end: u64,
 }
 
 /// An engine's state for durable sessions.
@@ -76,6 +84,8 @@ pub(super) struct Durable {
     has_retained: bool,
     /// Batches that are complete and not yet proposed, in order.
     sealed: Vec<Batch>,
+    /// Collects new operations while they must wait for a barrier.
+    deferred: Option<Vec<DeferredOperation>>,
     /// The completion actions of proposed batches.
     proposed: HashMap<ProposalId, Vec<Completion>>,
     /// Proposals that await a retry.
@@ -85,17 +95,25 @@ pub(super) struct Durable {
     marked: Vec<(SessionSlot, u32)>,
     /// Reused from session to session.
     buffer: Vec<Outbound>,
-    /// Messages rejected in this iteration because the disk is nearly full.
-    turned_down: Vec<(Millis, ProposalId)>,
+    /// Messages rejected in this iteration without a proposal, and why.
+    turned_down: Vec<(Millis, ProposalId, &'static str)>,
     disk: disk_pressure::DiskAdmission,
     events: Events,
 }
 
-/// An engine's durable session state, present only if it has a replicated state.
-#[derive(Debug, Default)]
-pub(super) struct DurablePart(Option<Box<Durable>>);
+/// An engine's access to the Raft log.
+#[derive(Debug)]
+pub(super) struct DurablePart {
+    /// Present only if the engine has a replicated state.
+    state: Option<Box<Durable>>,
+    pub(super) backlog: LogBacklog,
+}
 
 impl DurablePart {
+    pub(super) fn new(uncommitted_bytes_max: u64) -> Self {
+        Self { state: None, backlog: LogBacklog::new(uncommitted_bytes_max) }
+    }
+
     /// Returns the state if client sessions are replicated.
     pub(super) fn get(&self) -> Option<&Durable> {
         self.proposer().filter(|durable| durable.keeps_sessions)
@@ -126,15 +144,15 @@ impl DurablePart {
 
     /// Returns the state, even if only feeds are replicated.
     fn proposer(&self) -> Option<&Durable> {
-        self.0.as_deref()
+        self.state.as_deref()
     }
 
     pub(super) fn events(&mut self) -> Option<&mut Events> {
-        self.0.as_deref_mut().map(|durable| &mut durable.events)
+        self.state.as_deref_mut().map(|durable| &mut durable.events)
     }
 
     fn get_mut(&mut self) -> Option<&mut Durable> {
-        self.0.as_deref_mut()
+        self.state.as_deref_mut()
     }
 }
 
@@ -151,7 +169,7 @@ impl Engine {
     /// Stores persistent sessions in the replicated state. `store` is this node's replica.
     #[must_use]
     pub fn with_durable_sessions(mut self, store: Arc<ReplicatedState>) -> Self {
-        self.durable = DurablePart(Some(Box::new(Durable {
+        self.durable.state = Some(Box::new(Durable {
             store,
             keeps_sessions: true,
             leaves_wills: false,
@@ -160,6 +178,7 @@ impl Engine {
             open: None,
             has_retained: false,
             sealed: Vec::new(),
+            deferred: None,
             proposed: HashMap::new(),
             lost: retry::Retries::default(),
             unseen: None,
@@ -168,7 +187,7 @@ impl Engine {
             turned_down: Vec::new(),
             disk: Default::default(),
             events: Events::default(),
-        })));
+        }));
         self
     }
 
@@ -193,13 +212,16 @@ impl Proposals<'_> {
     }
 
     pub(super) fn hand_over_batches(&mut self) {
-        let Some(durable) = self.durable.get_mut() else { return };
-        durable.has_retained = false;
+        let Some(durable) = &mut self.durable.state else { return };
+        let has_retained = std::mem::take(&mut durable.has_retained);
         durable.sealed.extend(durable.open.take());
-        for batch in durable.sealed.drain(..) {
+        for Batch { operations, waits, mut reach, end } in durable.sealed.drain(..) {
             let proposal = self.proposal_ids.next();
-            durable.proposed.insert(proposal, batch.waits);
-            let Batch { operations, reach, .. } = batch;
+            durable.proposed.insert(proposal, waits);
+            self.durable.backlog.proposed(proposal, end);
+            if has_retained {
+                reach = reach.max(CommitLevel::Retained);
+            }
             self.effects.push(Effect::ProposeSessions { proposal, operations, reach });
         }
     }
@@ -213,7 +235,41 @@ impl DurablePart {
         wait: Completion,
         reach: CommitLevel,
     ) {
-        let Some(durable) = self.get_mut() else { return };
+        self.push_encoded(wait, reach, |out| {
+            let is_encoded = operation.encode(out);
+            debug_assert!(is_encoded, "every operation has an encoding");
+        });
+    }
+
+    /// Sets new operations aside until [`Self::take_deferred`], unless the engine is stopping.
+    pub(super) fn defer_operations(&mut self) {
+        if let Some(durable) = self.get_mut().filter(|it| !it.leaves_wills) {
+            durable.deferred = Some(Vec::new());
+        }
+    }
+
+    pub(super) fn take_deferred(&mut self) -> Option<Vec<DeferredOperation>> {
+        self.get_mut()?.deferred.take()
+    }
+
+    pub(super) fn propose_deferred(&mut self, operations: Vec<DeferredOperation>) {
+        for (encoded, wait, reach) in operations {
+            self.push_encoded(wait, reach, |out| out.extend(encoded));
+        }
+    }
+
+    fn push_encoded(
+        &mut self,
+        wait: Completion,
+        reach: CommitLevel,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let Some(durable) = &mut self.state else { return };
+        if let Some(deferred) = &mut durable.deferred {
+            let mut encoded = Vec::new();
+            encode(&mut encoded);
+            return deferred.push((encoded, wait, reach));
+        }
         // A different `CommitLevel` starts a new batch, so that no client waits longer than needed.
         // Unawaited operations join any batch.
         let is_apart =
@@ -226,18 +282,20 @@ impl DurablePart {
             operations: Vec::new(),
             waits: Vec::new(),
             reach,
+            end: 0,
         });
         batch.reach = batch.reach.max(reach);
         let start = batch.operations.len();
-        let is_encoded = operation.encode(&mut batch.operations);
-        debug_assert!(is_encoded, "every operation has an encoding");
+        encode(&mut batch.operations);
+        let end = self.backlog.add(batch.operations.len() - start);
         if start == 0 || batch.operations.len() <= BATCH_BYTES {
             batch.waits.push(wait);
+            batch.end = end;
             return;
         }
         let operations = batch.operations.split_off(start);
         durable.sealed.extend(durable.open.take());
-        durable.open = Some(Batch { operations, waits: vec![wait], reach });
+        durable.open = Some(Batch { operations, waits: vec![wait], reach, end });
     }
 
     /// Refreshes the route's cached durable subscribers, if they would store this message.

@@ -120,7 +120,7 @@ impl Proposals<'_> {
         connection: ConnectionSlot,
         outbound: Outbound,
     ) -> Option<Stop> {
-        let Outbound { seq, message, qos, retain, subscription_ids, reader } = outbound;
+        let Outbound { seq, message, qos, retain, subscription_ids, share } = outbound;
         let packet_id = packet_id_of(seq);
         let session = self.sessions.get_mut(slot)?;
         let Some(message) = message else {
@@ -144,33 +144,34 @@ impl Proposals<'_> {
             }
             Err(_) => return self.stop_at(slot, seq),
         };
-        let may_take = match reader.as_deref().and_then(ReaderTag::split) {
-            Some((_, text)) => self.reader_takes((slot, text), &message, packet_id, dup),
-            None => Some(session.may_take_queued(message.topic(), qos)),
+        let may_take = match share.as_deref().and_then(ReaderTag::split) {
+            Some((_, text)) => self.reader_takes(now, (slot, text), &message, packet_id, dup),
+            None => Some(session.may_take_queued(message.topic(), qos)).filter(|_| {
+                dup || !message.retain()
+                    || share.is_some()
+                    || self.sessions.is_overtaken(slot, seq, &message, retain) != Some(true)
+            }),
         };
-        if may_take == Some(false) {
-            self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
-        }
-        if may_take != Some(true) {
+        self.counters.dropped.receive_denied += u64::from(may_take == Some(false));
+        let answer = match may_take {
+            Some(true) => self.deliveries().source_lets_receive(now, connection, message.topic()),
+            _ => Some(false),
+        };
+        let Some(is_allowed) = answer else { return self.stop_at(slot, seq) };
+        if !is_allowed {
+            if may_take.is_some() {
+                self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
+                let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
+                self.connections.decline(now, tag, || Some(message));
+            }
             self.finish_seq(slot, seq);
             return None;
         }
-        let answer = self.deliveries().source_lets_receive(now, connection, message.topic());
-        let session = self.sessions.get_mut(slot)?;
-        match answer {
-            Some(true) => session.in_flight.push_at(packet_id, qos),
-            Some(false) => {
-                self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
-                self.finish_seq(slot, seq);
-                return None;
-            }
-            None => return self.stop_at(slot, seq),
-        }
+        self.sessions.get_mut(slot)?.in_flight.push_at(packet_id, qos);
         if qos == QoS::ExactlyOnce && needs_release(seq) {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
-        let (share, number, since) = (reader, 0, Since::UNKNOWN);
+        let (number, since) = (0, Since::UNKNOWN);
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
@@ -292,6 +293,7 @@ impl Proposals<'_> {
         let view = session.durable.as_mut().filter(|view| view.delivering < DELIVERING_MAX);
         let Some(view) = view else { return false };
         view.delivering += 1;
+        session.new_subscriptions.iter_mut().for_each(|new| new.copy_queued(message.topic()));
         let topic = Some(message.topic().into());
         let filter = Arc::clone(&cursor.filter);
         let again = RetainedCursor { filter, after: None, topic, ..*cursor };

@@ -4,12 +4,13 @@ use super::super::close::WillAction;
 use super::super::output_buffers::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
 use super::attach::PendingAttach;
-use super::disk_pressure::DISK_FULL;
+use super::is_lost;
 use super::retry::PendingDetach;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
-use crate::connection::{AckKind, slot_of};
+use crate::connection::{AckKind, Declined, slot_of};
 use crate::engine::streams::ReadingWait;
+use crate::router::GroupIndex;
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{KeyOutcome, OperationOutcome};
 use crate::types::{ClientId, ConnectionId, Millis, PacketId};
@@ -45,6 +46,12 @@ pub(in crate::engine) enum Completion {
     Unsubscribe(ConnectionId, Box<DurableUnsubscribe>),
     /// Record that the session has left a group, then run the inner action.
     Leave(SessionSlot, u32, Box<Completion>),
+    /// Allow the next search for a group's backlog.
+    Reassign(GroupIndex),
+    /// Close a member whose unsent messages may still be reassigned.
+    Yield(ConnectionId),
+    /// Retry passing a declined message on.
+    Decline(Declined),
     /// On failure, retry with the session's next acknowledgement.
     Acknowledge(ConnectionId, Vec<u64>),
     /// PUBREL to a subscriber.
@@ -58,7 +65,8 @@ pub(in crate::engine) enum Completion {
 }
 
 /// The Reason String for [`ProposalResult::Refused`].
-pub(super) const REFUSED: &str = "a stream is full, or the broker is overloaded: try again later";
+pub(super) const REFUSED: &str =
+    "a queue or stream is full, or the broker is overloaded: try again later";
 
 /// The outcome of one operation, or of a whole batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +78,7 @@ pub(in crate::engine) enum ProposalResult {
     },
     /// A limit is reached, so nothing was stored.
     Full,
-    /// It was not proposed, or a stream has refused it.
+    /// It was not proposed, or a queue or stream has refused it.
     Refused,
     /// It was not proposed, as there is no leader.
     Unavailable,
@@ -90,9 +98,10 @@ impl ProposalResult {
                 Self::Attached { attachment, session_present }
             }
             OperationOutcome::Full => Self::Full,
-            OperationOutcome::Malformed | OperationOutcome::NoFeed | OperationOutcome::Refused => {
-                Self::Refused
-            }
+            OperationOutcome::Malformed
+            | OperationOutcome::NoFeed
+            | OperationOutcome::Refused
+            | OperationOutcome::QueueFull => Self::Refused,
             OperationOutcome::Stale => Self::Stale,
             OperationOutcome::Key(outcome) => Self::Key(outcome),
         }
@@ -120,6 +129,7 @@ impl Engine {
         for (wait, verdict) in waits.into_iter().zip(verdicts) {
             self.settle_wait(now, wait, verdict);
         }
+        self.release_log(now, proposal);
         if is_applied {
             self.propose_lost_now(now);
         }
@@ -127,7 +137,16 @@ impl Engine {
 
     fn settle_wait(&mut self, now: Millis, wait: Completion, verdict: ProposalResult) {
         match wait {
-            Completion::Nothing => {}
+            Completion::Reassign(group) => self.reassigned(group),
+            Completion::Yield(id) if verdict == ProposalResult::Unknown => {
+                _ = self.goes_on(now, id, verdict)
+            }
+            Completion::Decline(declined)
+                if is_lost(verdict) && verdict != ProposalResult::Refused =>
+            {
+                self.connections.declined.push_back(declined)
+            }
+            Completion::Nothing | Completion::Yield(_) | Completion::Decline(_) => {}
             Completion::Reading(wait) => self.settle_reading(now, *wait, verdict),
             Completion::Offer(bytes) => self.offered(now, bytes, verdict),
             Completion::Detach(end) => self.durable.detached(now, *end, verdict),
@@ -160,13 +179,8 @@ impl Engine {
             Completion::Receive(connection, packet_ids) => {
                 if self.goes_on(now, connection, verdict) {
                     for packet_id in packet_ids {
-                        let slot = slot_of(connection);
-                        self.outputs().send_ack(
-                            slot,
-                            AckPacket::Rel,
-                            packet_id,
-                            ReasonCode::Success,
-                        );
+                        let (slot, code) = (slot_of(connection), ReasonCode::Success);
+                        self.outputs().send_ack(slot, AckPacket::Rel, packet_id, code);
                     }
                 }
             }
@@ -179,10 +193,8 @@ impl Engine {
                 self.delivered(now, slot, serial, *cursor, verdict);
             }
             Completion::Delay(proposal) => {
-                if matches!(
-                    verdict,
-                    ProposalResult::Full | ProposalResult::Refused | ProposalResult::Unavailable
-                ) {
+                use ProposalResult::{Full, Refused, Unavailable};
+                if matches!(verdict, Full | Refused | Unavailable) {
                     self.counters.dropped.count(DropReason::DelayedRefused);
                 }
                 self.settle_publish(now, proposal, verdict, REFUSED);
@@ -214,8 +226,8 @@ impl Engine {
     pub(super) fn settle_turned_down(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
         let has_rejected = !durable.turned_down.is_empty();
-        for (now, proposal) in std::mem::take(&mut durable.turned_down) {
-            self.settle_publish(now, proposal, ProposalResult::Refused, DISK_FULL);
+        for (now, proposal, reason) in std::mem::take(&mut durable.turned_down) {
+            self.settle_publish(now, proposal, ProposalResult::Refused, reason);
         }
         self.track_rejections(has_rejected);
     }

@@ -13,6 +13,7 @@ use crate::engine::events::Event;
 use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
 use crate::engine::split_borrows::Proposals;
 use crate::engine::streams::Served;
+use crate::engine::subscribe::Added;
 use crate::hooks::HookResult;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::state::{Operation, SessionRef};
@@ -60,6 +61,7 @@ impl Engine {
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(state_of).collect();
         let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
+        self.welcome_durable(now, slot, &answer);
         if self.proposals().has_all(slot, &answer) {
             return self.durable_subscribed(now, id, *answer, ProposalResult::Done);
         }
@@ -75,6 +77,18 @@ impl Engine {
             Completion::Subscribe(id, answer),
             CommitLevel::AppliedEverywhere,
         );
+    }
+
+    /// Starts tracking retained messages, because the queue receives them from the commit on.
+    fn welcome_durable(&mut self, now: Millis, slot: SessionSlot, asked: &DurableSubscribe) {
+        let cursors =
+            asked.filters.iter().flatten().filter_map(|it| Added::again(it.clone()).cursor());
+        self.welcome(now, slot, &Vec::from_iter(cursors));
+        if let Some((store, session)) = self.durable.store().zip(self.sessions.get_mut(slot))
+            && let Some(new) = &mut session.new_subscriptions
+        {
+            new.first_seq = store.sessions().next_seq(session.client_id.as_str());
+        }
     }
 
     /// Adds the subscriptions locally once every reachable node has applied them.
@@ -111,13 +125,15 @@ impl Engine {
             seq = seq.max(added.seq);
             cursors.extend(added.cursor());
         }
-        self.welcome(now, slot, &cursors);
+        if !cursors.is_empty() {
+            self.watch_retained(now, slot, &[]);
+        }
         let packet_id = subscribe.packet_id;
         let answer = Box::new(SubscribeAnswer { packet_id, reason_codes, cursors });
         if seq > self.router.confirmed() {
             self.wait_for(seq, Waiting::SubAck { connection: id, answer });
         } else {
-            self.answer_subscribe(now, id, *answer);
+            self.sync_retained(now, id, *answer);
         }
     }
 
@@ -159,6 +175,7 @@ impl Engine {
             });
         }
         self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
+        self.end_change(now, id, |flow| &mut flow.unsubscribes);
     }
 }
 
@@ -212,6 +229,7 @@ impl Proposals<'_> {
         let meant: Vec<&str> = filters.iter().flatten().map(|filter| &**filter).collect();
         // Use the same `CommitLevel` as SUBSCRIBE, so that it cannot overtake an earlier one.
         let wait = Completion::Unsubscribe(id, Box::new(answer));
+        self.connections.flow(id).into_iter().for_each(|flow| flow.unsubscribes += 1);
         self.push_unsubscribe(slot, meant, wait, CommitLevel::AppliedEverywhere);
     }
 

@@ -15,7 +15,7 @@ use crate::codec::ReasonCode;
 use crate::connection::{Stage, Will, WillOwner};
 use crate::engine::close::WillAction;
 use crate::engine::publish::Publisher;
-use crate::engine::{Claim, Effect, Engine};
+use crate::engine::{Claim, Engine};
 use crate::session::{Session, SessionSlot};
 use crate::state::{KeepForm, Operation, SessionRef, WillOperation, WillStorage};
 use crate::types::{ClientId, ConnectionId, Millis};
@@ -185,8 +185,7 @@ impl Engine {
     /// Handles the outcome of publishing or cancelling a will.
     pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: ProposalResult) {
         if std::mem::take(&mut end.holds_claim) {
-            self.effects
-                .push(Effect::Release { client_id: end.client_id.clone(), claim: end.claim });
+            self.release_claim(end.client_id.clone(), end.claim);
         }
         let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
         let kept = durable.store.wills().holding(end.client_id.as_str());

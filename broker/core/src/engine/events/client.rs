@@ -11,7 +11,6 @@ use crate::engine::Engine;
 use crate::engine::connect::asked_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::feed::Stamp;
-use crate::hooks::{HookEvent, Ticket};
 use crate::session::{SessionSlot, Subscription};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
@@ -95,10 +94,12 @@ impl Engine {
         let stamp = self.stamp_of_open(now, Event::Disconnected, id);
         let Some(reason) = (is_hooked || stamp.is_some()).then(reason) else { return };
         if is_hooked {
-            self.ask_hooks(now, slot_of(id), |_| Ticket::Nobody, HookEvent::Disconnect(&reason));
+            self.call_disconnect_hooks(now, id, &reason);
         }
         let Some(stamp) = stamp else { return };
-        let fields = json!({"reason": reason, "disconnected_at": self.durable.date(now).0});
+        let connected_at = self.connections.get(id).map(|it| self.durable.date(it.connected_at).0);
+        let disconnected_at = self.durable.date(now).0;
+        let fields = json!({"reason": reason, "connected_at": connected_at, "disconnected_at": disconnected_at});
         self.emit_of_connection(Event::Disconnected, id, stamp, fields);
     }
 
@@ -138,7 +139,10 @@ impl Engine {
         fields["proto_name"] = json!(if version.is_v31() { "MQIsdp" } else { "MQTT" });
         fields["proto_ver"] = json!(version.level());
         self.durable.emit(event, stamp, fields);
-        self.offer_events();
+        // The disconnect event follows the will.
+        if event != Event::Disconnected {
+            self.offer_events();
+        }
     }
 }
 

@@ -74,6 +74,15 @@ impl DurablePart {
         self.events().is_some_and(|events| events.wanted[event as usize])
     }
 
+    /// Whether a feed receives connection or subscription events.
+    pub(super) fn wants_client_events(&mut self) -> bool {
+        use Event::{ConnAck, Connected, Disconnected, Subscribed, Unsubscribed};
+        self.has_feeds()
+            && [Connected, Disconnected, ConnAck, Subscribed, Unsubscribed]
+                .into_iter()
+                .any(|it| self.wants(it))
+    }
+
     #[cold]
     fn look_up_events(&mut self, version: u64) {
         let wanted = NAMES.map(|(topic, _)| self.feeds_want(topic));

@@ -15,7 +15,7 @@ use crate::engine::trace::TracedDrop;
 use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
 use crate::hooks::{HookEvent, HookResult, Ticket};
-use crate::session::InFlight;
+use crate::session::{InFlight, ReaderTag};
 use crate::state::LeaseEnd;
 use crate::topic::matches;
 use crate::types::{Millis, QoS, SubscriptionId};
@@ -131,16 +131,26 @@ impl Engine {
             _ => &*held.message,
         };
         let Some(publish) = message.publish() else { return };
+        let mut outgoing = Outgoing::new(&publish, message.expires_at());
+        (outgoing.share, outgoing.exit) =
+            (held.share.clone().filter(|it| ReaderTag::is(it)), HookStage::Released);
         let is_sent = if let Some((reason, lost)) = loss {
             reason.into_iter().for_each(|reason| self.counters.dropped.count(reason));
             self.outputs().tap(|tap| tap.unsent(slot, &publish, lost));
             false
         } else {
-            let mut outgoing = Outgoing::new(&publish, message.expires_at());
-            (outgoing.share, outgoing.exit) = (held.share, HookStage::Released);
             self.frames.clear();
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
+        // Another member gets the original, not what a hook made of it for this one.
+        if !is_sent
+            && let Some(original) =
+                held.message.publish().filter(|_| held.message.expires_at() > now)
+        {
+            let mut original = Outgoing::again(&original, &held.message);
+            original.share = held.share;
+            self.outputs().decline(now, &original, header);
+        }
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
             self.readers.delivered(session, packet_id, LeaseEnd::Passed);
             // An error means that the client acknowledged a message that it never received.

@@ -14,7 +14,7 @@ pub(super) use subscribe::{ruled_filter, ruled_subscriptions};
 use super::{Effect, Engine};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{ConnectionSlot, PauseReason, slot_of};
+use crate::connection::{ConnectionSlot, PauseReason, Stage, slot_of};
 use crate::hooks::{ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket};
 use crate::router::Author;
 use crate::types::{ConnectionId, Millis};
@@ -47,7 +47,46 @@ impl Engine {
                 self.release(now, slot_of(id), hook_result);
             }
             Ticket::Due(number) => self.due_ruled(now, number, hook_result),
-            Ticket::Packet(_) | Ticket::Delivery(_) | Ticket::Nobody => {}
+            Ticket::Announce(id) => match hook_result.refusal() {
+                Some((code, text)) => self.refuse_saying(now, id, code, text),
+                None => {
+                    self.set_awaits_hooks(id, false);
+                    self.finish_connect(now, id);
+                }
+            },
+            Ticket::Disconnect(id) => {
+                if let Some(client_id) = self.order.departures.hooks.remove(&id) {
+                    self.end_hook_hold(now, client_id);
+                }
+            }
+            Ticket::Packet(_) | Ticket::Delivery(_) => {}
+        }
+    }
+
+    /// Publishes the messages of the connect hooks. True if CONNACK must wait for that.
+    pub(super) fn announce(&mut self, id: ConnectionId) -> bool {
+        let is_pending = self.gating.hooks.as_mut().is_some_and(|hooks| hooks.announce(id, true));
+        self.set_awaits_hooks(id, is_pending);
+        is_pending
+    }
+
+    fn set_awaits_hooks(&mut self, id: ConnectionId, is_waiting: bool) {
+        if let Some(Stage::Settling(pending)) = self.connections.get_mut(id).map(|it| &mut it.stage)
+        {
+            pending.awaits_hooks = is_waiting;
+        }
+    }
+
+    /// The client's next connection, and a graceful shutdown, wait for these hooks.
+    pub(super) fn call_disconnect_hooks(&mut self, now: Millis, id: ConnectionId, reason: &str) {
+        if self
+            .ask_hooks(now, slot_of(id), Ticket::Disconnect, HookEvent::Disconnect(reason))
+            .is_none()
+            && let Some((client_id, _)) =
+                self.connections.get(id).and_then(|it| it.client(&self.sessions))
+        {
+            self.order.departures.hold(client_id);
+            self.order.departures.hooks.insert(id, client_id.clone());
         }
     }
 
@@ -162,6 +201,7 @@ impl Engine {
             hooked.set_shown(slot_of(id), 0);
             hooked.held -= hooked.clients.remove(&slot_of(id)).map_or(0, |it| it.held.len());
             self.gating.forget(slot_of(id));
+            self.gating.hooks.iter_mut().for_each(|hooks| _ = hooks.announce(id, false));
         }
     }
 }

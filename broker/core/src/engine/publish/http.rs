@@ -63,6 +63,8 @@ impl Engine {
         key: IdempotencyKey,
     ) -> Handled {
         let packet_id = publish.packet_id.ok_or(ReasonCode::ProtocolError)?;
+        self.check_flow(now, id, publish)?;
+        let position = self.durable.backlog.position();
         if let Some(connection) = self.connections.get_mut(id) {
             connection.counts.received += 1;
         }
@@ -86,6 +88,7 @@ impl Engine {
                 return Err(ReasonCode::ProtocolError.into());
             }
         }
+        self.charge_log(id, position);
         Ok(())
     }
 }

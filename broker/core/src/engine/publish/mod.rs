@@ -17,6 +17,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot, Connections, slot_of};
 use crate::engine::receive::Handled;
+use crate::router::hash_topic;
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// The topic prefix of broker commands. Client messages to it are never routed.
@@ -60,27 +61,66 @@ impl Engine {
         result
     }
 
+    /// The totals of forwarded messages and proposed bytes.
+    const fn marks(&self) -> (u64, u64) {
+        (self.counters.forwards_sent, self.durable.backlog.position())
+    }
+
+    /// Attributes to a connection what was forwarded and proposed since [`Self::marks`].
+    #[inline(always)]
+    fn track(
+        &mut self,
+        id: ConnectionId,
+        (forwards, position): (u64, u64),
+        topic_hash: u64,
+        qos: QoS,
+    ) {
+        if self.counters.forwards_sent != forwards {
+            self.note_forwarded(id, topic_hash, qos);
+        }
+        if self.durable.backlog.position() != position {
+            self.note_proposed(id, topic_hash, qos);
+            self.charge_log(id, position);
+        }
+    }
+
     fn take_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
         let slot = slot_of(id);
-        let Some(Connection { session: Some(session), counts, .. }) = self.connections.at_mut(slot)
+        let Some(Connection { session: Some(session), counts, flow, .. }) =
+            self.connections.at_mut(slot)
         else {
             return Err(ReasonCode::ProtocolError.into());
         };
         let session = *session;
         counts.received += 1;
+        if (flow.is_some() || self.durable.backlog.is_full())
+            && let Err(blocked) = self.check_flow(now, id, publish)
+        {
+            self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);
+            return Err(blocked);
+        }
         // Mosquitto sends a message on after PUBREL, so a client that receives its own expects PUBREC first.
         let is_pubrec_first =
             publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
         let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
         let outcome = match self.admit_publish(now, slot, session, publish)? {
-            AdmitResult::Accept(route) => self.route_publish(now, session, publish, route, true),
+            AdmitResult::Accept(route) => {
+                let (marks, topic_hash) = (self.marks(), route.hash);
+                let outcome = self.route_publish(now, session, publish, route, true);
+                self.track(id, marks, topic_hash, publish.qos);
+                outcome
+            }
             AdmitResult::Decided(decision) => {
+                let marks = self.marks();
                 let outcome = self.follow_decision(now, id, session, publish, decision);
+                self.track(id, marks, hash_topic(publish.topic), publish.qos);
                 let Some(outcome) = outcome else { return Ok(()) };
                 outcome
             }
             AdmitResult::Delay => {
+                let marks = self.marks();
                 let (reason_code, proposal) = self.delay(now, session, publish);
+                self.track(id, marks, hash_topic(publish.topic), publish.qos);
                 Outcome { reason_code, proposal, is_awaited: true }
             }
             AdmitResult::Answer(reason_code) => {

@@ -35,6 +35,8 @@ pub(in crate::engine) enum Scope<'a> {
     All,
     /// In-memory sessions only. The replicated state has served durable ones, and these groups.
     Live(&'a [Arc<str>]),
+    /// The other shared subscriptions only.
+    Groups(&'a [Arc<str>]),
 }
 
 impl Scope<'_> {
@@ -42,7 +44,7 @@ impl Scope<'_> {
     pub(in crate::engine) fn is_served(&self, key: &str) -> bool {
         match self {
             Self::All => false,
-            Self::Live(served) => served.iter().any(|known| **known == *key),
+            Self::Live(served) | Self::Groups(served) => served.iter().any(|known| **known == *key),
         }
     }
 }
@@ -70,7 +72,7 @@ impl Engine {
             let mut outgoing =
                 Outgoing::new(&forwarded.publish, forwarded.expires_at).numbered(forwarded.number);
             match forwarded.shared {
-                None => self.deliveries().deliver_to_all(now, &mut outgoing, None, &route),
+                None => self.deliver_here(now, &mut outgoing, &route),
                 Some(shared) => {
                     self.durable.refresh_durable(&mut route, forwarded.publish.qos);
                     self.receive_shared(now, &mut outgoing, shared, &route);
@@ -80,6 +82,31 @@ impl Engine {
             self.router.put_route(route);
         });
         self.counters.dropped.forward_malformed += u64::from(!is_whole);
+    }
+
+    /// Delivers the messages with a [`LiveMessage::local_number`] to this engine's sessions.
+    pub fn publish_local(&mut self, now: Millis, messages: &[LiveMessage]) {
+        for live in messages {
+            if let (LiveBody::New(message), Some(number)) = (&live.message, live.local_number)
+                && let Some(publish) = message.publish_at(now)
+            {
+                let route = self.router.take_route(publish.topic, &self.sessions);
+                self.deliver_here(
+                    now,
+                    &mut Outgoing::new(&publish, message.expires_at()).numbered(number),
+                    &route,
+                );
+                self.router.put_route(route);
+            }
+        }
+    }
+
+    #[inline(always)]
+    fn deliver_here(&mut self, now: Millis, outgoing: &mut Outgoing<'_>, route: &Route) {
+        self.deliveries().deliver_to_all(now, outgoing, None, route);
+        if outgoing.publish.retain {
+            self.note_retained(now, outgoing.publish, route);
+        }
     }
 
     /// Routes an admitted message, and retains it if requested. `is_own_topic`: the client chose
@@ -98,9 +125,10 @@ impl Engine {
         self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));
         let publisher = Publisher::Session(session);
         let is_fed = self.durable.is_fed(&mut route);
-        // A stream's durability guarantee overrides the topic's setting.
-        let is_awaited =
-            !route.is_acknowledged_at_once || (is_fed && self.durable.is_streamed(publish.topic));
+        // The guarantees of streams and refusing queues override the topic's setting.
+        let is_awaited = !route.is_acknowledged_at_once
+            || self.config.sessions.refuses()
+            || (is_fed && self.durable.needs_commit(publish.topic));
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
         let is_known = unknown.is_none();
         // A stale replica may be missing a feed as well as a session.
@@ -122,6 +150,9 @@ impl Engine {
             true => ReasonCode::Success,
             false => ReasonCode::NoMatchingSubscribers,
         };
+        if publish.retain {
+            self.note_retained(now, publish, &route);
+        }
         self.router.put_route(route);
         if publish.retain && !is_full && proposal.is_none() {
             let mut proposals = self.proposals();
@@ -148,9 +179,15 @@ impl Engine {
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.for_state = match scope {
             Scope::All => DurableRecipients::of_shards(route.durable.shards),
-            Scope::Live(_) => DurableRecipients::NONE,
+            Scope::Live(_) | Scope::Groups(_) => DurableRecipients::NONE,
         };
-        self.follow_route(now, &mut outgoing, publisher, scope, &route);
+        match scope {
+            Scope::Groups(_) => self.sharing().share(now, &mut outgoing, publisher, scope, &route),
+            _ => self.follow_route(now, &mut outgoing, publisher, scope, &route),
+        };
+        if publish.retain && !matches!(scope, Scope::Groups(_)) {
+            self.note_retained(now, publish, &route);
+        }
         let published = Published {
             publisher,
             packet_id: None,
@@ -181,7 +218,8 @@ impl Engine {
                 publish.properties.message_expiry_seconds = seconds_left(now, expires_at);
                 let source = Source::of_state(client_id.as_str());
                 self.outputs().tap(|tap| tap.entered(now, source, &publish));
-                self.route(now, &publish, Publisher::gone(client_id), Scope::Live(served));
+                let scope = if live.local_number.is_some() { Scope::Groups } else { Scope::Live };
+                self.route(now, &publish, Publisher::gone(client_id), scope(served));
             }
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);

@@ -1,7 +1,7 @@
 //! Ranks shared subscription members by how soon they can receive a message.
 
+use super::super::SharedSubscriptionStrategy as Strategy;
 use super::super::deliver::queue_limits;
-use super::super::{Engine, SharedSubscriptionStrategy as Strategy};
 use super::Candidates;
 use crate::engine::EngineConfig;
 use crate::engine::split_borrows::Deliveries;
@@ -23,8 +23,6 @@ pub(super) enum Readiness {
     /// It would be sent immediately.
     Takes,
 }
-
-impl Engine {}
 
 impl EngineConfig {
     /// The readiness that the strategy requires. Sticky and hash strategies accept a busy member.

@@ -7,8 +7,12 @@
 //! If one is selected, the proposal carries the selection rule, which is evaluated against the
 //! current members when the entry is applied.
 
+mod balance;
+mod decline;
 mod member_ranking;
 mod sticky;
+
+pub(super) use balance::Balancer;
 
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
@@ -19,6 +23,7 @@ use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::{HOPS_MAX, Shared};
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
+use crate::session::share_tag;
 use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};
 
@@ -87,7 +92,17 @@ impl Engine {
             return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
         }
         self.frames.clear();
-        let Some(group) = route.groups.iter().find(|group| *group.key == *shared.filter) else {
+        let (key, declines) = share_tag::split(shared.filter);
+        let group = route.groups.iter().find(|group| *group.key == *key);
+        if declines > 0 {
+            return self.offer_declined(now, outgoing, shared, group);
+        }
+        let Some(group) = group else {
+            if publish.qos != QoS::AtMostOnce
+                && self.sharing().share_left(now, outgoing, key, route)
+            {
+                return;
+            }
             self.counters.dropped.count(DropReason::NoSharedMember);
             return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
         };
@@ -98,7 +113,10 @@ impl Engine {
         }
         match choice {
             Some(choice) => self.sharing().hand_to(now, outgoing, group, choice, shared.hops + 1),
-            None if group.denied > 0 => self.counters.dropped.receive_denied += 1,
+            None if group.denied > 0 => {
+                self.counters.dropped.receive_denied += 1;
+                self.connections.decline(now, Some(&group.key), || outgoing.kept());
+            }
             None => self.counters.dropped.count(DropReason::NoSharedMember),
         }
     }
@@ -220,6 +238,14 @@ impl Sharing<'_> {
         let among = Candidates { durable: None, ..draw };
         match (self.choose(among), draw.durable) {
             (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
+            (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
+                // Otherwise the local members would take it back from the state at once.
+                outgoing.for_state.choose_member(
+                    &share_tag::declined(&known.key, 1),
+                    Pick::Next,
+                    false,
+                )
+            }
             (None, Some(known)) => outgoing.for_state.choose_member(&known.key, Pick::Next, false),
             (None, None) => return false,
         }
@@ -272,8 +298,12 @@ impl Sharing<'_> {
     /// Selects among all local and remote members.
     fn choose<'a>(&mut self, draw: Candidates<'a>) -> Option<Choice<'a>> {
         let present = draw.present();
+        let has_busy =
+            || draw.group.total(Presence::Connected).min(draw.group.total(Presence::Offline)) > 0;
         let presence = match draw.kept() + draw.group.total(present) {
-            0 if draw.durable.is_some() => return Some(Choice::State(self.pick_away(draw.hash))),
+            0 if draw.durable.is_some() && !has_busy() => {
+                return Some(Choice::State(self.pick_away(draw.hash)));
+            }
             0 => Presence::Offline,
             _ => present,
         };

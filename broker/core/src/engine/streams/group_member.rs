@@ -1,14 +1,19 @@
 //! Runs a consumer group member. The replicated state assigns message leases; the engine sends the
 //! messages, enforces the timeout and reports each lease's outcome.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use super::send::SendResult;
 use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, read, work_of};
+use crate::cluster_state::Feature;
 use crate::engine::Engine;
+use crate::engine::durable::{CommitLevel, Completion};
+use crate::router::hash_topic;
 use crate::state::streams::{Page, Read};
 use crate::state::{
-    ConsumerOperation, Job, LeaseEnd, MemberId, Position, ReaderState, Report, SUPPLY, Scan,
+    ConsumerOperation, Job, LeaseEnd, MemberId, Operation, ReaderState, Report, SUPPLY, Scan,
+    ScanRequest,
 };
 use crate::topic::matches;
 use crate::types::{Millis, PacketId};
@@ -46,6 +51,10 @@ pub(super) struct Member {
     leases: VecDeque<Lease>,
     /// When the oldest lease last ended. Clients work in order, so the next timeout starts then.
     progress_at: Millis,
+    /// The offsets of timed-out deliveries. They occupy in-flight slots, which bounds them.
+    overdue: Vec<(PacketId, u64)>,
+    /// Those that the client has answered since the last turn, and how.
+    late: Vec<(u64, LeaseEnd)>,
 }
 
 impl Member {
@@ -58,11 +67,17 @@ impl Member {
             last_lease: 0,
             leases: VecDeque::new(),
             progress_at: Millis(0),
+            overdue: Vec::new(),
+            late: Vec::new(),
         }
     }
 
     /// False if the delivery was not this member's.
     pub(super) fn delivered(&mut self, packet_id: PacketId, end: LeaseEnd) -> bool {
+        if let Some(at) = self.overdue.iter().position(|(id, _)| *id == packet_id) {
+            self.late.push((self.overdue.swap_remove(at).1, end));
+            return true;
+        }
         let lease = self.leases.iter_mut().find(|lease| lease.step == Step::Sent(packet_id));
         lease.map(|lease| lease.step = Step::Ended(end)).is_some()
     }
@@ -108,8 +123,12 @@ impl Member {
     }
 
     fn fail(&mut self, is_meant: impl Fn(&Lease) -> bool) {
-        let sent = self.leases.iter_mut().filter(|lease| matches!(lease.step, Step::Sent(_)));
-        sent.filter(|it| is_meant(it)).for_each(|lease| lease.step = Step::Ended(LeaseEnd::Failed));
+        for lease in self.leases.iter_mut().filter(|it| is_meant(it)) {
+            if let Step::Sent(packet_id) = lease.step {
+                self.overdue.push((packet_id, lease.job.offset));
+                lease.step = Step::Ended(LeaseEnd::Failed);
+            }
+        }
     }
 
     /// Takes out the leases that have ended; `None` if there is nothing to report.
@@ -155,6 +174,7 @@ impl Engine {
                 member.leases.push_back(Lease { number, job, step: Step::Unsent, since: now });
                 member.last_lease = number;
             }
+            self.acknowledge_late(now, &reader.state, &mut member);
             if may_propose && !reader.is_filling {
                 next = self.send_leased(turn, &mut reader.state, &mut member);
             }
@@ -170,10 +190,42 @@ impl Engine {
             reader.due_at = reader.due_at.min(member.deadline(standing.ack_timeout_millis));
         }
         if may_propose && !member.is_proposing {
-            self.join_or_supply(turn, &mut reader.state, &mut member, standing.scan);
+            let is_retry_due = standing.retry_at.is_some_and(|at| at <= now);
+            self.join_or_supply(turn, &mut reader.state, &mut member, standing.scan, is_retry_due);
         }
+        reader.due_at = standing
+            .retry_at
+            .filter(|at| *at > now)
+            .map_or(reader.due_at, |at| at.min(reader.due_at));
         reader.member = Some(member);
         next
+    }
+
+    /// A late answer shows progress, and a late acknowledgement finishes its message.
+    pub(super) fn acknowledge_late(&mut self, now: Millis, of: &ReaderState, member: &mut Member) {
+        if member.late.is_empty() {
+            return;
+        }
+        member.progress_at = now;
+        let offsets = Vec::from_iter(
+            member.late.drain(..).filter(|it| it.1 == LeaseEnd::Done).map(|it| it.0),
+        );
+        for lease in member
+            .leases
+            .iter_mut()
+            .filter(|it| it.job.failures > 0 && offsets.contains(&it.job.offset))
+        {
+            if matches!(lease.step, Step::Unsent | Step::Queued(_)) {
+                lease.step = Step::Ended(LeaseEnd::Done);
+            }
+        }
+        if self.durable.store().is_some_and(|store| store.has_feature(Feature::GroupBackoff)) {
+            let operation = Operation::Reading(ConsumerOperation::AcknowledgeLate(
+                of.selection.clone(),
+                offsets,
+            ));
+            self.durable.push_operation(&operation, Completion::Nothing, CommitLevel::AppliedHere);
+        }
     }
 
     fn send_leased(
@@ -226,15 +278,25 @@ impl Engine {
         turn: &mut Turn<'_>,
         reader: &mut ReaderState,
         member: &mut Member,
-        scan: Option<(u64, Position)>,
+        scan: Option<ScanRequest>,
+        is_retry_due: bool,
     ) {
         let is_join = std::mem::take(&mut member.wants_join);
         let operation = if is_join {
             let window = self.connections.at(turn.connection).map_or(1, |it| it.send_window);
             let (selection, window) = (reader.selection.clone(), window.min(WINDOW_MAX));
             ConsumerOperation::Join { selection, member: member.id, window }
-        } else if let Some(scan) = scan.and_then(|from| self.scan(turn, reader, from)) {
-            ConsumerOperation::Supply(reader.selection.clone(), scan)
+        } else if let Some(supply) = scan.and_then(|request| self.scan(turn, reader, request)) {
+            supply
+        } else if is_retry_due {
+            // Any operation on the queue leases the messages that are due.
+            let (selection, ends) = (reader.selection.clone(), Vec::new());
+            ConsumerOperation::Report(Cow::Owned(Report {
+                selection,
+                member: member.id,
+                ends,
+                is_last: false,
+            }))
         } else {
             return;
         };
@@ -250,8 +312,9 @@ impl Engine {
         &mut self,
         turn: &mut Turn<'_>,
         reader: &mut ReaderState,
-        (epoch, from): (u64, Position),
-    ) -> Option<Scan> {
+        ScanRequest { epoch, from, is_ordered, finished }: ScanRequest,
+    ) -> Option<ConsumerOperation<'static>> {
+        let mut topics = Vec::new();
         let streams = turn.store.streams();
         let first = streams.bounds(&reader.selection.stream)?.first;
         let work_max = turn.work + PASS_WORK;
@@ -273,12 +336,21 @@ impl Engine {
                     break 'pages;
                 }
                 turn.work += 1;
-                if item.id >= from.least_id && matches(&reader.selection.filter, item.topic()) {
+                if item.id >= from.least_id
+                    && matches(&reader.selection.filter, item.topic())
+                    && !finished
+                        .iter()
+                        .any(|(it, end)| item.offset < *end && matches(it, item.topic()))
+                {
+                    topics.extend(is_ordered.then(|| hash_topic(item.topic())));
                     scan.found.push((item.offset, item.id));
                 }
             }
             scan.to = page.end();
         }
-        (scan.to > from.offset).then_some(scan)
+        (scan.to > from.offset).then(|| match is_ordered {
+            true => ConsumerOperation::SupplyOrdered(reader.selection.clone(), scan, topics),
+            false => ConsumerOperation::Supply(reader.selection.clone(), scan),
+        })
     }
 }

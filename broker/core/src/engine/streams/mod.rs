@@ -65,7 +65,7 @@ enum WaitFor {
     Outcome,
     /// Capacity in the proposal budget that all readers share.
     Log,
-    /// Stop: this action is no longer authorised.
+    /// A policy change, because this action is no longer authorised.
     Denied(Action),
     /// Stop: the stream or group was deleted.
     Gone,

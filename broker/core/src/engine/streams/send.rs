@@ -188,9 +188,10 @@ impl Turn<'_> {
 
 impl Proposals<'_> {
     /// Whether to send a durable queue's message from the reader `text` now. `None`: the reader or
-    /// lease has ended, so the message no longer belongs to this session.
+    /// lease has ended, or the message exceeds the stream's age limit.
     pub(in crate::engine) fn reader_takes(
         &mut self,
+        now: Millis,
         (slot, text): (SessionSlot, &str),
         message: &Message,
         packet_id: PacketId,
@@ -211,6 +212,11 @@ impl Proposals<'_> {
             let failures =
                 value(TRY).map_or(Some(0), |it| it.parse::<u32>().ok()?.checked_sub(1))?;
             reader.member.as_mut()?.leaves_queue(id, failures, packet_id)?;
+        } else if !dup
+            && self.durable.store()?.streams().is_too_old(&state.selection.stream, id, now)
+        {
+            self.counters.dropped.expired += 1;
+            return None;
         }
         let may_read = permissions.allows_subscription(&state.selection.filter, state.options.qos);
         Some(may_read && may_have(permissions, publish.topic, id <= state.past_id))

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use broker_admin_api::ClientEventKind;
+
 use super::{Key, Reader, Served, Turn, WaitFor};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
@@ -92,7 +94,9 @@ impl Engine {
     fn leave_group(&mut self, now: Millis, key: Key) -> Option<()> {
         self.readers.wake(key);
         let reader = self.readers.get_mut(key)?;
-        let report = reader.member.take()?.report(now, &reader.state, true)?;
+        let (mut member, state) = (reader.member.take()?, reader.state.clone());
+        self.acknowledge_late(now, &state, &mut member);
+        let report = member.report(now, &state, true)?;
         self.propose_report(Box::new(report));
         Some(())
     }
@@ -161,18 +165,27 @@ impl Engine {
         self.durable.store().is_some_and(|store| !store.streams().is_empty())
     }
 
-    /// Removes a reader or closes its connection, if `next` requires it.
+    /// Pauses or removes a reader, or closes its connection, if `next` requires it.
     pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: WaitFor) -> Option<()> {
         if !matches!(next, WaitFor::Denied(_) | WaitFor::Gone | WaitFor::Stuck) {
             return None;
         }
         let state = self.readers.get_mut(key)?.state.clone();
         let id = self.connections.at(self.sessions.get(key.slot)?.connection?)?.id;
-        if next != WaitFor::Stuck {
+        if next == WaitFor::Gone {
             self.end_reader(now, key.slot, state.tag.text());
         }
         if let WaitFor::Denied(action) = next {
+            if self.readers.get_mut(key)?.member.is_some() {
+                // This wakes the reader, whose next turn reports the denial.
+                return self.leave_group(now, key);
+            }
             self.deliveries().tell_denied(key.slot, action, &state.selection.filter);
+            let why = format!(
+                "{} is paused until the client is authorised to read it again",
+                state.tag.text()
+            );
+            self.note(now, id, ClientEventKind::Refused, why);
         } else {
             // MQTT has no other way to say that a Subscription has ended.
             let why = if next == WaitFor::Gone { GONE } else { STUCK };

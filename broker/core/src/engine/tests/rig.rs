@@ -16,6 +16,7 @@ use crate::codec::packet::*;
 use crate::codec::{DecodeLimits, Decoded, ReasonCode, Sender, UserProperties};
 use crate::codec::{decode, encode};
 use crate::engine::*;
+use crate::engine::{Barrier, BarrierKind};
 use crate::interest::{FilterTable, RemoteInterest};
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource, payload_digest,
@@ -107,6 +108,8 @@ pub(super) struct Rig {
     pub(super) answers: Answers,
     /// Unhandled effects.
     pub(super) effects: Vec<Effect>,
+    /// Barriers that wait for held proposals.
+    barriers: Vec<Barrier>,
     pub(super) closed: Vec<ConnectionId>,
     pub(super) resumed: Vec<ConnectionId>,
     /// The replicated state, for durable sessions.
@@ -121,6 +124,7 @@ pub(super) struct Answers {
     pub(super) propose: bool,
     pub(super) sessions: bool,
     pub(super) rest: bool,
+    pub(super) barriers: bool,
 }
 
 impl Rig {
@@ -151,9 +155,11 @@ impl Rig {
                 interest: true,
                 propose: true,
                 sessions: true,
+                barriers: true,
                 rest: true,
             },
             effects: Vec::new(),
+            barriers: Vec::new(),
             closed: Vec::new(),
             resumed: Vec::new(),
             state: None,
@@ -217,6 +223,12 @@ impl Rig {
     pub(super) fn settle(&mut self) {
         let mut effects = Vec::new();
         loop {
+            while self.answers.barriers
+                && !self.has_held()
+                && let Some(barrier) = self.barriers.pop()
+            {
+                self.engine.barrier_passed(self.now, barrier);
+            }
             self.engine.take_effects(&mut effects);
             if effects.is_empty() && !self.read_streams() {
                 return;
@@ -265,6 +277,12 @@ impl Rig {
             Effect::ProposeSessions { proposal, operations, .. } if self.answers.sessions => {
                 self.commit_sessions(proposal, operations);
             }
+            Effect::Barrier(barrier)
+                if self.answers.barriers && barrier.kind == BarrierKind::Retained =>
+            {
+                self.engine.barrier_passed(now, barrier)
+            }
+            Effect::Barrier(barrier) => self.barriers.push(barrier),
             Effect::Close { connection } => self.closed.push(connection),
             Effect::Resume { connection } => self.resumed.push(connection),
             other => self.effects.push(other),

@@ -71,6 +71,7 @@ impl World {
             false => Rig::with(config, open_policy()),
         };
         rig.answers = Answers {
+            barriers: true,
             authenticate: false,
             claim: false,
             interest: false,
@@ -137,6 +138,7 @@ impl World {
                 engine.claimed(now, connection, ClaimOutcome::Superseded);
             }
             Effect::Interest { seq, .. } => engine.interest_confirmed(now, seq),
+            Effect::Barrier(barrier) => engine.barrier_passed(now, barrier),
             Effect::FetchRest { claim } => engine.rest_fetched(now, claim, None),
             Effect::Propose { proposal, .. } => {
                 let outcome =

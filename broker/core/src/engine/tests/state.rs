@@ -76,6 +76,7 @@ impl Rig {
         let here: Vec<ClientId> = here.into_iter().map(|ready| ready.client_id).collect();
         self.engine.sessions_ready(now, Some(&here));
         self.engine.count_drops(&applied.drops);
+        self.engine.publish_local(now, &applied.live);
         for live in applied.live {
             self.engine.publish_live(now, &live);
         }

@@ -70,6 +70,7 @@ impl Engine {
                 // The message came from a packet, so it fits in one.
                 let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
                 let source = (kind, ClientId::new(client_id), username.map(Box::from));
+                self.order.departures.hold(&source.1);
                 self.gating.due.waiting.push_back(Waiting {
                     message,
                     source,
@@ -80,10 +81,10 @@ impl Engine {
         }
     }
 
-    /// Whether a will or a delayed message waits for an extension. It is lost if the engine ends now.
+    /// Whether an extension call is pending whose messages are lost if the engine ends now.
     #[must_use]
     pub fn holds_due(&self) -> bool {
-        !self.gating.due.waiting.is_empty()
+        !self.gating.due.waiting.is_empty() || !self.order.departures.hooks.is_empty()
     }
 
     /// Whether the validation queue can accept another delayed message.
@@ -106,6 +107,7 @@ impl Engine {
             self.gating.due.first += 1;
             let Waiting { message, source: (kind, client_id, username), decision, hook_result } =
                 one;
+            self.end_hook_hold(now, client_id.clone());
             let (Some(publish), Some(hook_result)) = (message.publish_at(now), hook_result) else {
                 continue;
             };

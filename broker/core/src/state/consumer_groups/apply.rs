@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::{ConsumerOperation, Job, Position, ReaderState, Report, Selection};
+use super::{ConsumerOperation, Job, Position, ReaderState, Report, Scan, Selection};
+use crate::cluster_state::Feature;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
 use crate::router::Message;
@@ -24,7 +25,7 @@ impl Applier<'_> {
         operation: ConsumerOperation<'_>,
     ) -> OperationOutcome {
         use ConsumerOperation as Op;
-        let store = self.store;
+        let (store, now) = (self.store, self.backoff_time());
         let outcome = match operation {
             Op::Look => return Done,
             Op::Open { session, .. } | Op::Close { session, .. } | Op::Fill { session, .. }
@@ -46,20 +47,26 @@ impl Applier<'_> {
                 return self.fill_session(session, text, messages, to).unwrap_or(NoFeed);
             }
             Op::Create { selection, start } => {
-                return store.consumers.lock().groups.create(&selection, Some(start));
+                return store.consumers.lock().groups.create(
+                    &selection,
+                    Some(start),
+                    now.is_some(),
+                );
             }
             Op::Join { selection, member, window } => {
                 let (groups, start) = (&mut store.consumers.lock().groups, self.origin.start);
-                let created = groups.create(&selection, None);
-                let joined = groups.change(&selection, |it, _, _| it.join(member, start, window));
+                let created = groups.create(&selection, None, now.is_some());
+                let joined =
+                    groups.change(&selection, now, |it, _, _| it.join(member, start, window));
                 Some(if joined == Some(true) { Done } else { created })
             }
-            Op::Supply(selection, scan) => {
-                self.control.work.total += scan.found.len() as u64;
-                let groups = &mut store.consumers.lock().groups;
-                groups
-                    .change(&selection, |queue, _, tally| queue.supply(&scan, tally))
-                    .map(|()| Done)
+            Op::Supply(selection, scan) => self.supply(&selection, &scan, &[]),
+            Op::SupplyOrdered(selection, scan, topics) => self.supply(&selection, &scan, &topics),
+            Op::AcknowledgeLate(selection, offsets) => {
+                store.consumers.lock().groups.change(&selection, now, |queue, _, _| {
+                    offsets.into_iter().for_each(|offset| queue.acknowledge_late(offset));
+                    Done
+                })
             }
             Op::Report(report) => self.take_report(&report),
             Op::Rewind { stream, group, offset } => store.streams().bounds(stream).and_then(|it| {
@@ -78,6 +85,19 @@ impl Applier<'_> {
     pub(in crate::state) fn dismiss_from_groups(&mut self, node: NodeId, start: u64) {
         self.store.consumers.lock().groups.dismiss(node, start);
         self.store.streams().note_change();
+    }
+
+    /// The current time, if all brokers let retries back off.
+    fn backoff_time(&self) -> Option<Millis> {
+        self.store.has_feature(Feature::GroupBackoff).then_some(self.now)
+    }
+
+    fn supply(&mut self, of: &Selection, scan: &Scan, topics: &[u64]) -> Option<OperationOutcome> {
+        self.control.work.total += scan.found.len() as u64;
+        let groups = &mut self.store.consumers.lock().groups;
+        groups
+            .change(of, self.backoff_time(), |queue, _, tally| queue.supply(scan, topics, tally))?;
+        Some(Done)
     }
 
     fn open_reader(
@@ -149,15 +169,18 @@ impl Applier<'_> {
     fn take_report(&mut self, report: &Report) -> Option<OperationOutcome> {
         let Report { selection, member, ends, is_last } = report;
         self.control.work.total += ends.len() as u64 * MESSAGE;
-        let given_up =
-            self.store.consumers.lock().groups.change(selection, |queue, tries, tally| {
-                let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, tries, tally));
+        let given_up = self.store.consumers.lock().groups.change(
+            selection,
+            self.backoff_time(),
+            |queue, rules, tally| {
+                let given_up = ends.iter().filter_map(|end| queue.end(*member, *end, rules, tally));
                 let given_up: Vec<Job> = given_up.collect();
                 if *is_last {
                     queue.leave(*member);
                 }
                 given_up
-            })?;
+            },
+        )?;
         given_up.into_iter().for_each(|job| self.emit_given_up(selection, job));
         Some(Done)
     }

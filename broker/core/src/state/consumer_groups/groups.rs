@@ -1,7 +1,8 @@
 //! The consumer groups of all streams. Pure.
 //!
 //! As in MQTT, each filter under a share name has its own queue. A member with a narrow filter
-//! therefore takes no messages from members with a wider one.
+//! therefore takes no messages from members with a wider one. A new filter skips the messages
+//! that the group has finished under its other filters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,15 +11,18 @@ use broker_config::StreamGroup;
 use broker_config::stream_address::Start;
 use serde::{Deserialize, Serialize};
 
-use super::work_queue::{Job, MEMBERS_MAX, Tally, WorkQueue};
+use super::work_queue::{Job, MEMBERS_MAX, Rules, Schedule, Tally, WorkQueue};
 use super::{MemberId, Position, Selection};
 use crate::state::streams::{Bounds, GroupStart, StreamStore};
 use crate::state::{OperationOutcome, ReplicatedState};
+use crate::topic::{covers, overlaps};
 use crate::types::{Millis, NodeId};
 
 /// Maximum undeclared groups per stream.
 const GROUPS_MAX: usize = 64;
 
+/// The delivery attempts of an undeclared group below feature level 9.
+const TRIES_WITHOUT_BACKOFF: u32 = 5;
 /// Maximum filters per group.
 const QUEUES_MAX: usize = 16;
 
@@ -55,8 +59,19 @@ pub(crate) struct MemberWork {
     /// New leases by number; `None` if it is not a member.
     pub(crate) leases: Option<Vec<(u64, Job)>>,
     pub(crate) ack_timeout_millis: u64,
-    /// The epoch and start position of a scan that it should run.
-    pub(crate) scan: Option<(u64, Position)>,
+    /// When the next message stops backing off.
+    pub(crate) retry_at: Option<Millis>,
+    pub(crate) scan: Option<ScanRequest>,
+}
+
+/// A scan that a member should run.
+#[derive(Debug)]
+pub(crate) struct ScanRequest {
+    pub(crate) epoch: u64,
+    pub(crate) from: Position,
+    pub(crate) is_ordered: bool,
+    /// Filters whose messages before an offset are skipped.
+    pub(crate) finished: Vec<(Arc<str>, u64)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -64,6 +79,9 @@ struct Group {
     is_declared: bool,
     ack_timeout_millis: u64,
     tries: u32,
+    /// Stored with the schedules.
+    #[serde(skip)]
+    is_ordered: bool,
     /// The start position for new filters, and its epoch.
     start: Position,
     epoch: u64,
@@ -90,7 +108,8 @@ impl Group {
         Self {
             is_declared: false,
             ack_timeout_millis: u64::from(StreamGroup::ACK_TIMEOUT_SECONDS) * 1_000,
-            tries: StreamGroup::TRIES_MAX,
+            tries: TRIES_WITHOUT_BACKOFF,
+            is_ordered: false,
             start,
             epoch: *last_epoch,
             queues: BTreeMap::new(),
@@ -104,7 +123,7 @@ impl Group {
         let mut status =
             GroupStatus { name, is_declared, redelivered, given_up, missed, ..Default::default() };
         let unused = self.queues.is_empty().then(|| self.new_queue());
-        for queue in self.queues.values().chain(&unused) {
+        for queue in self.queues.values().filter(|it| !it.is_abandoned()).chain(&unused) {
             let next = queue.next.offset.clamp(bounds.first, bounds.end);
             let (mut lag, mut oldest) = (bounds.end - next, next);
             status.missed += bounds.first.saturating_sub(queue.next.offset);
@@ -121,6 +140,31 @@ impl Group {
         status
     }
 
+    const fn rules(&self, now: Option<Millis>) -> Rules {
+        let tries =
+            if self.is_declared || now.is_none() { self.tries } else { StreamGroup::TRIES_MAX };
+        Rules { tries, is_ordered: self.is_ordered, now }
+    }
+
+    /// Lets a new or abandoned filter continue where the overlapping ones stand.
+    fn change_filter(&mut self, filter: &Arc<str>) {
+        let mut finished = Vec::new();
+        for (other, queue) in
+            self.queues.iter_mut().filter(|it| it.0 != filter && overlaps(it.0, filter))
+        {
+            finished
+                .push((Arc::clone(other), queue.unfinished().min().unwrap_or(queue.next.offset)));
+            Arc::make_mut(queue).schedule.is_superseded = true;
+        }
+        if self.queues.len() > QUEUES_MAX {
+            self.queues.extract_if(.., |_, queue| queue.is_abandoned()).next();
+        }
+        let Some(queue) = self.queues.get_mut(filter).map(Arc::make_mut) else { return };
+        let covering = finished.iter().filter(|(other, _)| covers(other, filter));
+        queue.next.offset = covering.fold(queue.next.offset, |next, (_, offset)| next.max(*offset));
+        (queue.schedule.finished, queue.schedule.is_superseded) = (finished, false);
+    }
+
     fn new_queue(&self) -> Arc<WorkQueue> {
         let mut queue = WorkQueue::default();
         queue.restart(self.epoch, self.start);
@@ -134,6 +178,24 @@ impl Groups {
         let groups = self.streams.values().flat_map(|stream| &stream.groups);
         let names = groups.flat_map(|(name, group)| group.queues.keys().chain([name]));
         names.map(|name| crate::state::ENTRY_BYTES + name.len() as u64).sum()
+    }
+
+    /// Whether each group is ordered, and the schedules of its queues.
+    pub(in crate::state) fn schedules(&self) -> Vec<(bool, Vec<&Schedule>)> {
+        let groups = self.streams.values().flat_map(|stream| stream.groups.values());
+        groups
+            .map(|it| (it.is_ordered, it.queues.values().map(|it| &it.schedule).collect()))
+            .collect()
+    }
+
+    pub(in crate::state) fn set_schedules(&mut self, schedules: Vec<(bool, Vec<Schedule>)>) {
+        let groups = self.streams.values_mut().flat_map(|stream| stream.groups.values_mut());
+        for (group, (is_ordered, schedules)) in groups.zip(schedules) {
+            group.is_ordered = is_ordered;
+            for (queue, schedule) in group.queues.values_mut().zip(schedules) {
+                Arc::make_mut(queue).schedule = schedule;
+            }
+        }
     }
 
     pub(super) fn is_new(&self, selection: &Selection) -> bool {
@@ -169,13 +231,19 @@ impl Groups {
                 let group = group.or_insert_with(|| Group::new(start, &mut self.last_epoch));
                 (group.is_declared, group.ack_timeout_millis, group.tries) =
                     (true, declared.ack_timeout_millis, declared.tries_max);
+                group.is_ordered = declared.is_ordered;
             }
             self.streams.insert(spec.name, StreamGroups { incarnation, groups });
         }
     }
 
     /// Creates the queue and, given `start`, its group. Reports whether another member fits.
-    pub(super) fn create(&mut self, of: &Selection, start: Option<Position>) -> OperationOutcome {
+    pub(super) fn create(
+        &mut self,
+        of: &Selection,
+        start: Option<Position>,
+        keeps_position: bool,
+    ) -> OperationOutcome {
         let stream =
             self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
         let (Some(StreamGroups { groups, .. }), Some(name)) = (stream, &of.group) else {
@@ -188,8 +256,15 @@ impl Groups {
             groups.insert(Arc::clone(name), Group::new(start, &mut self.last_epoch));
         }
         let Some(group) = groups.get_mut(name) else { return OperationOutcome::NoFeed };
-        if !group.queues.contains_key(&of.filter) && group.queues.len() < QUEUES_MAX {
+        let is_new = !group.queues.contains_key(&of.filter)
+            && group.queues.values().filter(|it| !it.is_abandoned()).count() < QUEUES_MAX;
+        if is_new {
             group.queues.insert(Arc::clone(&of.filter), group.new_queue());
+        }
+        if keeps_position
+            && group.queues.get(&of.filter).is_some_and(|it| is_new || it.is_abandoned())
+        {
+            group.change_filter(&of.filter);
         }
         match group.queues.get(&of.filter) {
             Some(queue) if queue.members().len() < MEMBERS_MAX => OperationOutcome::Done,
@@ -203,16 +278,18 @@ impl Groups {
         stream?.groups.get_mut(of.group.as_ref()?)
     }
 
-    /// Modifies a queue, then assigns waiting messages. `change` receives the attempt limit.
+    /// Modifies a queue, then assigns waiting messages. `now` is as in [`Rules`].
     pub(super) fn change<T>(
         &mut self,
         of: &Selection,
-        change: impl FnOnce(&mut WorkQueue, u32, &mut Tally) -> T,
+        now: Option<Millis>,
+        change: impl FnOnce(&mut WorkQueue, Rules, &mut Tally) -> T,
     ) -> Option<T> {
         let group = self.group(of)?;
+        let rules = group.rules(now);
         let queue = Arc::make_mut(group.queues.get_mut(&of.filter)?);
-        let result = change(queue, group.tries, &mut group.tally);
-        queue.deal(group.tries);
+        let result = change(queue, rules, &mut group.tally);
+        queue.deal(rules);
         Some(result)
     }
 
@@ -239,13 +316,14 @@ impl Groups {
     /// Removes the members of this and the node's earlier processes, without counting attempts.
     pub(super) fn dismiss(&mut self, node: NodeId, start: u64) {
         for group in self.streams.values_mut().flat_map(|stream| stream.groups.values_mut()) {
+            let rules = group.rules(None);
             for queue in group.queues.values_mut() {
                 let gone = queue.members().filter(|(_, of)| of.0 == node && of.1 <= start);
                 let gone: Vec<MemberId> = gone.map(|(id, _)| id).collect();
                 if !gone.is_empty() {
                     let queue = Arc::make_mut(queue);
                     group.tally.redelivered += gone.iter().map(|id| queue.leave(*id)).sum::<u64>();
-                    queue.deal(group.tries);
+                    queue.deal(rules);
                 }
             }
         }
@@ -281,12 +359,19 @@ impl ReplicatedState {
         let mut reading = self.consumers.lock();
         let group = reading.groups.group(of)?;
         let queue = group.queues.get(&of.filter);
-        let short =
-            queue.filter(|it| it.next.offset < bounds.end && it.wants_scan(id, bounds.first));
+        let short = queue.filter(|it| {
+            it.next.offset < bounds.end && it.wants_scan(id, bounds.first, group.is_ordered)
+        });
         let mut work = MemberWork {
             leases: queue.and_then(|queue| queue.leases(id, after)),
             ack_timeout_millis: group.ack_timeout_millis,
-            scan: short.map(|queue| (queue.epoch, queue.next)),
+            retry_at: queue.and_then(|queue| queue.schedule.retries.first()).map(|(at, _)| *at),
+            scan: short.map(|queue| ScanRequest {
+                epoch: queue.epoch,
+                from: queue.next,
+                is_ordered: group.is_ordered,
+                finished: queue.schedule.finished.clone(),
+            }),
         };
         drop(reading);
         let name = of.group.as_deref()?;

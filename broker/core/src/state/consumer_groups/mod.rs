@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard};
 
 use rpds::RedBlackTreeMapSync;
 
-pub(crate) use groups::GROUP_LIMITS;
 pub use groups::GroupStatus;
+pub(crate) use groups::{GROUP_LIMITS, ScanRequest};
 pub use operation::{
     ConsumerOperation, LeaseEnd, MemberId, Position, ReaderState, Report, Scan, Selection,
 };

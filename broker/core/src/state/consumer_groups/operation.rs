@@ -164,4 +164,8 @@ pub enum ConsumerOperation<'a> {
         /// The group's name.
         group: &'a str,
     },
+    /// Like `Supply`, with the hash of each message's topic. Since feature level 9.
+    SupplyOrdered(Selection, Scan, Vec<u64>),
+    /// Finishes the messages at these offsets, whose leases had timed out. Since feature level 9.
+    AcknowledgeLate(Selection, Vec<u64>),
 }

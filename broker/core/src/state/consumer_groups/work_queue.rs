@@ -3,13 +3,14 @@
 //! The queue stores offsets, not topics: workers scan the stream and report the matches. A failed
 //! message is retried on its own, so further failures are attributable to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{LeaseEnd, MemberId, Position, Scan};
-use crate::types::NodeId;
+use crate::types::{Millis, NodeId};
 
 /// Maximum members per queue. Further members are rejected.
 pub(super) const MEMBERS_MAX: usize = 1_000;
@@ -17,8 +18,38 @@ pub(super) const MEMBERS_MAX: usize = 1_000;
 /// The refill threshold of a queue, and the maximum messages per refill.
 pub(crate) const SUPPLY: usize = 512;
 
-/// A queue stops refilling once it has this many messages that no member may receive.
+/// A queue stops refilling once it has this many messages that back off, or that no member may receive.
 const PARKED_MAX: usize = 10_000;
+
+/// An ordered queue looks this far ahead for a topic that is not in progress.
+const ORDERED_MAX: usize = 8 * SUPPLY;
+
+/// The delay after a failed attempt: none after the first, then from one second up to 30.
+fn backoff_millis(failures: u32) -> u64 {
+    failures.checked_sub(2).map_or(0, |doublings| (1_000 << doublings.min(5)).min(30_000))
+}
+
+/// The settings that a queue is changed under.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules {
+    pub(super) tries: u32,
+    pub(super) is_ordered: bool,
+    /// `None` below feature level 9, where retries do not back off.
+    pub(super) now: Option<Millis>,
+}
+
+/// The part of a queue that feature level 9 added. Snapshots store it separately.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::state) struct Schedule {
+    /// The retry time and the offset of each message that backs off.
+    pub(super) retries: BTreeSet<(Millis, u64)>,
+    /// In an ordered queue: the topic hashes of unfinished messages, by offset.
+    topics: BTreeMap<u64, u64>,
+    /// Other filters of the group, each with the offset before which its messages are finished.
+    pub(super) finished: Vec<(Arc<str>, u64)>,
+    /// Whether a member with an overlapping filter has joined after this queue's last one.
+    pub(super) is_superseded: bool,
+}
 
 /// A message that is not finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,19 +89,21 @@ pub(super) struct WorkQueue {
     pub(super) next: Position,
     /// By offset.
     waiting: BTreeMap<u64, Job>,
-    /// Messages that all members have skipped. They wait for a new member.
+    /// Messages that back off, and those that all members have skipped, which wait for a new member.
     parked: BTreeMap<u64, Job>,
     members: BTreeMap<MemberId, Member>,
     /// The member that was last assigned a message.
     turn: Option<MemberId>,
     /// The last number of a lease or a rank.
     number: u64,
+    #[serde(skip)]
+    pub(super) schedule: Schedule,
 }
 
 impl WorkQueue {
     pub(super) fn restart(&mut self, epoch: u64, next: Position) {
         (self.epoch, self.next) = (epoch, next);
-        (self.waiting, self.parked) = Default::default();
+        (self.waiting, self.parked, self.schedule) = Default::default();
         self.members.values_mut().for_each(|member| member.leases.clear());
     }
 
@@ -82,7 +115,7 @@ impl WorkQueue {
         self.number += 1;
         let member = self.members.entry(id).or_default();
         (member.start, member.rank, member.window) = (start, self.number, window);
-        self.waiting.append(&mut self.parked);
+        self.waiting.extend(self.parked.extract_if(.., |_, job| job.passed.is_some()));
         true
     }
 
@@ -93,7 +126,7 @@ impl WorkQueue {
         leases.len() as u64
     }
 
-    pub(super) fn supply(&mut self, scan: &Scan, tally: &mut Tally) {
+    pub(super) fn supply(&mut self, scan: &Scan, topics: &[u64], tally: &mut Tally) {
         if scan.epoch != self.epoch {
             return;
         }
@@ -106,6 +139,7 @@ impl WorkQueue {
         for &(offset, id) in scan.found.iter().filter(|(offset, _)| *offset >= self.next.offset) {
             self.waiting.insert(offset, Job { offset, id, failures: 0, passed: None });
         }
+        self.schedule.topics.extend(scan.found.iter().map(|it| it.0).zip(topics.iter().copied()));
         self.next.offset = self.next.offset.max(scan.to);
     }
 
@@ -114,7 +148,7 @@ impl WorkQueue {
         &mut self,
         id: MemberId,
         (lease, end): (u64, LeaseEnd),
-        tries: u32,
+        rules: Rules,
         tally: &mut Tally,
     ) -> Option<Job> {
         let member = self.members.get_mut(&id)?;
@@ -131,21 +165,61 @@ impl WorkQueue {
             }
             LeaseEnd::Failed => {
                 (member.is_failing, job.failures, job.passed) = (true, job.failures + 1, None);
-                if job.failures >= tries {
+                if job.failures >= rules.tries {
                     tally.given_up += 1;
                     return Some(job);
                 }
                 tally.redelivered += 1;
-                self.waiting.insert(job.offset, job);
+                let retry_at = rules.now.map(|now| now.plus(backoff_millis(job.failures)));
+                self.schedule.retries.extend(retry_at.map(|at| (at, job.offset)));
+                let jobs = if retry_at.is_some() { &mut self.parked } else { &mut self.waiting };
+                jobs.insert(job.offset, job);
             }
         }
         None
     }
 
+    /// Finishes a message that was acknowledged after its timeout, unless a rewind has renewed it.
+    pub(super) fn acknowledge_late(&mut self, offset: u64) {
+        let is_meant = |job: &Job| job.offset == offset && job.failures > 0;
+        for jobs in [&mut self.waiting, &mut self.parked] {
+            if jobs.get(&offset).is_some_and(is_meant) {
+                jobs.remove(&offset);
+            }
+        }
+        // A retry is leased on its own. It keeps its topic's turn in an ordered queue.
+        if !self.schedule.topics.contains_key(&offset) {
+            let leases = self.members.values_mut().filter_map(|it| it.leases.first_entry());
+            leases.filter(|it| is_meant(it.get())).for_each(|it| _ = it.remove());
+        }
+    }
+
+    /// The offset of each topic's oldest unfinished message. An unknown topic may be any topic.
+    fn first_of_topics(&mut self) -> BTreeSet<u64> {
+        let (unfinished, mut seen) = (BTreeSet::from_iter(self.unfinished()), BTreeSet::new());
+        self.schedule.topics.retain(|offset, _| unfinished.contains(offset));
+        let known =
+            unfinished.iter().map_while(|offset| self.schedule.topics.get_key_value(offset));
+        let firsts = known.filter(|(_, topic)| seen.insert(**topic)).map(|(offset, _)| offset);
+        firsts.chain(unfinished.first()).copied().collect()
+    }
+
     /// Leases waiting messages, oldest first, until no member has capacity for the next.
-    pub(super) fn deal(&mut self, tries: u32) {
+    pub(super) fn deal(&mut self, Rules { tries, is_ordered, now }: Rules) {
+        while let Some(&(_, offset)) = self.schedule.retries.first().filter(|it| Some(it.0) <= now)
+        {
+            self.schedule.retries.pop_first();
+            self.waiting.extend(self.parked.remove_entry(&offset));
+        }
+        if !is_ordered {
+            self.schedule.topics.clear();
+        }
+        let mut firsts = is_ordered.then(|| self.first_of_topics().into_iter());
         let goes_alone = |job: &Job| job.failures > 0 || tries == 1;
-        while let Some(&job) = self.waiting.values().next() {
+        while let Some(&job) = match &mut firsts {
+            Some(firsts) => firsts.find_map(|offset| self.waiting.get(&offset)),
+            None => self.waiting.values().next(),
+        } {
             let has_room = |(_, member): &(&MemberId, &Member)| {
                 member.leases.values().next().is_none_or(|held| {
                     member.leases.len() < member.window.into()
@@ -157,7 +231,7 @@ impl WorkQueue {
             let taker = if let Some(passed) = job.passed {
                 let unasked = self.members.iter().filter(|(_, member)| member.rank > passed);
                 let Some(next) = unasked.min_by_key(|(_, member)| member.rank) else {
-                    self.parked.extend(self.waiting.pop_first());
+                    self.parked.extend(self.waiting.remove_entry(&job.offset));
                     continue;
                 };
                 Some(next).filter(has_room)
@@ -168,7 +242,7 @@ impl WorkQueue {
             };
             let Some(id) = taker.map(|(id, _)| *id) else { return };
             (self.turn, self.number) = (Some(id), self.number + 1);
-            self.waiting.pop_first();
+            self.waiting.remove_entry(&job.offset);
             self.members.entry(id).or_default().leases.insert(self.number, job);
         }
     }
@@ -180,10 +254,11 @@ impl WorkQueue {
 
     /// Whether this member should scan for more. One member per broker scans, so that a failed
     /// broker stalls no other. `first` is the stream's oldest offset.
-    pub(super) fn wants_scan(&self, id: MemberId, first: u64) -> bool {
+    pub(super) fn wants_scan(&self, id: MemberId, first: u64, is_ordered: bool) -> bool {
+        let looks_ahead = is_ordered && self.members.values().any(|it| it.leases.is_empty());
         let before = self.members.range(..id).next_back();
         before.is_none_or(|(other, _)| other.node != id.node)
-            && self.waiting.len() < SUPPLY
+            && self.waiting.len() < if looks_ahead { ORDERED_MAX } else { SUPPLY }
             && (self.parked.len() < PARKED_MAX || self.parked.range(..first).next().is_some())
     }
 
@@ -196,6 +271,11 @@ impl WorkQueue {
     /// Each member with its process.
     pub(super) fn members(&self) -> impl ExactSizeIterator<Item = (MemberId, (NodeId, u64))> {
         self.members.iter().map(|(id, member)| (*id, (id.node, member.start)))
+    }
+
+    /// Whether the group's members have moved on to another filter.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.schedule.is_superseded && self.members.is_empty()
     }
 
     pub(super) fn leased(&self) -> impl Iterator<Item = u64> {

@@ -4,6 +4,7 @@
 //! message until a broker proposes the result. One entry then removes and publishes it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 
 use super::DelayedEntry;
@@ -12,6 +13,9 @@ use crate::feed::Stamp;
 use crate::router::Message;
 use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::Millis;
+
+/// The longest backlog that is searched for a client. Any client may be in a longer one.
+const SEARCHED_MAX: usize = 1_024;
 
 /// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
@@ -53,6 +57,20 @@ impl ReplicatedState {
         let control = self.control();
         let all = control.delayed.unjudged();
         Some((all.first()?.0, all.last()?.0))
+    }
+
+    /// The number of the last message of this client that may await validation.
+    pub(crate) fn last_unvalidated_of(&self, client_id: &str) -> Option<u64> {
+        if !self.has_unvalidated.load(Ordering::Acquire) {
+            return None;
+        }
+        let control = self.control();
+        let all = control.delayed.unjudged();
+        let last = match all.len() > SEARCHED_MAX {
+            true => all.last(),
+            false => all.iter().filter(|(_, held)| held.client_id.as_str() == client_id).last(),
+        };
+        last.map(|(number, _)| *number)
     }
 }
 

@@ -153,9 +153,13 @@ impl Applier<'_> {
 
     fn put(&mut self, name: &str, message: MessageForm<'_>, stamp: Stamp) -> OperationOutcome {
         let position = self.store.feeds().state().position(name);
+        let is_refusing = |feed: &Feed| feed.refuses() && !feed.takes(1);
         match position.filter(|_| !self.store.is_orphan(name)) {
             None => OperationOutcome::NoFeed,
             Some(_) if message.topic().is_none() => OperationOutcome::Malformed,
+            Some(at) if is_refusing(&self.store.feeds().state().feeds[at]) => {
+                OperationOutcome::QueueFull
+            }
             Some(position) if self.enqueue(&[position], message, stamp) => OperationOutcome::Done,
             Some(_) => OperationOutcome::Full,
         }

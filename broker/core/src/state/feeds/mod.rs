@@ -80,6 +80,8 @@ struct FeedIndex {
     filters: Option<FilterTrie<usize>>,
     /// The name at each position.
     names: Vec<String>,
+    /// The positions of the feeds that refuse messages when full.
+    refusing: Vec<usize>,
     /// The filters of streams, whose messages enter the log as those of feeds do.
     streams: Option<Arc<FilterTrie<usize>>>,
     changes: u64,
@@ -111,6 +113,26 @@ impl FeedStore {
             filters.for_each_match(topic, |_| is_wanted = true);
         }
         is_wanted
+    }
+
+    /// The positions of the matching feeds that refuse messages when full.
+    pub(crate) fn refusing(&self, topic: &str) -> Vec<usize> {
+        let (index, mut found) =
+            (self.index.read().unwrap_or_else(PoisonError::into_inner), Vec::new());
+        if let Some(filters) = index.filters.as_ref().filter(|_| !index.refusing.is_empty()) {
+            filters.for_each_match(topic, |at| {
+                found.extend(index.refusing.binary_search(at).map(|_| *at))
+            });
+        }
+        found
+    }
+
+    /// Whether one of them is full. A feed never refuses its own member, which would wait forever.
+    pub(crate) fn refuse(&self, topic: &str, stamp: &Stamp) -> bool {
+        self.refusing(topic).into_iter().any(|at| {
+            let feed = &self.state().feeds[at];
+            !feed.takes(1) && stamp.feed.as_ref() != Some(&feed.head.spec.name)
+        })
     }
 
     /// Dry run: the feeds that match a client's message, and whether each has capacity.
@@ -197,7 +219,10 @@ impl FeedStore {
             feed.head.spec.filters.iter().for_each(|filter| filters.insert(filter, position));
         }
         let names = state.feeds.iter().map(|feed| feed.head.spec.name.clone()).collect();
-        self.change_index(|index| (index.filters, index.names) = (filters, names));
+        let refusing = (0..state.feeds.len()).filter(|at| state.feeds[*at].refuses()).collect();
+        self.change_index(|index| {
+            (index.filters, index.names, index.refusing) = (filters, names, refusing)
+        });
     }
 
     pub(crate) fn index_streams(&self, filters: Option<Arc<FilterTrie<usize>>>) {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::feed::{FeedPosition, FeedSpec, WhenFull};
 use crate::message_store::StoredMessage;
 use crate::sorted_list::Sorted;
-use crate::types::NodeId;
+use crate::types::{NodeId, QoS};
 
 /// The lane of unassigned messages. No attachment has this ID.
 pub(crate) const COMMON_LANE: u64 = 0;
@@ -96,7 +96,13 @@ impl Feed {
         message: &StoredMessage,
         woken: &mut Vec<Waker>,
     ) -> bool {
-        if !self.make_room(message.bytes() as u64) {
+        // A message that was not refused is acknowledged, so it may exceed the limits.
+        let FeedSpec { messages_max, bytes_max, .. } = self.head.spec;
+        let is_forced = self.refuses()
+            && message.qos() != QoS::AtMostOnce
+            && self.items.len() as u64 / 2 < messages_max
+            && self.bytes / 2 < bytes_max;
+        if !is_forced && !self.make_room(message.bytes() as u64) {
             self.head.dropped += 1;
             return false;
         }
@@ -107,6 +113,10 @@ impl Feed {
         let owner = self.owner(lane);
         woken.extend(self.head.members.get_mut(owner).and_then(|member| member.waker.take()));
         true
+    }
+
+    pub(crate) fn refuses(&self) -> bool {
+        self.head.spec.when_full == WhenFull::Refuse
     }
 
     fn is_full(&self, bytes: u64) -> bool {

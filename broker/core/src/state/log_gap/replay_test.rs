@@ -79,7 +79,7 @@ fn positions(Machine { store, .. }: &Machine) -> ([u64; 3], Vec<(u64, Job)>) {
     let reader = store.consumers().position_of("reader", "r").unwrap().offset;
     let backfill = store.feeds().place("backfill").and_then(|it| it.next).unwrap_or_default().1;
     let group = store.standing(&selection(Some("g")), MEMBER, 0).unwrap();
-    ([reader, backfill, group.scan.map_or(u64::MAX, |it| it.1.offset)], group.leases.unwrap())
+    ([reader, backfill, group.scan.map_or(u64::MAX, |it| it.from.offset)], group.leases.unwrap())
 }
 
 /// The payloads that each consumer has yet to receive.

@@ -14,6 +14,7 @@ impl Operation<'_> {
             | Self::Subscribe { .. }
             | Self::Unsubscribe { .. }
             | Self::Leave { .. }
+            | Self::Reassign(_)
             | Self::Stream(_)
             | Self::Orphan(_)
             | Self::Feed(Feed::Declare { .. } | Feed::Join { .. } | Feed::Leave { .. })
@@ -50,6 +51,7 @@ impl Operation<'_> {
             | Self::DropExpired { .. }
             | Self::Feed(Feed::Remove { .. } | Feed::RetainedDone { .. } | Feed::Fill { .. })
             | Self::Reading(Reading::Look | Reading::Fill { .. })
+            | Self::Reading(Reading::SupplyOrdered(..) | Reading::AcknowledgeLate(..))
             | Self::Reading(Reading::Supply(..) | Reading::Report(_)) => false,
             // The end of the replay releases all Packet Identifiers instead.
             Self::Release { .. } => false,

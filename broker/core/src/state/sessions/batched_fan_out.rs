@@ -68,6 +68,10 @@ impl Broadcasts {
         self.waiting.is_empty()
     }
 
+    pub(in crate::state) const fn is_full(&self) -> bool {
+        self.waiting.len() >= BROADCASTS_MAX
+    }
+
     /// The bytes that they will add to all queues.
     pub(in crate::state) const fn owed_bytes(&self) -> u64 {
         self.owed_bytes
@@ -121,7 +125,7 @@ impl Applier<'_> {
         body: &Arc<Message>,
         owed: u64,
     ) -> KeepCount {
-        while self.control.broadcasts.waiting.len() >= BROADCASTS_MAX {
+        while self.control.broadcasts.is_full() {
             let left = self.control.broadcasts.waiting[0].owed;
             if left > self.store.at_once {
                 return KeepCount { full: owed, ..KeepCount::default() };

@@ -9,11 +9,11 @@ use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use super::shared_subscription::Group;
 use super::subscription_index::Place;
-use crate::session::ReaderTag;
+use crate::session::{ReaderTag, share_tag};
 use crate::state::apply_cost::{CHANGE, MESSAGE};
 use crate::state::publish::DueWill;
 use crate::state::{
-    Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
+    Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef, lock,
     shard_of,
 };
 use crate::topic::is_shared;
@@ -132,7 +132,7 @@ impl Applier<'_> {
         let left = unacknowledged(record, entries, |_| true);
         let groups: BTreeSet<Arc<str>> =
             left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
-        let groups: Vec<&str> = groups.iter().map(|key| &**key).collect();
+        let groups: Vec<&str> = groups.iter().map(|tag| share_tag::group(tag)).collect();
         // Try non-durable members. Without any, the messages return for offline durable members.
         self.hand_on(&record.client_id, left, &groups);
     }
@@ -212,6 +212,7 @@ impl Applier<'_> {
         if let Some(key) = key
             && !filters.is_empty()
         {
+            lock(&self.store.sessions.windows).take(&key);
             let mut index = self.store.sessions.write_index();
             filters.iter().for_each(|filter| index.set_node(filter, &key, node));
             drop(index);
@@ -266,7 +267,7 @@ impl Applier<'_> {
     }
 
     /// Completes messages that were reassigned.
-    fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
+    pub(super) fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
         let mut shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
         self.change_queue(record, |record| {
@@ -283,15 +284,19 @@ impl Applier<'_> {
         let mut given = Vec::new();
         for (seq, entry) in left {
             let share = entry.share().cloned();
-            let (Some(message), Some(key)) = (entry.message(), share) else { continue };
+            let (Some(message), Some(key)) =
+                (entry.message(), share.as_deref().map(share_tag::group))
+            else {
+                continue;
+            };
             if message.expires_at() <= self.now {
                 self.applied.drops.expired += 1;
                 given.push(seq);
                 continue;
             }
             let incoming = Incoming::addressed(&message, &limits, log_index, self.now);
-            let has_live = live.contains(&&*key);
-            let form = GroupForm { key: &key, pick: Pick::Next, has_live };
+            let has_live = live.contains(&key);
+            let form = GroupForm { key, pick: Pick::Next, has_live };
             if self.share(incoming, form, Some(from)).sessions > 0 {
                 given.push(seq);
             }
@@ -311,7 +316,9 @@ fn unacknowledged(
     let meant = places.filter(|(seq, entry)| {
         entry.progress() == Progress::Waiting
             && (entry.qos() == QoS::AtLeastOnce || *seq > record.sent_to)
-            && entry.share().is_some_and(|share| !ReaderTag::is(share) && is_meant(share))
+            && entry
+                .share()
+                .is_some_and(|share| !ReaderTag::is(share) && is_meant(share_tag::group(share)))
     });
     meant.map(|(seq, entry)| (seq, entry.clone())).collect()
 }

@@ -19,10 +19,12 @@ mod groups_test;
 pub(super) mod inspect;
 #[cfg(test)]
 mod long_queue_test;
+mod member_selection;
 mod message_expiry;
 mod queue;
 pub(super) mod queue_age;
 pub(super) mod queue_entry;
+pub(super) mod reassignment;
 pub(super) mod record;
 mod removed_queues;
 pub(super) mod rewind;
@@ -64,7 +66,11 @@ pub struct SessionStore {
     version: AtomicU64,
     has_subscriptions: AtomicBool,
     unreachable: Mutex<Vec<NodeId>>,
+    pub(super) windows: Mutex<Windows>,
 }
+
+/// The in-flight windows of group members that have been busy since they connected.
+pub(super) type Windows = crate::sorted_list::Sorted<(super::SessionKey, u16)>;
 
 /// Whether this subscription's QoS 1 and 2 messages are routed through the filter trie.
 pub(super) fn is_indexed(subscription: &SubscriptionState) -> bool {
@@ -84,6 +90,7 @@ impl SessionStore {
             version: AtomicU64::default(),
             has_subscriptions: AtomicBool::default(),
             unreachable: Mutex::default(),
+            windows: Mutex::default(),
         }
     }
 
@@ -158,6 +165,11 @@ impl SessionStore {
     /// The number of queued messages, if the session exists.
     pub(crate) fn backlog(&self, client_id: &str) -> Option<u64> {
         self.shard(client_id).get(client_id).map(|record| record.messages)
+    }
+
+    /// The sequence number of the session's next message.
+    pub(crate) fn next_seq(&self, client_id: &str) -> Option<u64> {
+        self.shard(client_id).get(client_id).map(|record| record.next_seq())
     }
 
     pub(super) fn metadata_bytes(&self) -> u64 {

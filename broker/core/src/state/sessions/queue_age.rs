@@ -29,6 +29,8 @@ pub struct OldestQueued {
 pub struct QueueAges {
     /// In the order of slots.
     shards: [VecDeque<History>; SHARDS],
+    /// The most messages and bytes in one queue, in the last sample.
+    pub longest: (u64, u64),
 }
 
 #[derive(Debug)]
@@ -53,10 +55,12 @@ impl QueueAges {
     pub fn sample(&mut self, store: &ReplicatedState, now: Duration) -> OldestQueued {
         let mut oldest = OldestQueued::default();
         let mut earlier = std::mem::take(&mut self.shards);
+        self.longest = (0, 0);
         store.sessions.scan(|number, slot, record| {
             if record.messages == 0 {
                 return;
             }
+            self.longest = (self.longest.0.max(record.messages), self.longest.1.max(record.bytes));
             let (earlier, session) = (&mut earlier[number], &record.client_id);
             while earlier.front().is_some_and(|it| it.slot < slot) {
                 earlier.pop_front();

@@ -8,7 +8,7 @@ use super::queue::Queue;
 use super::queue_entry::{Entry, Progress};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
-use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
+use crate::session::{SubscriptionState, Subscriptions};
 use crate::state::{
     DropCause, ENTRY_BYTES, SessionBatchResult, SessionHolder, SessionLimits, subscription_bytes,
 };
@@ -65,8 +65,8 @@ pub struct Outbound {
     pub retain: bool,
     /// Identifiers of the Subscriptions that it matched.
     pub subscription_ids: Option<Box<[SubscriptionId]>>,
-    /// The tag of the reader that has taken it from a stream.
-    pub reader: Option<Arc<str>>,
+    /// The tag of its shared subscription, or of the reader that has taken it from a stream.
+    pub share: Option<Arc<str>>,
 }
 
 /// A durable session.
@@ -308,7 +308,7 @@ impl SessionRecord {
                     qos: entry.qos(),
                     retain: entry.retain(),
                     subscription_ids: entry.subscription_ids().map(Box::from),
-                    reader: entry.share().filter(|share| ReaderTag::is(share)).cloned(),
+                    share: entry.share().cloned(),
                 });
             }
             next = seq + 1;

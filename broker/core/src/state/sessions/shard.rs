@@ -257,7 +257,9 @@ fn keep(
     kept: &mut KeepCount,
     applied: &mut SessionBatchResult,
 ) {
-    if !record.has_room(entry.bytes(), incoming.limits) {
+    // A message that could not be refused, such as a will, exceeds the limit instead.
+    let is_forced = incoming.limits.refuses && entry.share().is_none();
+    if !is_forced && !record.has_room(entry.bytes(), incoming.limits) {
         let (messages, bytes) = record.drop_expired(incoming.now, incoming.limits, applied);
         kept.expired += messages;
         kept.expired_bytes += bytes;
@@ -282,6 +284,9 @@ fn keep(
     entry.set_since(Since::at(incoming.now));
     record.push(entry);
     kept.sessions += 1;
+    applied.is_congested |= record.holder.is_some()
+        && (record.messages > incoming.limits.messages_max / 2
+            || record.bytes > incoming.limits.bytes_max / 2);
     if let Some(holder) = record.holder
         && record.told_at != incoming.log_index
     {

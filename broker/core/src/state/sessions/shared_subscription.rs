@@ -54,6 +54,10 @@ impl Group {
         !self.connected.is_empty()
     }
 
+    pub(super) fn offline_after(&self, last: Option<&SessionKey>) -> Option<&SessionKey> {
+        self.away.behind(&|(key, _)| Some(key) <= last).next().map(|(key, _)| key)
+    }
+
     /// The connected or the offline members, in selection order. `last` is the previous recipient.
     pub(in crate::state) fn candidates<'a>(
         &'a self,
@@ -65,13 +69,20 @@ impl Group {
         let (mark, begins_at_mark) = match pick {
             Pick::Next | Pick::Near(_) => (last, false),
             Pick::Sticky => (last, true),
-            Pick::At(at) => (members.nth(at as usize % members.len().max(1)).map(|it| &it.0), true),
+            Pick::At(at) | Pick::Offline(at) => {
+                (members.nth(at as usize % members.len().max(1)).map(|it| &it.0), true)
+            }
         };
         let is_passed = |(key, _): &(SessionKey, Member)| match begins_at_mark {
             true => Some(key) < mark,
             false => Some(key) <= mark,
         };
-        let circle = || members.behind(&is_passed).chain(members.iter()).take(members.len());
+        let count = match pick {
+            Pick::Offline(_) if are_connected => 0,
+            Pick::Offline(at) => members.len().saturating_sub(at as usize),
+            _ => members.len(),
+        };
+        let circle = || members.behind(&is_passed).chain(members.iter()).take(count);
         let near = match pick {
             Pick::Near(node) if are_connected && self.by_node.contains_key(&node) => Some(node),
             _ => None,

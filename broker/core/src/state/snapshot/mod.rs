@@ -7,7 +7,8 @@
 //! length][message]`. Length-prefixed parts are postcard. Level 5 appends the feeds (`feeds.rs`),
 //! and level 7 `[u32 length][broadcasts][u32 length][cleanups]` and the wills (`wills/table.rs`).
 //! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
-//! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans]`.
+//! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans][u32
+//! length][windows of busy members][u32 length][schedules of consumer groups]`.
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
@@ -37,6 +38,7 @@ use super::sessions::table::Records;
 use super::streams::StreamsState;
 use super::wills::Wills;
 use super::{Garbage, ReplicatedState, SessionTotals, lock};
+use crate::state::sessions::Windows;
 
 pub use damaged_messages::{DamageScan, DamagedMessage, Loss, MessageAddress};
 pub use portable_sessions::PlainSession;
@@ -56,6 +58,7 @@ pub struct ReplicatedSnapshot {
     pub(crate) orphans: Orphans,
     reading: ConsumerState,
     wills: Wills,
+    windows: Windows,
 }
 
 /// A snapshot with its indexes rebuilt.
@@ -69,6 +72,7 @@ pub(crate) struct PreparedSnapshot {
     streams: StreamsState,
     reading: ConsumerState,
     wills: Wills,
+    windows: Windows,
 }
 
 impl ReplicatedState {
@@ -99,6 +103,7 @@ impl ReplicatedState {
             streams: self.streams().snapshot(),
             reading: self.consumers.lock().clone(),
             wills: self.wills.lock().clone(),
+            windows: lock(&self.sessions.windows).clone(),
         }
     }
 
@@ -124,8 +129,18 @@ impl ReplicatedState {
         for (key, last) in turns.iter().filter(|(key, _)| index.groups.contains_key(key)) {
             index.turns.set(key, last.clone());
         }
-        let ReplicatedSnapshot { orphans, feeds, streams, reading, wills, .. } = snapshot;
-        PreparedSnapshot { control, shards, index, orphans, feeds, streams, reading, wills }
+        let ReplicatedSnapshot { orphans, feeds, streams, reading, wills, windows, .. } = snapshot;
+        PreparedSnapshot {
+            control,
+            shards,
+            index,
+            orphans,
+            feeds,
+            streams,
+            reading,
+            wills,
+            windows,
+        }
     }
 
     /// Replaces the state and returns the old one. Concurrent route lookups see the old routes.
@@ -145,6 +160,7 @@ impl ReplicatedState {
         drop(current);
         control.evaluate.take().into_iter().chain(control.keeper.take()).for_each(Waker::wake);
         *lock(&self.orphans) = prepared.orphans;
+        *lock(&self.sessions.windows) = prepared.windows;
         let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
         let streams = self.streams().replace(prepared.streams, self.feeds());
         let feeds = self.feeds().replace(prepared.feeds);

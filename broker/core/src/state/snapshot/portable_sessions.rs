@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{ControlForm, Records, ReplicatedSnapshot};
 use crate::message_store::{Cache, MessageKey, MessageLost, MessageStore, StoredMessage};
 use crate::router::Message;
-use crate::session::{DeliveryState, InFlightState, ReaderTag, SessionState};
+use crate::session::{DeliveryState, InFlightState, ReaderTag, SessionState, share_tag};
 use crate::state::packet_id_of;
 use crate::state::sessions::queue_entry::{Entry, Progress};
 use crate::state::sessions::record::{SPAN_MAX, SessionRecord};
@@ -123,7 +123,10 @@ fn plain(
                 qos: entry.qos(),
                 retain: entry.retain(),
                 subscription_ids: entry.subscription_ids().unwrap_or_default().to_vec(),
-                share: entry.share().filter(|share| !ReaderTag::is(share)).cloned(),
+                share: entry
+                    .share()
+                    .filter(|share| !ReaderTag::is(share))
+                    .map(|tag| share_tag::group(tag).into()),
             });
         }
         match delivery {

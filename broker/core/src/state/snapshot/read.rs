@@ -70,6 +70,12 @@ impl ReplicatedSnapshot {
         if Feature::Orphans.is_in(feature_level) {
             snapshot.orphans = reader.take_part()?;
         }
+        if Feature::WorkQueues.is_in(feature_level) {
+            snapshot.windows = reader.take_part()?;
+        }
+        if Feature::GroupBackoff.is_in(feature_level) {
+            snapshot.reading.groups.set_schedules(reader.take_part()?);
+        }
         Some(snapshot)
     }
 }

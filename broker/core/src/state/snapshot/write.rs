@@ -84,6 +84,12 @@ impl ReplicatedSnapshot {
         if Feature::Orphans.is_in(feature_level) {
             sink.put_part(&self.orphans)?;
         }
+        if Feature::WorkQueues.is_in(feature_level) {
+            sink.put_part(&self.windows)?;
+        }
+        if Feature::GroupBackoff.is_in(feature_level) {
+            sink.put_part(&self.reading.groups.schedules())?;
+        }
         Ok(())
     }
 

@@ -34,6 +34,7 @@ use crate::message_store::{AwaitRepair, Health};
 use crate::state::store::lock;
 use crate::time::ClusterTime;
 use crate::topic::FilterTrie;
+use crate::types::Millis;
 use signal::Signal;
 use stream::Stream;
 
@@ -139,6 +140,11 @@ impl StreamStore {
     #[must_use]
     pub fn bounds(&self, name: &str) -> Option<Bounds> {
         self.inner().state.get(name).map(Stream::bounds)
+    }
+
+    /// Whether a message exceeds its stream's age limit.
+    pub(crate) fn is_too_old(&self, name: &str, id: u64, now: Millis) -> bool {
+        self.inner().state.get(name).is_some_and(|stream| id < stream.least_id(now, &self.time))
     }
 
     /// `None` if there is no such stream.

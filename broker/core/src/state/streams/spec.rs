@@ -38,6 +38,7 @@ impl StreamSpec {
 
 /// A consumer group's declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "GroupSpecForm", into = "GroupSpecForm")]
 pub struct GroupSpec {
     /// The share name.
     pub name: String,
@@ -47,6 +48,36 @@ pub struct GroupSpec {
     pub ack_timeout_millis: u64,
     /// Maximum delivery attempts per message.
     pub tries_max: u32,
+    /// Whether each topic's messages are processed one at a time. Requires feature level 9.
+    pub is_ordered: bool,
+}
+
+/// The stored form, which predates `is_ordered`.
+type GroupSpecForm = (String, GroupStart, u64, u32);
+/// The bit of the stored `tries_max` that encodes `is_ordered`.
+const ORDERED: u32 = 1 << 31;
+
+impl From<GroupSpec> for GroupSpecForm {
+    fn from(spec: GroupSpec) -> Self {
+        (
+            spec.name,
+            spec.start,
+            spec.ack_timeout_millis,
+            spec.tries_max | if spec.is_ordered { ORDERED } else { 0 },
+        )
+    }
+}
+
+impl From<GroupSpecForm> for GroupSpec {
+    fn from((name, start, ack_timeout_millis, tries): GroupSpecForm) -> Self {
+        Self {
+            name,
+            start,
+            ack_timeout_millis,
+            tries_max: tries & !ORDERED,
+            is_ordered: tries & ORDERED != 0,
+        }
+    }
 }
 
 /// The first message of a new group.

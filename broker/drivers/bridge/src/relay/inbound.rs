@@ -54,13 +54,13 @@ pub(super) struct InboundQueue {
 }
 
 impl InboundQueue {
-    /// A full disk doubles the capacity, since the queue may fill before the failure is detected.
+    /// A full disk or queue doubles the capacity, since the queue may fill before the failure is detected.
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < HELD_BYTES_MAX * if self.is_disk_full() { 2 } else { 1 }
+        self.bytes < HELD_BYTES_MAX * if self.is_out_of_space() { 2 } else { 1 }
     }
 
-    fn is_disk_full(&self) -> bool {
-        self.failure == Some(FeedError::DiskFull)
+    fn is_out_of_space(&self) -> bool {
+        matches!(self.failure, Some(FeedError::DiskFull | FeedError::QueueFull))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -117,7 +117,7 @@ impl Relay<'_> {
         let is_stuck = self.arrivals.failure.is_some() && self.arrivals.bytes > HELD_BYTES_MAX / 2;
         if publish.qos != QoS::AtMostOnce {
             self.arrivals.is_deferring |=
-                is_stuck && self.arrivals.is_disk_full() && self.far.limits.keeps_session;
+                is_stuck && self.arrivals.is_out_of_space() && self.far.limits.keeps_session;
             if self.arrivals.is_deferring {
                 return Ok(());
             }
@@ -204,6 +204,10 @@ impl Relay<'_> {
                     at.and_then(|at| answers.get(at).cloned()).unwrap_or(PublishOutcome::Invalid);
                 if answer == PublishOutcome::NoFeed {
                     *failure = Some(FeedError::Lost);
+                    continue;
+                }
+                if answer == PublishOutcome::QueueFull {
+                    *failure = Some(FeedError::QueueFull);
                     continue;
                 }
                 let work = std::mem::replace(&mut entry.work, Work::Done);

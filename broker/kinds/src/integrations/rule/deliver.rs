@@ -177,6 +177,7 @@ impl Running<'_> {
             PublishOutcome::Yes | PublishOutcome::Marked(_) => Outcome::Delivered,
             PublishOutcome::Refused(reason) => Outcome::Refused(reason.clone()),
             PublishOutcome::Full => full(publication),
+            PublishOutcome::QueueFull => retry("a queue with whenFull: Refuse is full"),
             PublishOutcome::NoFeed => retry("its queue does not exist yet"),
             PublishOutcome::Invalid => Outcome::Refused(
                 "the message is too large, or its topic is invalid or reserved".into(),

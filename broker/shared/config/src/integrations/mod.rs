@@ -48,7 +48,7 @@ pub struct QueueSpec {
     pub bytes_max: u64,
     /// Maximum messages, 1 to 100,000,000; default: 1,000,000.
     pub messages_max: u64,
-    /// Which message a full queue drops.
+    /// How a full queue handles a new message.
     pub when_full: WhenFull,
 }
 
@@ -58,20 +58,23 @@ impl Default for QueueSpec {
     }
 }
 
-/// Which message a full queue drops.
+/// How a full queue handles a new message.
 // The Raft log and snapshots store the variant index: add new variants at the end.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum WhenFull {
-    /// The oldest message.
+    /// Drops the oldest message.
     #[default]
     #[serde(alias = "DropOldest")]
     DropOldest,
-    /// The incoming message.
+    /// Drops the new message.
     #[serde(alias = "DropNewest")]
     DropNewest,
+    /// Rejects a new QoS 1 or 2 message, and drops one with QoS 0.
+    #[serde(alias = "Refuse")]
+    Refuse,
 }
 
 fn dead_letter_topic(given: Option<&str>, name: &str) -> String {

@@ -83,6 +83,19 @@ pub fn covers(filter: &str, requested: &str) -> bool {
     agree_on_dollar(filter, requested) && levels_match(filter, requested, |level| level != "#")
 }
 
+/// Whether some topic matches both filters.
+pub fn overlaps(filter: &str, other: &str) -> bool {
+    let (mut ones, mut twos) = (filter.split('/'), other.split('/'));
+    agree_on_dollar(filter, other)
+        && loop {
+            match (ones.next(), twos.next()) {
+                (Some("#"), _) | (_, Some("#")) | (None, None) => break true,
+                (Some(one), Some(two)) if one == two || one == "+" || two == "+" => {}
+                _ => break false,
+            }
+        }
+}
+
 /// A filter and a topic can match only if both or neither start with `$`.
 pub fn agree_on_dollar(filter: &str, topic: &str) -> bool {
     filter.starts_with('$') == topic.starts_with('$')

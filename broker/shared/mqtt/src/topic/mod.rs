@@ -22,7 +22,7 @@ pub use filter_trie::FilterTrie;
 pub use level_index::LevelIndex;
 pub use matching::{
     InvalidFilter, LEVELS_MAX, TOPIC_BYTES_MAX, agree_on_dollar, covers, has_wildcard, matches,
-    validate_filter,
+    overlaps, validate_filter,
 };
 pub use name::TopicName;
 pub use rewrite::{Rewrite, RewriteAction, rewrite};

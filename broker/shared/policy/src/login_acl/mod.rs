@@ -7,7 +7,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use mqtt_protocol::topic::{agree_on_dollar, covers, has_wildcard, matches};
+use mqtt_protocol::topic::{covers, has_wildcard, matches, overlaps};
 use mqtt_protocol::types::QoS;
 use serde::{Deserialize, Serialize};
 
@@ -79,19 +79,8 @@ impl LoginRule {
 
     /// Whether the rule applies to receiving any topic that `filter` matches.
     fn overlaps(&self, filter: &str) -> bool {
-        let (mut own, mut other) = (self.topic().split('/'), filter.split('/'));
-        if !agree_on_dollar(self.topic(), filter)
-            || !self.allow && matches!(&self.on, Topics::Eq(text) if has_wildcard(text))
-        {
-            return false;
-        }
-        loop {
-            match (own.next(), other.next()) {
-                (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
-                (Some(one), Some(two)) if one == two || one == "+" || two == "+" => {}
-                _ => return false,
-            }
-        }
+        (self.allow || !matches!(&self.on, Topics::Eq(text) if has_wildcard(text)))
+            && overlaps(self.topic(), filter)
     }
 
     /// Substitutes the placeholders. A value that is not a plain topic level never widens access:

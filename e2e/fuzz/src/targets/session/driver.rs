@@ -388,7 +388,8 @@ impl Driver {
             | Effect::Release { .. }
             | Effect::Rest { .. }
             | Effect::Resume { .. }
-            | Effect::ProposeSessions { .. } => {}
+            | Effect::ProposeSessions { .. }
+            | Effect::Barrier(_) => {}
         }
         self.engine.take_effects(&mut self.effects);
     }

@@ -288,7 +288,7 @@ fn hosts() -> [Alert; 4] {
     ]
 }
 
-fn messages() -> [Alert; 2] {
+fn messages() -> [Alert; 3] {
     [
         Alert {
             name: "MqttMessagesDropped",
@@ -302,6 +302,14 @@ fn messages() -> [Alert; 2] {
                 .into(),
             pending_seconds: 5 * MINUTE,
             summary: "Messages are dropped before they reach their subscribers.",
+        },
+        Alert {
+            name: "MqttSessionQueueFilling",
+            severity: WARNING,
+            expression: "max by (limit) (mqtt_broker_durable_queue_used_percent{$brokers}) > 50"
+                .into(),
+            pending_seconds: MINUTE,
+            summary: "A durable session's queue, or the space for all of them, is over half full.",
         },
         Alert {
             name: "MqttQueueAging",

@@ -13,7 +13,13 @@ pub(super) const GROUP: &str = "$share/g/$stream/s/#";
 /// The group `g` allows three attempts of ten seconds each.
 fn declared(spec: StreamSpec) -> Rig {
     let (name, start) = ("g".into(), GroupStart::First);
-    let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];
+    let groups = vec![GroupSpec {
+        name,
+        start,
+        ack_timeout_millis: 10_000,
+        tries_max: 3,
+        is_ordered: false,
+    }];
     broker_with(EngineConfig::default(), StreamSpec { groups, ..spec })
 }
 
@@ -50,7 +56,13 @@ fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() 
     let time = rig.store().time();
     time.mark(TimeMark { at: rig.now, offset: 86_400_000, ..TimeMark::default() });
     let (name, start) = ("g".into(), GroupStart::At(time.date_of(since).0 * 1_000));
-    let groups = vec![GroupSpec { name, start, ack_timeout_millis: 10_000, tries_max: 3 }];
+    let groups = vec![GroupSpec {
+        name,
+        start,
+        ack_timeout_millis: 10_000,
+        tries_max: 3,
+        is_ordered: false,
+    }];
     rig.declare_streams(vec![StreamSpec { groups, ..spec() }]);
     let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
     assert_eq!(rig.consume(member), [2, 3, 4]);
@@ -136,6 +148,7 @@ fn a_message_that_crashes_its_members_is_given_up_without_its_neighbours() {
             if let Some(poison) = got.iter().find(|one| one.number == 2) {
                 crashes.push(poison.property("stream-try"));
                 rig.lose(member);
+                rig.wait(1_000);
                 member = rig.reader(session, GROUP, AtLeastOnce);
             } else {
                 rig.finish(member, got);
@@ -157,6 +170,7 @@ fn a_puback_with_an_error_asks_for_another_try() {
     for _ in 0..3 {
         let packet_id = rig.take(member)[0].packet_id;
         rig.send(member, &Packet::PubAck(ack_with(packet_id, ReasonCode::UnspecifiedError)));
+        rig.wait(1_000);
     }
     assert_eq!((rig.take(member).len(), status(&rig).given_up), (0, 1));
 }
@@ -232,4 +246,97 @@ fn members_make_a_limited_number_of_groups() {
         (rig.store().stream_groups("s").len(), rig.store().consumers().readers_of("b").len()),
         (64, 0)
     );
+}
+
+fn reject(rig: &mut Rig, member: ConnectionId, got: &Got) {
+    rig.send(member, &Packet::PubAck(ack_with(got.packet_id, ReasonCode::UnspecifiedError)));
+}
+
+#[test]
+fn the_default_retries_outlast_ten_minutes_of_rejections_or_crashes() {
+    for crashes in [false, true] {
+        let mut rig = broker();
+        let mut member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+        rig.append("t/a", 0..3);
+        for _ in 0..600 {
+            while let got @ [_, ..] = &rig.take(member)[..] {
+                match crashes {
+                    true => member = rig.reader(connect("a"), GROUP, AtLeastOnce),
+                    false => got.iter().for_each(|it| reject(&mut rig, member, it)),
+                }
+            }
+            rig.wait(1_000);
+        }
+        rig.reload_state();
+        let done = (0..31).flat_map(|_| {
+            rig.wait(1_000);
+            rig.consume(member)
+        });
+        assert_eq!((Vec::from_iter(done), status(&rig).given_up), (vec![0, 1, 2], 0));
+    }
+}
+
+#[test]
+fn a_late_acknowledgement_finishes_its_message() {
+    for session in [connect("a"), returning("a")] {
+        let mut rig = declared(spec());
+        rig.append("t/a", 0..3);
+        let member = rig.reader(session, GROUP, AtLeastOnce);
+        let got = rig.take(member);
+        rig.wait(11_000);
+        rig.finish(member, &got);
+        assert_eq!((status(&rig).lag, status(&rig).given_up), (0, 0));
+    }
+}
+
+#[test]
+fn a_changed_filter_repeats_nothing_and_skips_nothing() {
+    let mut rig = declared(spec());
+    let releases =
+        [("t/a", vec![0]), ("t/+", vec![1, 2, 3]), ("t/#", vec![4, 5]), ("t/+", vec![6, 7])];
+    for (first, (filter, expected)) in (0..).step_by(2).zip(releases) {
+        rig.append("t/a", first..first + 1);
+        rig.append("t/b", first + 1..first + 2);
+        let member = rig.reader(connect("a"), &GROUP.replace('#', filter), AtLeastOnce);
+        assert_eq!((rig.consume(member), status(&rig).lag), (expected, 0), "{filter}");
+        rig.lose(member);
+        rig.reload_state();
+    }
+}
+
+#[test]
+fn an_ordered_group_holds_a_topic_back_behind_its_failing_message_only() {
+    let groups = vec![GroupSpec {
+        name: "g".into(),
+        ack_timeout_millis: 10_000,
+        tries_max: 9,
+        is_ordered: true,
+        ..GroupSpec::default()
+    }];
+    let mut rig = broker_with(EngineConfig::default(), StreamSpec { groups, ..spec() });
+    rig.append("t/a", 0..3);
+    let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    for _ in 0..2 {
+        let got = rig.take(member);
+        assert_eq!(numbers(&got), [0]);
+        reject(&mut rig, member, &got[0]);
+    }
+    rig.reload_state();
+    rig.append("t/b", 3..5);
+    assert_eq!(rig.consume(member), [3, 4]);
+    rig.wait(1_000);
+    assert_eq!(rig.consume(member), [0, 1, 2]);
+}
+
+#[test]
+fn a_member_continues_when_its_permission_returns() {
+    for session in [connect("a"), returning("a")] {
+        let mut rig = declared(spec());
+        let member = rig.reader(session, GROUP, AtLeastOnce);
+        rig.set_rules(&[]);
+        rig.append("t/a", 0..2);
+        assert_eq!((rig.consume(member), status(&rig).members), (vec![], 0));
+        rig.grant_replay(&[]);
+        assert_eq!(rig.consume(member), [0, 1]);
+    }
 }

@@ -53,15 +53,15 @@ fn ann(connect: Connect<'_>) -> Connect<'_> {
     Connect { user_name: Some("ann"), ..connect }
 }
 
-fn with_window(mut connect: Connect<'_>, window: u16) -> Connect<'_> {
+pub(super) fn with_window(mut connect: Connect<'_>, window: u16) -> Connect<'_> {
     connect.properties.receive_maximum = Some(window);
     connect
 }
 
 /// A message received by an MQTT 5 client.
 #[derive(Debug, Clone)]
-struct Got {
-    number: u32,
+pub(super) struct Got {
+    pub(super) number: u32,
     qos: QoS,
     packet_id: u16,
     properties: Vec<(String, String)>,
@@ -128,7 +128,7 @@ impl Rig {
     }
 
     /// The messages in a connection's output.
-    fn take(&mut self, at: ConnectionId) -> Vec<Got> {
+    pub(super) fn take(&mut self, at: ConnectionId) -> Vec<Got> {
         self.settle();
 
         let (bytes, mut got) = (self.bytes(at), Vec::new());
@@ -148,7 +148,7 @@ impl Rig {
         got
     }
 
-    fn finish(&mut self, at: ConnectionId, got: &[Got]) {
+    pub(super) fn finish(&mut self, at: ConnectionId, got: &[Got]) {
         for one in got {
             match one.qos {
                 AtMostOnce => {}
@@ -162,7 +162,7 @@ impl Rig {
     }
 
     /// Receives and acknowledges messages until no more arrive.
-    fn consume(&mut self, at: ConnectionId) -> Vec<u32> {
+    pub(super) fn consume(&mut self, at: ConnectionId) -> Vec<u32> {
         let mut all = Vec::new();
         loop {
             let got = self.take(at);
@@ -181,7 +181,7 @@ impl Rig {
     }
 
     /// Writes the state as a snapshot, and reads it back.
-    fn reload_state(&mut self) {
+    pub(super) fn reload_state(&mut self) {
         let mut bytes = Vec::new();
         self.store().snapshot().write(&mut Sink::new(&mut bytes), FEATURE_LEVEL_MAX).unwrap();
         let count = bytes.len() as u64;

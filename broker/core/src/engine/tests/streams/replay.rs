@@ -282,3 +282,15 @@ fn readers_of_a_purged_stream_are_disconnected_once_though_its_name_returns() {
         assert_eq!(rig.consume(back), [0]);
     }
 }
+
+#[test]
+fn a_durable_reader_gets_no_unsent_message_that_exceeds_the_age_limit() {
+    let mut rig =
+        broker_with(EngineConfig::default(), StreamSpec { age_millis_max: Some(10_000), ..spec() });
+    rig.append("t/a", 0..5);
+    let reader = rig.reader(with_window(returning("a"), 1), FIRST, AtLeastOnce);
+    rig.lose(reader);
+    rig.wait(11_000);
+    let reader = rig.come(returning("a"));
+    assert_eq!(rig.consume(reader), [0]);
+}

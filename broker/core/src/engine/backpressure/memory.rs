@@ -1,14 +1,14 @@
 //! Memory backpressure: pauses the heaviest publishers while memory is low.
 
-use super::Engine;
 use crate::codec::packet::Packet;
 use crate::connection::PauseReason;
+use crate::engine::Engine;
 use crate::memory_budget::Pressure;
 use crate::types::{ConnectionId, Millis};
 
 /// Tracks publishers while memory is low.
 #[derive(Debug, Default)]
-pub(super) struct PressureState {
+pub(in crate::engine) struct PressureState {
     level: Pressure,
     /// Connections that have published in this interval.
     publishers: Vec<ConnectionId>,
@@ -19,7 +19,7 @@ pub(super) struct PressureState {
 impl Engine {
     /// Sets the memory pressure level. The driver calls it on each change, and after each interval
     /// while memory is low. Publishers at or above the average volume are then paused until memory
-    /// recovers. Every call, at any level, updates [`Counters::buffered_bytes`](super::Counters).
+    /// recovers. Every call, at any level, updates [`Counters::buffered_bytes`](crate::engine::Counters).
     pub fn set_pressure(&mut self, now: Millis, pressure: Pressure) {
         self.pressure.level = pressure;
         self.counters.buffered_bytes = self.connections.buffered_bytes();
@@ -34,7 +34,7 @@ impl Engine {
 
     /// Charges a PUBLISH to its sender while memory is low.
     #[inline]
-    pub(super) fn press(&mut self, id: ConnectionId, packet: &Packet<'_>, bytes: usize) {
+    pub(in crate::engine) fn press(&mut self, id: ConnectionId, packet: &Packet<'_>, bytes: usize) {
         if self.pressure.level != Pressure::None && matches!(packet, Packet::Publish(_)) {
             self.count_publisher(id, bytes);
         }

@@ -1,0 +1,110 @@
+//! Executes the engines' barriers, which need no log entry (ADR 28).
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{AcqRel, Acquire};
+use std::time::Duration;
+
+use broker_core::engine::BarrierKind;
+use broker_core::state::WillStorage;
+use broker_core::types::NodeId;
+use broker_process::poison_free_lock::lock;
+use futures::future::{join, join_all};
+use openraft::AsyncRuntime;
+
+use super::RaftGroup;
+use super::read_lease::{APPLIED_TIMEOUT, numbers};
+use super::rpc_client::kind;
+use super::sessions::AppliedIndex;
+use crate::replier::Replier;
+use crate::runtime_traits::{Environment, PeerLinks, spawn};
+
+/// How long a SUBACK waits for retained messages. Later ones follow it.
+const RETAINED_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The progress of this node's proposer. Proposals are numbered in queue order.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) numbered: AtomicU64,
+    /// The last queued proposal that a client may be waiting for.
+    pub(super) urgent: AtomicU64,
+    /// The last one with a retained message.
+    retained: AtomicU64,
+    /// The last one with a result.
+    pub(super) settled: AppliedIndex,
+    /// The last entry that the proposer has committed.
+    pub(super) log_index: AtomicU64,
+    /// Peers that have missed a barrier. Barriers skip them until they respond in time again.
+    lagging: Mutex<BTreeSet<NodeId>>,
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Records that the proposal just queued has a retained message.
+    pub(crate) fn note_retained(&self) {
+        let progress = &self.proposals.progress;
+        progress.retained.fetch_max(progress.urgent.load(Acquire), AcqRel);
+    }
+
+    /// Waits until a barrier has passed.
+    pub(crate) async fn barrier(&self, kind: BarrierKind) {
+        let progress = &self.proposals.progress;
+        if kind == BarrierKind::Retained {
+            let synced = async {
+                let own = self.settled(&progress.retained);
+                let (own, others) = join(own, self.ask_peers(Vec::new(), RETAINED_TIMEOUT)).await;
+                self.applied_here(own.max(others)).await;
+            };
+            let _ = E::Runtime::timeout(RETAINED_TIMEOUT, synced).await;
+            return;
+        }
+        let log_index = self.settled(&progress.urgent).await.max(self.machine.applied().get());
+        let routed = async {
+            self.applied_here(log_index).await;
+            self.session_events().echo().await;
+        };
+        let _ = E::Runtime::timeout(APPLIED_TIMEOUT, routed).await;
+        self.ask_peers(log_index.to_le_bytes().into(), APPLIED_TIMEOUT).await;
+    }
+
+    /// Waits for the result of a proposal, and returns a log index that is not before it.
+    async fn settled(&self, proposal: &AtomicU64) -> u64 {
+        if self.state().wills().keeping() == WillStorage::CutOff {
+            return 0;
+        }
+        self.proposals.progress.settled.reached(proposal.load(Acquire)).await;
+        self.proposals.progress.log_index.load(Acquire)
+    }
+
+    /// Sends [`kind::APPLIED`] to all peers, and returns the highest index in their responses.
+    /// Links are ordered, so a response also flushes the messages in both directions.
+    async fn ask_peers(&self, body: Vec<u8>, timeout: Duration) -> u64 {
+        let mut awaited = Vec::new();
+        for node in self.links.live() {
+            let progress = self.proposals.progress.clone();
+            let (sender, receiver) = tokio::sync::oneshot::channel();
+            awaited.extend((!lock(&progress.lagging).contains(&node)).then_some(receiver));
+            let request = self.links.request(node, kind::APPLIED, &body);
+            spawn::<E>(async move {
+                let Ok(response) = E::Runtime::timeout(timeout, request).await else {
+                    lock(&progress.lagging).insert(node);
+                    return;
+                };
+                lock(&progress.lagging).remove(&node);
+                let _ = sender.send(response.ok().and_then(|it| numbers(&it)).map_or(0, |[it]| it));
+            });
+        }
+        join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
+    }
+
+    /// Handles [`kind::APPLIED`] without an index.
+    pub(super) fn answer_retained(&self, replier: Replier) {
+        let meta = self.clone();
+        spawn::<E>(async move {
+            // The requester must not mistake a slow log for a failure of this node.
+            let settled = meta.settled(&meta.proposals.progress.retained);
+            let log_index = E::Runtime::timeout(RETAINED_TIMEOUT * 3 / 4, settled).await;
+            replier.reply(&log_index.unwrap_or(0).to_le_bytes());
+        });
+    }
+}

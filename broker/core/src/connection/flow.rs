@@ -1,0 +1,28 @@
+//! A connection's packets that have not taken effect on every broker yet. Pure data.
+
+use crate::types::Millis;
+
+/// Allocated on first use, so that idle connections stay small.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Flow {
+    /// The first barrier that follows its last proposed message.
+    pub(crate) proposed: u64,
+    /// The first barrier that follows its last forwarded message.
+    pub(crate) forwarded: u64,
+    /// The same for QoS 0 only.
+    pub(crate) forwarded_qos0: u64,
+    /// SUBSCRIBE packets without a response.
+    pub(crate) subscribes: u16,
+    /// UNSUBSCRIBE packets without a response.
+    pub(crate) unsubscribes: u16,
+    /// The size of its uncommitted messages.
+    pub(crate) uncommitted_bytes: u64,
+    /// When a pause for a rate limit ends.
+    pub(crate) rate_limited_until: Millis,
+    /// When its rate limit admits the current PUBLISH.
+    pub(crate) admit_at: Millis,
+    /// The number of the client's earlier will, while that awaits validation.
+    pub(crate) earlier_will: Option<u64>,
+    /// While input is throttled: when it was last searched for pings, and the last PINGRESP.
+    pub(crate) throttled: Option<(Millis, Millis)>,
+}

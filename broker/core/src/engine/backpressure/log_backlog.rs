@@ -1,0 +1,154 @@
+//! Limits an engine's uncommitted bytes, so that the queue ahead of the Raft log stays short.
+//!
+//! At the limit, publishers wait in a fair queue. The lightest resumes first, and waiting makes a
+//! heavy one lighter, so that none starves.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::codec::packet::Publish;
+use crate::connection::PauseReason;
+use crate::engine::Engine;
+use crate::engine::receive::{Handled, Interrupt};
+use crate::router::RouteChecks;
+use crate::types::{ConnectionId, Millis, ProposalId, QoS};
+
+/// A connection with at most this many uncommitted bytes may exceed the limit by a quarter.
+const LIGHT_BYTES: u64 = 1_024;
+/// The accounting overhead of a retained message that is a proposal of its own.
+const PROPOSAL_BYTES: usize = 128;
+
+/// A *position* is a running total of proposed bytes.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct LogBacklog {
+    bytes_max: u64,
+    position: u64,
+    committed: u64,
+    is_full: bool,
+    /// Each outstanding proposal with its end position.
+    proposals: VecDeque<(ProposalId, u64)>,
+    /// The end position, connection and size of each uncommitted message.
+    charges: VecDeque<(u64, ConnectionId, u64)>,
+    /// Connections that were blocked since the last commit.
+    arrivals: Vec<ConnectionId>,
+    /// The other blocked connections, by their virtual finish time.
+    waiting: BTreeSet<(u64, ConnectionId)>,
+    /// Virtual time: the bytes that each waiting connection was entitled to.
+    clock: u64,
+}
+
+impl LogBacklog {
+    pub(in crate::engine) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
+    pub(in crate::engine) const fn position(&self) -> u64 {
+        self.position
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.position - self.committed
+    }
+
+    pub(in crate::engine) const fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// Accounts for an operation, and returns its end position.
+    pub(in crate::engine) const fn add(&mut self, bytes: usize) -> u64 {
+        self.position += bytes as u64;
+        self.is_full = self.bytes() > self.bytes_max;
+        self.position
+    }
+
+    pub(in crate::engine) fn proposed(&mut self, proposal: ProposalId, end: u64) {
+        self.proposals.push_back((proposal, end));
+    }
+
+    pub(in crate::engine) fn add_retained(&mut self, proposal: ProposalId, bytes: usize) {
+        let end = self.add(bytes + PROPOSAL_BYTES);
+        self.proposed(proposal, end);
+    }
+}
+
+impl Engine {
+    /// Charges a connection for everything that was proposed since `position`.
+    pub(in crate::engine) fn charge_log(&mut self, id: ConnectionId, position: u64) {
+        let backlog = &mut self.durable.backlog;
+        if let Some(flow) = self.connections.flow(id) {
+            flow.uncommitted_bytes += backlog.position - position;
+            backlog.charges.push_back((backlog.position, id, backlog.position - position));
+        }
+    }
+
+    /// Blocks a PUBLISH while the backlog is full, unless it is light or needs no proposal.
+    #[cold]
+    pub(super) fn await_log(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> Handled {
+        let backlog = &self.durable.backlog;
+        let is_light = self.uncommitted_bytes(id) + publish.payload.len() as u64 <= LIGHT_BYTES;
+        if is_light && backlog.bytes() - backlog.bytes_max < backlog.bytes_max / 4
+            || !self.may_be_proposed(now, id, publish)
+        {
+            return Ok(());
+        }
+        self.durable.backlog.arrivals.push(id);
+        self.counters.pressure_pauses += 1;
+        Err(Interrupt::Blocked(PauseReason::LogBacklog))
+    }
+
+    fn uncommitted_bytes(&self, id: ConnectionId) -> u64 {
+        self.connections
+            .get(id)
+            .and_then(|it| it.flow.as_ref())
+            .map_or(0, |it| it.uncommitted_bytes)
+    }
+
+    fn may_be_proposed(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
+        let mut route = self.router.take_route(publish.topic, &self.sessions);
+        self.durable.refresh_durable(&mut route, publish.qos);
+        let is_stored = self.durable.is_fed(&mut route)
+            || publish.qos != QoS::AtMostOnce && route.has_durable();
+        let may_change =
+            !matches!(route.checks, RouteChecks::None) || self.callers.contains_key(&id);
+        self.router.put_route(route);
+        let session = self.connections.get(id).and_then(|it| self.sessions.get(it.session?));
+        is_stored
+            || publish.retain
+            || may_change && self.uncommitted_bytes(id) > 0
+            || publish.qos == QoS::ExactlyOnce && session.is_some_and(|it| it.durable.is_some())
+            || self.config.is_delayed(publish.topic)
+            || self.durable.for_unknown_sessions(now, publish.qos).is_some()
+    }
+
+    /// Releases the bytes up to a completed proposal, and resumes publishers while there is room.
+    pub(in crate::engine) fn release_log(&mut self, now: Millis, proposal: ProposalId) {
+        let backlog = &mut self.durable.backlog;
+        let before = backlog.committed;
+        while let Some((_, end)) = backlog.proposals.pop_front_if(|it| it.0 <= proposal) {
+            backlog.committed = backlog.committed.max(end);
+        }
+        backlog.add(0);
+        for connection in backlog.arrivals.drain(..).filter_map(|id| self.connections.get(id)) {
+            let uncommitted = connection.flow.as_ref().map_or(0, |it| it.uncommitted_bytes);
+            let finish = backlog.clock + uncommitted + connection.input.len() as u64;
+            backlog.waiting.insert((finish, connection.id));
+        }
+        backlog.clock += (backlog.committed - before).div_ceil(backlog.waiting.len().max(1) as u64);
+        while let Some((_, id, bytes)) =
+            backlog.charges.pop_front_if(|it| it.0 <= backlog.committed)
+        {
+            if let Some(flow) = self.connections.get_mut(id).and_then(|it| it.flow.as_mut()) {
+                flow.uncommitted_bytes = flow.uncommitted_bytes.saturating_sub(bytes);
+            }
+        }
+        while !self.durable.backlog.is_full
+            && let Some((_, id)) = self.durable.backlog.waiting.pop_first()
+        {
+            self.resume(now, id, PauseReason::LogBacklog);
+        }
+    }
+}

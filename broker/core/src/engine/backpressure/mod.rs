@@ -1,0 +1,76 @@
+//! Slows publishers down, instead of rejecting or dropping their messages.
+
+mod keep_alive;
+mod log_backlog;
+mod memory;
+
+pub(super) use log_backlog::LogBacklog;
+pub(super) use memory::PressureState;
+
+use super::receive::{Handled, Interrupt};
+use super::{Engine, Profile};
+use crate::codec::packet::Publish;
+use crate::connection::PauseReason;
+use crate::types::{ConnectionId, Millis, QoS};
+
+/// The retry interval of a PUBLISH that waits for a change of the replicated state.
+const RETRY_MILLIS: u64 = 50;
+
+impl Engine {
+    /// Blocks a PUBLISH until order and backpressure allow it.
+    #[inline(never)]
+    pub(super) fn check_flow(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> Handled {
+        let Some(connection) = self.connections.get(id).filter(|_| !self.gating.has_waited) else {
+            return Ok(());
+        };
+        if let Some(flow) = &connection.flow {
+            if flow.admit_at > now {
+                return Err(self.retry_at(id, flow.admit_at));
+            }
+            // MQTT 3 has no reason code for a full queue.
+            if flow.proposed != 0
+                && !connection.version.is_v5()
+                && self.outruns_subscribers(now, id, publish)
+            {
+                return Err(self.retry_soon(now, id));
+            }
+            self.order_publish(now, id, publish)?;
+        }
+        if self.durable.backlog.is_full() { self.await_log(now, id, publish) } else { Ok(()) }
+    }
+
+    /// Whether all durable subscribers are connected, and about to drop the message.
+    fn outruns_subscribers(&self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
+        let Some(store) = self.durable.session_store().filter(|it| it.is_congested(now)) else {
+            return false;
+        };
+        let Some((client_id, _)) =
+            self.connections.get(id).and_then(|it| it.client(&self.sessions))
+        else {
+            return false;
+        };
+        let limits = &self.config.sessions;
+        let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
+        let messages = messages.saturating_sub(self.proposals.len() as u64);
+        let bytes = limits
+            .queued_bytes_max
+            .saturating_sub(self.durable.backlog.bytes() + 2 * publish.payload.len() as u64);
+        publish.qos != QoS::AtMostOnce
+            && self.config.mqtt.profile != Profile::Mosquitto
+            && store.sessions().are_all_behind(publish.topic, client_id, messages, bytes)
+    }
+
+    pub(super) fn retry_soon(&mut self, now: Millis, id: ConnectionId) -> Interrupt {
+        self.retry_at(id, now.plus(RETRY_MILLIS))
+    }
+
+    fn retry_at(&mut self, id: ConnectionId, at: Millis) -> Interrupt {
+        self.arm_connection(id, at);
+        Interrupt::Blocked(PauseReason::Timer)
+    }
+}

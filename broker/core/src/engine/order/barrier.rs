@@ -1,0 +1,105 @@
+//! Barriers, which wait until messages in transit have reached the workers.
+
+use std::collections::VecDeque;
+
+use super::subscriptions::PendingSubAck;
+use crate::connection::PauseReason;
+use crate::engine::durable::DeferredOperation;
+use crate::engine::{Effect, Engine};
+use crate::types::{ClientId, ConnectionId, Millis};
+
+/// What a barrier waits for. A broker that fails or lags is skipped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BarrierKind {
+    /// Every broker has applied this node's proposals, and received its forwarded messages.
+    Outbound,
+    /// This node has applied every broker's retained messages, and received their live copies.
+    Retained,
+}
+
+/// Identifies a barrier of one engine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Barrier {
+    /// What it waits for.
+    pub kind: BarrierKind,
+    number: u64,
+}
+
+/// The action that follows a barrier.
+#[derive(Debug)]
+pub(super) enum AfterBarrier {
+    /// Retry a blocked packet.
+    Resume(ConnectionId),
+    SubAck(PendingSubAck),
+    /// Propose the will and the other last operations of a closed connection.
+    Propose(ClientId, Vec<DeferredOperation>),
+    /// Let the client's next connection proceed.
+    Depart(ClientId),
+}
+
+/// The barriers of one kind. All requests of an event-loop iteration share one.
+#[derive(Debug, Default)]
+pub(super) struct Barriers {
+    issued: u64,
+    pub(super) passed: u64,
+    waiting: VecDeque<(u64, AfterBarrier)>,
+}
+
+impl Barriers {
+    /// The first barrier that follows everything done so far.
+    pub(super) const fn next(&self) -> u64 {
+        self.issued + 1
+    }
+
+    pub(super) fn request(&mut self, action: AfterBarrier) {
+        self.waiting.push_back((self.next(), action));
+    }
+}
+
+impl Engine {
+    const fn barriers(&mut self, kind: BarrierKind) -> &mut Barriers {
+        match kind {
+            BarrierKind::Outbound => &mut self.order.outbound,
+            BarrierKind::Retained => &mut self.order.retained,
+        }
+    }
+
+    /// Passes the requested barriers to the driver, after this iteration's proposals.
+    #[inline]
+    pub(in crate::engine) fn issue_barriers(&mut self) {
+        for kind in [BarrierKind::Outbound, BarrierKind::Retained] {
+            let barriers = self.barriers(kind);
+            if let Some(&(number, _)) = barriers.waiting.back()
+                && number > barriers.issued
+            {
+                barriers.issued = number;
+                self.effects.push(Effect::Barrier(Barrier { kind, number }));
+            }
+        }
+    }
+
+    /// Completes [`Effect::Barrier`], and all earlier barriers of its kind.
+    pub fn barrier_passed(&mut self, now: Millis, Barrier { kind, number }: Barrier) {
+        let barriers = self.barriers(kind);
+        barriers.passed = barriers.passed.max(number);
+        while let Some((_, action)) = self.barriers(kind).waiting.pop_front_if(|it| it.0 <= number)
+        {
+            match action {
+                AfterBarrier::Resume(id) => self.resume_in_order(now, id),
+                AfterBarrier::SubAck(pending) => self.retained_synced(now, pending),
+                AfterBarrier::Propose(client_id, operations) => {
+                    self.durable.propose_deferred(operations);
+                    self.order.outbound.request(AfterBarrier::Depart(client_id));
+                }
+                AfterBarrier::Depart(client_id) => self.end_hold(now, &client_id),
+            }
+        }
+    }
+
+    /// Retries a packet that waits for earlier ones, if there is one.
+    pub(super) fn resume_in_order(&mut self, now: Millis, id: ConnectionId) {
+        if self.connections.get(id).is_some_and(|it| it.pauses.contains(PauseReason::Order)) {
+            self.resume(now, id, PauseReason::Order);
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Orders a closed connection before the client's next one.
+//!
+//! The engine keeps the client ID claim until the connection's messages, will and events have
+//! reached every broker, and its rate limit has refilled. A reconnect to any broker therefore needs
+//! a takeover, which waits for the same.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::barrier::AfterBarrier;
+use crate::engine::close::WillAction;
+use crate::engine::timeout::TIMERS_PER_CALL_MAX;
+use crate::engine::{Effect, Engine};
+use crate::session::{SessionSlot, SessionState};
+use crate::types::{Claim, ClientId, ConnectionId, Millis};
+
+/// How long a takeover waits for the old connection's paused input to be handled.
+const INPUT_MILLIS_MAX: u64 = 500;
+/// The interval between checks of that input.
+const POLL_MILLIS: u64 = 5;
+/// How long a takeover waits in total. The requesting broker waits three seconds.
+const TAKEOVER_MILLIS_MAX: u64 = 2_500;
+
+/// Bounded by the connections that have closed in the last seconds.
+#[derive(Default)]
+pub(in crate::engine) struct Departures {
+    clients: BTreeMap<ClientId, Departure>,
+    timers: BTreeSet<(Millis, ClientId)>,
+    /// Connections whose disconnect hook is running.
+    pub(in crate::engine) hooks: BTreeMap<ConnectionId, ClientId>,
+}
+
+#[derive(Default)]
+struct Departure {
+    /// Barriers and hooks that have not completed.
+    holds: u32,
+    /// When the rate limit has refilled.
+    until: Millis,
+    /// The claims to release afterwards.
+    claims: Vec<Claim>,
+    takeovers: VecDeque<Takeover>,
+}
+
+struct Takeover {
+    claim: Claim,
+    clean_start: bool,
+    since: Millis,
+    is_handed_over: bool,
+    session: Option<Box<SessionState>>,
+    respond: Box<dyn FnOnce(Option<Box<SessionState>>) + Send>,
+}
+
+impl Departures {
+    pub(in crate::engine) fn next_timeout(&self) -> Option<Millis> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// Delays the client's next connection until [`Engine::end_hold`].
+    pub(in crate::engine) fn hold(&mut self, client_id: &ClientId) {
+        self.clients.entry(client_id.clone()).or_default().holds += 1;
+    }
+}
+
+impl Engine {
+    /// Detaches a closed connection's session, so that its messages, its will and its disconnect
+    /// event are seen in that order.
+    pub(in crate::engine) fn depart(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        slot: SessionSlot,
+        will: WillAction,
+    ) {
+        let (Some(connection), Some(session)) =
+            (self.connections.get_mut(id), self.sessions.get(slot))
+        else {
+            return;
+        };
+        let (order, client_id) = (&mut self.order, session.client_id.clone());
+        if let Some(until) = connection.rate_limit.as_ref().map(|it| it.refilled_at())
+            && until > now
+        {
+            let until = until.min(now.plus(TAKEOVER_MILLIS_MAX));
+            order.departures.clients.entry(client_id.clone()).or_default().until = until;
+            order.departures.timers.insert((until, client_id.clone()));
+        }
+        let (forwarded, proposed) =
+            connection.flow.take().map_or((0, 0), |it| (it.forwarded, it.proposed));
+        let has_will =
+            session.will.is_some() || session.durable.as_ref().is_some_and(|it| it.has_will);
+        let is_will_due = has_will && will == WillAction::Published;
+        let is_in_transit = forwarded.max(proposed) > order.outbound.passed;
+        let needs_barrier = is_in_transit
+            || is_will_due
+            || has_will && order.is_clustered
+            || session.durable.is_some() && session.expiry_seconds == 0
+            || self.durable.wants_client_events();
+        if !needs_barrier || client_id.is_http() || self.durable.store().is_none() {
+            return self.detach(now, slot, will);
+        }
+        order.departures.hold(&client_id);
+        if is_will_due && forwarded > order.outbound.passed {
+            self.durable.defer_operations();
+        }
+        self.detach(now, slot, will);
+        self.offer_events();
+        self.order.outbound.request(match self.durable.take_deferred() {
+            Some(operations) => AfterBarrier::Propose(client_id, operations),
+            None => AfterBarrier::Depart(client_id),
+        });
+    }
+
+    /// Releases the claim of a session that has left this engine, after its departure.
+    pub(in crate::engine) fn release_claim(&mut self, client_id: ClientId, claim: Claim) {
+        match self.order.departures.clients.get_mut(&client_id) {
+            Some(departure) => departure.claims.push(claim),
+            None => self.effects.push(Effect::Release { client_id, claim }),
+        }
+    }
+
+    /// Ends a hold once the messages that a hook has just published have reached every broker.
+    pub(in crate::engine) fn end_hook_hold(&mut self, now: Millis, client_id: ClientId) {
+        match self.durable.store() {
+            Some(_) => self.order.outbound.request(AfterBarrier::Depart(client_id)),
+            None => self.end_hold(now, &client_id),
+        }
+    }
+
+    pub(super) fn end_hold(&mut self, now: Millis, client_id: &ClientId) {
+        if let Some(departure) = self.order.departures.clients.get_mut(client_id) {
+            departure.holds -= 1;
+            self.advance_departure(now, client_id);
+        }
+    }
+
+    /// Like [`Self::hand_over`], in order with the old connection's packets. Calls `respond` with
+    /// the session, now or within 2.5 seconds.
+    pub fn begin_takeover(
+        &mut self,
+        now: Millis,
+        client_id: &ClientId,
+        claim: Claim,
+        clean_start: bool,
+        respond: impl FnOnce(Option<Box<SessionState>>) + Send + 'static,
+    ) {
+        let respond = Box::new(respond);
+        let takeover = Takeover {
+            claim,
+            clean_start,
+            since: now,
+            is_handed_over: false,
+            session: None,
+            respond,
+        };
+        self.order
+            .departures
+            .clients
+            .entry(client_id.clone())
+            .or_default()
+            .takeovers
+            .push_back(takeover);
+        self.advance_departure(now, client_id);
+    }
+
+    pub(in crate::engine) fn time_departures(&mut self, now: Millis) {
+        for _ in 0..TIMERS_PER_CALL_MAX {
+            let departures = &mut self.order.departures;
+            let due = departures.next_timeout().filter(|at| *at <= now);
+            let Some((_, client_id)) = due.and_then(|_| departures.timers.pop_first()) else {
+                return;
+            };
+            self.advance_departure(now, &client_id);
+        }
+    }
+
+    fn advance_departure(&mut self, now: Millis, client_id: &ClientId) -> Option<()> {
+        while let Some(mut takeover) =
+            self.order.departures.clients.get_mut(client_id)?.takeovers.pop_front()
+        {
+            if let Some(at) = self.advance_takeover(now, client_id, &mut takeover) {
+                self.order.departures.timers.insert((at, client_id.clone()));
+                self.order.departures.clients.get_mut(client_id)?.takeovers.push_front(takeover);
+                return None;
+            }
+            (takeover.respond)(takeover.session);
+        }
+        if !self.is_departing(now, client_id) {
+            let claims = self.order.departures.clients.remove(client_id)?.claims;
+            claims.into_iter().for_each(|claim| self.release_claim(client_id.clone(), claim));
+        }
+        Some(())
+    }
+
+    fn is_departing(&self, now: Millis, client_id: &ClientId) -> bool {
+        self.order
+            .departures
+            .clients
+            .get(client_id)
+            .is_some_and(|it| it.holds > 0 || it.until > now)
+    }
+
+    /// Returns when to continue, unless the takeover is complete.
+    fn advance_takeover(
+        &mut self,
+        now: Millis,
+        client_id: &ClientId,
+        takeover: &mut Takeover,
+    ) -> Option<Millis> {
+        if !takeover.is_handed_over {
+            let session =
+                self.sessions.slot_of(client_id.as_str()).and_then(|it| self.sessions.get(it));
+            if now > takeover.since && session.is_some_and(|it| it.claim > takeover.claim) {
+                return None;
+            }
+            let id = session.and_then(|it| self.connections.of(it)).map(|it| it.id);
+            if now < takeover.since.plus(INPUT_MILLIS_MAX)
+                && id.is_some_and(|id| self.has_paused_input(id))
+            {
+                return Some(now.plus(POLL_MILLIS));
+            }
+            takeover.session = self.hand_over(now, client_id, takeover.claim, takeover.clean_start);
+            takeover.is_handed_over = true;
+        }
+        let deadline = takeover.since.plus(TAKEOVER_MILLIS_MAX);
+        (now < deadline && self.is_departing(now, client_id)).then_some(deadline)
+    }
+}

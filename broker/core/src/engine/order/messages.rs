@@ -1,0 +1,111 @@
+//! Orders a connection's messages on one topic. Durable sessions receive QoS 0 directly, and QoS 1
+//! and 2 from the Raft log, so a change of path waits for a barrier.
+
+use super::barrier::Barriers;
+use crate::codec::packet::Publish;
+use crate::engine::Engine;
+use crate::engine::receive::Handled;
+use crate::router::{RouteChecks, hash_topic};
+use crate::types::{ConnectionId, Millis, QoS};
+
+/// A hash table of the barrier that follows the last message of each connection, topic and path.
+/// A collision or a wrapped number only causes an unnecessary barrier.
+#[derive(Default)]
+pub(super) struct RecentTopics(Vec<u16>);
+
+impl RecentTopics {
+    fn index(id: ConnectionId, topic_hash: u64, is_direct: bool) -> usize {
+        ((topic_hash ^ id.0).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 48) as usize
+            ^ usize::from(is_direct)
+    }
+
+    fn insert(&mut self, index: usize, barrier: u64) {
+        if self.0.is_empty() {
+            self.0 = vec![0; 1 << 16];
+        }
+        self.0[index] = barrier as u16;
+    }
+
+    fn is_in_transit(&self, index: usize, barriers: &Barriers) -> bool {
+        let age = |barrier: &u16| u64::from((barriers.next() as u16).wrapping_sub(*barrier));
+        self.0.get(index).is_some_and(|it| age(it) < barriers.next() - barriers.passed)
+    }
+}
+
+impl Engine {
+    /// Blocks a PUBLISH that could overtake an earlier packet.
+    #[inline]
+    pub(in crate::engine) fn order_publish(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> Handled {
+        self.await_subscriptions(id)?;
+        let Some(flow) = self.connections.get_mut(id).and_then(|it| it.flow.as_mut()) else {
+            return Ok(());
+        };
+        if let Some(will) = flow.earlier_will {
+            let pending = self.durable.store().and_then(|store| store.unjudged_numbers());
+            if pending.is_some_and(|(first, _)| first <= will) {
+                return Err(self.retry_soon(now, id));
+            }
+            flow.earlier_will = None;
+            return Err(self.await_outbound(id));
+        }
+        let is_direct = publish.qos == QoS::AtMostOnce;
+        let other_path = if is_direct { flow.proposed } else { flow.forwarded_qos0 };
+        if other_path > self.order.outbound.passed
+            && self.could_overtake(id, publish.topic, is_direct)
+        {
+            return Err(self.await_outbound(id));
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn could_overtake(&mut self, id: ConnectionId, topic: &str, is_direct: bool) -> bool {
+        let other_path = RecentTopics::index(id, hash_topic(topic), !is_direct);
+        if !self.order.recent.is_in_transit(other_path, &self.order.outbound) {
+            return false;
+        }
+        let mut route = self.router.take_route(topic, &self.sessions);
+        self.durable.refresh_durable(&mut route, QoS::AtLeastOnce);
+        // Validation may change the topic.
+        let is_durable = route.has_durable() || !matches!(route.checks, RouteChecks::None);
+        self.router.put_route(route);
+        is_durable
+    }
+
+    /// Records that a connection's message was forwarded. Within one broker, it arrives before
+    /// anything that follows.
+    #[inline]
+    pub(in crate::engine) fn note_forwarded(
+        &mut self,
+        id: ConnectionId,
+        topic_hash: u64,
+        qos: QoS,
+    ) {
+        if self.order.is_clustered
+            && let Some(flow) = self.connections.flow(id)
+        {
+            flow.forwarded = self.order.outbound.next();
+            if qos == QoS::AtMostOnce {
+                flow.forwarded_qos0 = flow.forwarded;
+                self.order.recent.insert(RecentTopics::index(id, topic_hash, true), flow.forwarded);
+            }
+        }
+    }
+
+    /// Records that a message from or for a connection was proposed.
+    pub(in crate::engine) fn note_proposed(&mut self, id: ConnectionId, topic_hash: u64, qos: QoS) {
+        if self.durable.store().is_some()
+            && let Some(flow) = self.connections.flow(id)
+        {
+            flow.proposed = self.order.outbound.next();
+            if qos != QoS::AtMostOnce {
+                self.order.recent.insert(RecentTopics::index(id, topic_hash, false), flow.proposed);
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Keeps a client's packets in order, although they travel on two paths: directly to other
+//! engines, and through the Raft log. A packet that could overtake waits for a barrier (ADR 28).
+//!
+//! | module | orders |
+//! |---|---|
+//! | `messages` | a connection's messages on one topic, across QoS levels |
+//! | `subscriptions` | SUBSCRIBE and UNSUBSCRIBE against messages |
+//! | `departure` | a connection's messages, will and events before the client's next connection |
+//! | `retained_conflicts` | values that several engines retain on one topic |
+
+mod barrier;
+mod departure;
+mod messages;
+mod retained_conflicts;
+mod subscriptions;
+
+pub use barrier::{Barrier, BarrierKind};
+
+use super::Engine;
+use super::receive::Interrupt;
+use crate::connection::PauseReason;
+use crate::state::WillStorage;
+use crate::types::ConnectionId;
+
+/// An engine's ordering state.
+#[derive(Default)]
+pub(super) struct Order {
+    outbound: barrier::Barriers,
+    retained: barrier::Barriers,
+    recent: messages::RecentTopics,
+    /// Whether other brokers may exist, as of the last CONNACK.
+    is_clustered: bool,
+    pub(super) departures: departure::Departures,
+    pub(super) conflicts: retained_conflicts::RetainedConflicts,
+}
+
+impl Engine {
+    /// Orders an accepted connection's messages after the client's earlier will.
+    pub(super) fn begin_order(&mut self, id: ConnectionId, client_id: &str) {
+        let Some(store) = self.durable.store() else { return };
+        self.order.is_clustered = store.wills().keeping() != WillStorage::StandAlone;
+        if let Some(number) = store.last_unvalidated_of(client_id)
+            && let Some(flow) = self.connections.flow(id)
+        {
+            flow.earlier_will = Some(number);
+        }
+    }
+
+    /// Blocks the current packet until the connection's earlier messages have reached every worker.
+    fn await_outbound(&mut self, id: ConnectionId) -> Interrupt {
+        self.order.outbound.request(barrier::AfterBarrier::Resume(id));
+        Interrupt::Blocked(PauseReason::Order)
+    }
+}

@@ -1,0 +1,174 @@
+//! Moves unsent messages from busy and offline members to members with a free in-flight slot.
+//!
+//! Each engine checks its own members periodically, because only it knows what they were sent.
+//! With the sticky and hash strategies, a connected member keeps its messages.
+
+use super::member_ranking::Readiness;
+use crate::engine::Engine;
+use crate::engine::deliver::queue_limits;
+use crate::engine::durable::{CommitLevel, Completion};
+use crate::router::{GroupIndex, LocalMember};
+use crate::state::{Operation, ReassignForm, SessionRef};
+use crate::types::Millis;
+
+/// The interval between checks.
+const IDLE_MILLIS: u64 = 50;
+/// The interval while messages are moving, or members remain to be checked.
+const ACTIVE_MILLIS: u64 = 10;
+/// The interval between searches of offline durable members, while no local member changes.
+const SEARCH_MILLIS: u64 = 1_000;
+/// Maximum members per check.
+const MEMBERS_MAX: usize = 256;
+/// Maximum queue entries that one check reads, give or take one queue.
+const ENTRIES_MAX: usize = 65_536;
+/// The messages per move to an in-memory member, if it has fewer or more free slots.
+const MOVED_MIN: usize = 16;
+const MOVED_MAX: usize = 256;
+
+/// The progress through an engine's group members.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Balancer {
+    next_check: Millis,
+    next_member: (GroupIndex, usize),
+    entries_left: usize,
+}
+
+impl Engine {
+    pub(in crate::engine) fn next_balance(&self) -> Option<Millis> {
+        let is_needed = self.router.groups().has_local() || !self.connections.declined.is_empty();
+        is_needed.then_some(self.balancer.next_check)
+    }
+
+    pub(in crate::engine) fn balance_groups(&mut self, now: Millis) {
+        if self.next_balance().is_none_or(|at| at > now) {
+            return;
+        }
+        let first = std::mem::take(&mut self.balancer.next_member);
+        let members =
+            Vec::from_iter(self.router.groups().members_from(first).take(MEMBERS_MAX + 1));
+        let mut is_active = false;
+        self.balancer.entries_left = ENTRIES_MAX;
+        for (count, member) in members.iter().enumerate() {
+            if count == MEMBERS_MAX || self.balancer.entries_left == 0 {
+                (self.balancer.next_member, is_active) = ((member.group, member.position), true);
+                break;
+            }
+            is_active |= self.balance(now, member).is_some();
+        }
+        self.balancer.next_check = now.plus(if is_active { ACTIVE_MILLIS } else { IDLE_MILLIS });
+    }
+
+    fn keeps_order(&self) -> bool {
+        self.config.wanted_readiness() != Readiness::Takes
+    }
+
+    /// `None` unless messages move.
+    fn balance(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+        let slot = member.subscriber.session;
+        let session = self.sessions.get(slot).filter(|it| it.handover.is_none())?;
+        let Some(connection) = self.connections.of(session) else {
+            return self.yield_queued(now, member);
+        };
+        connection.is_open().then_some(())?;
+        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
+        let room = session.in_flight.room(connection.send_window);
+        let is_busy = room == 0 || is_behind || !session.queue.is_empty();
+        let is_durable = member.subscriber.is_served_by_state;
+        if session.durable.is_none() && !self.keeps_order() && is_busy != member.subscriber.is_busy
+        {
+            self.router.set_busy(member.group, slot, is_busy);
+        }
+        match is_busy {
+            false => self.take_backlog(now, member, room),
+            true if self.keeps_order() => None,
+            true if is_durable => self.yield_durable(member),
+            true => self.yield_queued(now, member),
+        }
+    }
+
+    /// Redispatches the oldest messages of a busy or offline in-memory member.
+    fn yield_queued(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
+        let session =
+            self.sessions.get(member.subscriber.session).filter(|it| !it.queue.is_empty())?;
+        let has_free_durable = || {
+            self.durable
+                .session_store()
+                .is_some_and(|it| it.sessions().has_free_member(&member.key, &session.client_id))
+        };
+        (self.router.has_live(&member.key) || has_free_durable()).then_some(())?;
+        // Only a part, so that the receiver's queue does not overflow before it is marked as busy.
+        let (limits, length) = (queue_limits(&self.config), session.queue.len());
+        let part = length.div_ceil(2).min(MOVED_MAX).min(limits.messages_max.div_ceil(4));
+        let mut count = if self.keeps_order() { length } else { part };
+        let mut bytes = limits.bytes_max / 4;
+        self.balancer.entries_left = self.balancer.entries_left.saturating_sub(length);
+        let moved = self.deliveries().take_queued_if(member.subscriber.session, |delivery| {
+            let is_moved = count > 0 && bytes > 0 && delivery.share.as_ref() == Some(&member.key);
+            if is_moved {
+                (count, bytes) = (count - 1, bytes.saturating_sub(delivery.message.bytes()));
+            }
+            is_moved
+        });
+        (!moved.is_empty()).then(|| self.redispatch(now, moved))
+    }
+
+    /// Proposes reassigning a busy durable member's unsent messages. Sending pauses meanwhile.
+    fn yield_durable(&mut self, member: &LocalMember) -> Option<()> {
+        let (slot, key) = (member.subscriber.session, &*member.key);
+        (self.durable.has_work_queues() && self.sessions.has_durable(slot)).then_some(())?;
+        let (stored, session) =
+            (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
+        let (id, has_live) = (self.connections.of(session)?.id, self.router.has_live(key));
+        let (client_id, view) = (&session.client_id, session.durable.as_mut()?);
+        let is_useful = (has_live || stored.has_free_member(key, client_id))
+            && stored.has_unsent(client_id, key, view.next_seq, &mut self.balancer.entries_left);
+        is_useful.then_some(())?;
+        view.leaving += 1;
+        let form = ReassignForm {
+            session: SessionRef { client_id: client_id.as_str(), attachment: view.attachment },
+            key,
+            busy: Some((view.next_seq, session.in_flight.unacknowledged().max(1) as u16)),
+            live_max: if has_live { MOVED_MIN as u32 } else { 0 },
+            keeps_order: false,
+        };
+        let wait = Completion::Leave(slot, session.serial, Box::new(Completion::Yield(id)));
+        self.durable.push_operation(&Operation::Reassign(form), wait, CommitLevel::AppliedHere);
+        Some(())
+    }
+
+    /// Proposes reassigning the messages of an offline durable member, because this member is free.
+    fn take_backlog(&mut self, now: Millis, member: &LocalMember, room: usize) -> Option<()> {
+        let stored =
+            self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
+        let (key, keeps_order) = (&*member.key, self.keeps_order());
+        let state = self
+            .router
+            .turn(member.group)
+            .filter(|it| !it.is_reassigning && it.search_at <= now)?;
+        let found =
+            stored.find_backlog(key, &mut state.searched_to, &mut self.balancer.entries_left);
+        if found.is_none() && state.searched_to.is_none() {
+            state.search_at = now.plus(SEARCH_MILLIS);
+        }
+        let (client_id, attachment) = found?;
+        state.is_reassigning = true;
+        let live_max = if member.subscriber.is_served_by_state {
+            0
+        } else {
+            room.clamp(MOVED_MIN, MOVED_MAX) as u32
+        };
+        let session = SessionRef { client_id: client_id.as_str(), attachment };
+        let operation =
+            Operation::Reassign(ReassignForm { session, key, busy: None, live_max, keeps_order });
+        self.durable.push_operation(
+            &operation,
+            Completion::Reassign(member.group),
+            CommitLevel::AppliedHere,
+        );
+        Some(())
+    }
+
+    pub(in crate::engine) fn reassigned(&mut self, group: GroupIndex) {
+        self.router.turn(group).into_iter().for_each(|state| state.is_reassigning = false);
+    }
+}

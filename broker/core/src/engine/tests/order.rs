@@ -1,0 +1,139 @@
+//! Tests that a client's packets take effect in order, across the Raft log and its connections.
+
+use std::sync::mpsc::{Receiver, sync_channel};
+
+use super::rig::*;
+use crate::codec::packet::*;
+use crate::engine::{CommitOutcome, Effect};
+use crate::types::{Claim, ClientId, ConnectionId, QoS};
+
+impl Rig {
+    pub(super) fn put(&mut self, from: ConnectionId, qos: QoS, id: u16, payload: &str) {
+        self.send(from, &Packet::Publish(publish("t", qos, id, payload)));
+    }
+
+    /// The messages in a connection's output. Payloads must be numbers.
+    pub(super) fn numbers(&mut self, at: ConnectionId) -> Vec<u32> {
+        self.take(at).iter().map(|it| it.number).collect()
+    }
+
+    pub(super) fn resume_log(&mut self) {
+        self.answers.sessions = true;
+        self.commit_held();
+    }
+
+    /// Requests a takeover for another broker. The channel signals the response.
+    pub(super) fn request_takeover(&mut self, client_id: &str) -> Receiver<()> {
+        let ((sender, receiver), claim) = (sync_channel(1), Claim { term: 2, seq: 1 });
+        self.engine.begin_takeover(self.now, &ClientId::new(client_id), claim, true, move |_| {
+            sender.send(()).unwrap()
+        });
+        self.settle();
+        receiver
+    }
+}
+
+/// A durable subscriber and a publisher, with the log stopped.
+fn stalled() -> (Rig, ConnectionId, ConnectionId) {
+    let mut rig = Rig::durable();
+    let (subscriber, publisher) = (rig.connect(returning("s")), rig.client("p"));
+    rig.subscribe(subscriber, "#", AtLeastOnce);
+    rig.answers.sessions = false;
+    (rig, subscriber, publisher)
+}
+
+#[test]
+fn a_request_waits_for_the_subscription_to_its_reply() {
+    let mut rig = Rig::durable();
+    let (service, device) = (rig.client("service"), rig.connect(returning("device")));
+    rig.subscribe(service, "t", AtMostOnce);
+    rig.answers.sessions = false;
+    rig.send(device, &subscribe(1, "reply", AtLeastOnce));
+    rig.put(device, AtMostOnce, 0, "1");
+    assert!(rig.numbers(service).is_empty());
+    rig.resume_log();
+    assert_eq!(rig.numbers(service), [1]);
+}
+
+#[test]
+fn qos_0_waits_for_an_earlier_qos_1_message_only_on_the_same_topic() {
+    let (mut rig, subscriber, publisher) = stalled();
+    rig.put(publisher, AtLeastOnce, 1, "1");
+    rig.send(publisher, &Packet::Publish(publish("other", AtMostOnce, 0, "2")));
+    rig.put(publisher, AtMostOnce, 0, "3");
+    assert_eq!(rig.numbers(subscriber), [2]);
+    rig.resume_log();
+    assert_eq!(rig.numbers(subscriber), [1, 3]);
+}
+
+#[test]
+fn a_takeover_waits_for_the_old_connections_packets() {
+    let (mut rig, subscriber, publisher) = stalled();
+    rig.put(publisher, AtLeastOnce, 1, "1");
+    rig.put(publisher, AtMostOnce, 0, "2");
+    let response = rig.request_takeover("p");
+    rig.wait(100);
+    assert!(response.try_recv().is_err());
+    rig.resume_log();
+    rig.wait(10);
+    assert_eq!((response.try_recv(), rig.numbers(subscriber)), (Ok(()), vec![1, 2]));
+}
+
+#[test]
+fn a_closed_connection_keeps_its_claim_for_its_messages_but_a_takeover_has_a_deadline() {
+    let (mut rig, _, publisher) = stalled();
+    let is_released = |rig: &Rig| rig.effects.iter().any(|it| matches!(it, Effect::Release { .. }));
+    rig.put(publisher, AtLeastOnce, 1, "1");
+    rig.lose(publisher);
+    let response = rig.request_takeover("p");
+    rig.wait(2_499);
+    assert!(response.try_recv().is_err() && !is_released(&rig));
+    rig.wait(1);
+    assert_eq!(response.try_recv(), Ok(()));
+    rig.resume_log();
+    assert!(is_released(&rig));
+}
+
+fn retain(rig: &mut Rig, from: &str, payload: &str) {
+    let from = rig.client(from);
+    rig.send(
+        from,
+        &Packet::Publish(Publish { retain: true, ..publish("t", AtMostOnce, 0, payload) }),
+    );
+}
+
+#[test]
+fn a_value_that_is_retained_during_a_subscribe_arrives_once() {
+    let mut rig = Rig::durable();
+    let subscriber = rig.client("s");
+    rig.answers.barriers = false;
+    rig.send(subscriber, &subscribe(1, "t", AtMostOnce));
+    assert!(rig.received(subscriber).is_empty());
+    retain(&mut rig, "p", "1");
+    rig.answers.barriers = true;
+    rig.wait(7_000);
+    assert_eq!(rig.numbers(subscriber), [1]);
+}
+
+#[test]
+fn a_subscriber_ends_with_the_retained_value_in_either_commit_order() {
+    for (is_reversed, expected) in [(false, vec![1, 2]), (true, vec![1, 2, 1])] {
+        let mut rig = Rig::durable();
+        let subscriber = rig.client("s");
+        rig.subscribe(subscriber, "t", AtMostOnce);
+        rig.wait(7_000);
+        rig.answers.propose = false;
+        retain(&mut rig, "a", "1");
+        retain(&mut rig, "b", "2");
+        if is_reversed {
+            rig.effects.reverse();
+        }
+        for effect in std::mem::take(&mut rig.effects) {
+            let Effect::Propose { proposal, change } = effect else { continue };
+            rig.retained.commit(*change);
+            rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+        }
+        rig.wait(1_000);
+        assert_eq!(rig.numbers(subscriber), expected);
+    }
+}

@@ -1,0 +1,152 @@
+//! Tests that a slow log, a quota or a full queue slows or refuses publishers, and loses nothing.
+
+use std::sync::Arc;
+
+use broker_config::{SessionWhenFull, WhenFull};
+use broker_policy::Quotas;
+
+use super::rig::*;
+use crate::codec::packet::*;
+use crate::engine::{Effect, EngineConfig, ListenerRates};
+use crate::feed::FeedSpec;
+use crate::state::Operation;
+use crate::state::feeds::FeedOperation;
+
+#[test]
+fn a_slow_log_pauses_heavy_publishers_and_serves_a_light_one_first() {
+    let mut rig = Rig::durable_with(EngineConfig {
+        uncommitted_bytes_max: 10_000,
+        ..EngineConfig::default()
+    });
+    let (subscriber, light) = (rig.connect(returning("s")), rig.client("light"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    let heavy = Vec::from_iter((0..20).map(|it| rig.client(&it.to_string())));
+    rig.answers.sessions = false;
+    for at in &heavy {
+        (1..=20).for_each(|id| rig.put(*at, AtLeastOnce, id, &"0".repeat(500)));
+    }
+    rig.put(light, AtLeastOnce, 1, "1");
+    for commits in 1..=30 {
+        let bytes = |it: &Effect| {
+            if let Effect::ProposeSessions { operations, .. } = it { operations.len() } else { 0 }
+        };
+        assert!(rig.effects.iter().map(bytes).sum::<usize>() < 13_500);
+        rig.commit_held();
+        assert_eq!(rig.received(light).len(), usize::from(commits == 2));
+    }
+    let all = Vec::from_iter((1..=20).map(|id| format!("PUBACK #{id}")));
+    heavy.into_iter().for_each(|at| assert_eq!(rig.received(at), all));
+}
+
+fn limited(client: Quotas) -> Rig {
+    let listener_rates = Arc::from([ListenerRates { client, all: Quotas::default() }]);
+    Rig::durable_with(EngineConfig { listener_rates, ..EngineConfig::default() })
+}
+
+#[test]
+fn a_ping_behind_rate_limited_messages_is_answered_once() {
+    let mut rig = limited(Quotas { publishes_per_second: Some(5), ..Quotas::default() });
+    let (subscriber, device) = (rig.client("s"), rig.client("device"));
+    rig.subscribe(subscriber, "t", AtMostOnce);
+    for number in 0..100 {
+        rig.put(device, AtMostOnce, 0, &number.to_string());
+        if number % 40 == 39 {
+            rig.send(device, &Packet::PingReq);
+        }
+    }
+    rig.wait(1_000);
+    assert_eq!(rig.received(device), ["PINGRESP"; 2]);
+    rig.wait(20_000);
+    assert_eq!((rig.received(device).len(), rig.numbers(subscriber)), (0, Vec::from_iter(0..100)));
+}
+
+#[test]
+fn a_client_whose_ping_cannot_be_read_yet_still_hears_from_the_broker() {
+    let mut rig = limited(Quotas { publishes_per_second: Some(1), ..Quotas::default() });
+    let device = rig.connect(Connect { keep_alive_seconds: 10, ..connect("device") });
+    (0..100).for_each(|_| rig.put(device, AtMostOnce, 0, &"0".repeat(500)));
+    rig.wait(21_000);
+    assert_eq!(
+        (rig.received(device), rig.is_closed(device)),
+        (vec!["PINGRESP".to_owned(); 4], false)
+    );
+}
+
+#[test]
+fn a_reconnect_gains_no_quota() {
+    let mut rig = limited(Quotas { bytes_per_second: Some(1_000), ..Quotas::default() });
+    let (subscriber, device) = (rig.client("s"), rig.client("device"));
+    rig.subscribe(subscriber, "t", AtMostOnce);
+    rig.put(device, AtMostOnce, 0, &"0".repeat(10_000));
+    rig.wait(7_900);
+    assert!(rig.numbers(subscriber).is_empty());
+    rig.wait(200);
+    assert_eq!(rig.numbers(subscriber), [0]);
+    rig.lose(device);
+    let response = rig.request_takeover("device");
+    rig.wait(1_800);
+    assert!(response.try_recv().is_err());
+    rig.wait(200);
+    assert_eq!(response.try_recv(), Ok(()));
+}
+
+fn with_queues(when_full: SessionWhenFull) -> Rig {
+    let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
+        (it.sessions.queued_messages_max, it.sessions.inflight_max, it.sessions.when_full) =
+            (4, 2, when_full);
+    }));
+    let limits = &mut rig.state.as_mut().unwrap().limits;
+    (limits.messages_max, limits.in_flight_max, limits.refuses) =
+        (4, 2, when_full == SessionWhenFull::Refuse);
+    rig
+}
+
+#[test]
+fn a_refusing_queue_stores_every_acknowledged_message_and_no_other_queue_stores_a_refused_one() {
+    for (version, filter) in
+        [V5, V311].into_iter().flat_map(|it| ["t", "$share/g/t", "feed"].map(|filter| (it, filter)))
+    {
+        let mut rig = with_queues(SessionWhenFull::Refuse);
+        let (messages_max, filters) = (if filter == "feed" { 4 } else { 99 }, vec!["t".into()]);
+        let feed = FeedSpec {
+            name: "f".into(),
+            filters,
+            messages_max,
+            bytes_max: 1 << 20,
+            when_full: WhenFull::Refuse,
+            ..FeedSpec::default()
+        };
+        rig.commit(&Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+        let (offline, healthy) = (rig.connect(returning("a")), rig.connect(returning("b")));
+        rig.subscribe(offline, filter, AtLeastOnce);
+        rig.subscribe(healthy, "t", AtLeastOnce);
+        rig.lose(offline);
+        let device = rig.connect(Connect { version, ..connect("device") });
+        (1..=5).for_each(|id| rig.put(device, AtLeastOnce, id, &id.to_string()));
+        let answers = rig.received(device);
+        assert_eq!(answers[3], "PUBACK #4");
+        assert!(
+            answers.get(4).map_or(rig.is_closed(device), |it| it.starts_with("PUBACK #5 0x97")),
+            "{filter}"
+        );
+        assert_eq!((rig.consume(healthy), rig.store().feeds().totals().0), (vec![1, 2, 3, 4], 4));
+    }
+}
+
+#[test]
+fn an_mqtt_3_publisher_waits_for_a_connected_subscriber_unless_it_hangs() {
+    for (pause, expected) in [(10_000, 20), (40_000, 6)] {
+        let mut rig = with_queues(SessionWhenFull::DropNewest);
+        let subscriber = rig.connect(returning("s"));
+        rig.subscribe(subscriber, "t", AtLeastOnce);
+        let device = rig.connect(Connect { version: V311, ..connect("device") });
+        (1..=20).for_each(|id| rig.put(device, AtLeastOnce, id, "0"));
+        rig.wait(pause);
+        let mut count = 0;
+        for _ in 0..20 {
+            count += rig.consume(subscriber).len();
+            rig.wait(100);
+        }
+        assert_eq!((rig.received(device).len(), count), (20, expected));
+    }
+}

@@ -1,0 +1,127 @@
+//! Tests that a shared subscription's unsent messages go to any member that can take them.
+
+use super::bus::Bus;
+use super::rig::*;
+use super::streams::with_window;
+use crate::codec::packet::Connect;
+use crate::engine::SharedSubscriptionStrategy as Strategy;
+use crate::types::ConnectionId;
+
+type Session = fn(&str) -> Connect<'_>;
+type Member = (usize, ConnectionId);
+
+/// Each pair of session kinds, with the second member on the same and on another broker.
+fn pairs() -> impl Iterator<Item = (Session, Session, usize)> {
+    let kinds: [Session; 2] = [connect, returning];
+    (0..8).map(move |bits| (kinds[bits & 1], kinds[bits >> 1 & 1], bits >> 2))
+}
+
+fn join(bus: &mut Bus, engine: usize, connect: Connect<'_>) -> Member {
+    let at = bus.rigs[engine].connect(connect);
+    bus.subscribe(engine, at, "$share/g/t", AtLeastOnce);
+    (engine, at)
+}
+
+fn publish_jobs(bus: &mut Bus) {
+    let publisher = bus.rigs[0].client("p");
+    for number in 0..100 {
+        bus.rigs[0].put(publisher, AtLeastOnce, 1, &format!("{number:0200}"));
+        bus.carry();
+    }
+}
+
+/// The jobs that a member finishes in three seconds.
+fn work(bus: &mut Bus, (engine, at): Member) -> Vec<u32> {
+    let mut done = Vec::new();
+    for _ in 0..300 {
+        bus.rigs.iter_mut().for_each(|rig| rig.wait(10));
+        bus.carry();
+        done.extend(bus.rigs[engine].consume(at));
+    }
+    done
+}
+
+fn sorted(mut jobs: Vec<u32>) -> Vec<u32> {
+    jobs.sort_unstable();
+    jobs
+}
+
+#[test]
+fn a_hung_member_keeps_only_what_it_was_sent() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        let hung = join(&mut bus, 0, with_window(first("a"), 5));
+        publish_jobs(&mut bus);
+        let late = join(&mut bus, engine, with_window(second("b"), 3));
+        assert_eq!(sorted(work(&mut bus, late)), Vec::from_iter(5..100), "case {case}");
+        bus.rigs[0].reload_state();
+        publish_jobs(&mut bus);
+        assert_eq!(work(&mut bus, late).len(), 100, "case {case}");
+        assert_eq!(work(&mut bus, hung), Vec::from_iter(0..5), "case {case}");
+    }
+}
+
+#[test]
+fn a_new_member_gets_the_backlog_of_offline_members_under_every_strategy() {
+    for strategy in [Strategy::RoundRobin, Strategy::Random, Strategy::Sticky, Strategy::HashTopic]
+    {
+        for session in [connect, returning] {
+            let mut bus = Bus::durable(2, strategy);
+            for name in ["a", "b"] {
+                let (_, at) = join(&mut bus, 0, returning(name));
+                bus.rigs[0].lose(at);
+            }
+            publish_jobs(&mut bus);
+            let new = join(&mut bus, 1, session("c"));
+            assert_eq!(sorted(work(&mut bus, new)), Vec::from_iter(0..100), "{strategy:?}");
+        }
+    }
+}
+
+#[test]
+fn a_busy_member_keeps_its_messages_under_the_sticky_and_hash_strategies() {
+    for strategy in [Strategy::Sticky, Strategy::HashClient, Strategy::HashTopic] {
+        for (first, second, engine) in pairs() {
+            let mut bus = Bus::durable(2, strategy);
+            let busy = join(&mut bus, 0, with_window(first("a"), 5));
+            publish_jobs(&mut bus);
+            let late = join(&mut bus, engine, second("b"));
+            assert_eq!(
+                [work(&mut bus, late), work(&mut bus, busy)],
+                [vec![], Vec::from_iter(0..100)]
+            );
+        }
+    }
+}
+
+fn small(mut connect: Connect<'_>) -> Connect<'_> {
+    connect.properties.packet_bytes_max = Some(100);
+    connect
+}
+
+#[test]
+fn a_message_that_is_too_large_for_one_member_goes_to_another() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        join(&mut bus, 0, small(first("a")));
+        join(&mut bus, 1, small(first("b")));
+        let able = join(&mut bus, engine, with_window(second("c"), 3));
+        publish_jobs(&mut bus);
+        assert_eq!(sorted(work(&mut bus, able)), Vec::from_iter(0..100), "case {case}");
+    }
+}
+
+#[test]
+fn a_message_that_no_connected_member_can_take_waits_for_an_offline_one() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        let (_, able) = join(&mut bus, 0, returning("c"));
+        bus.rigs[0].lose(able);
+        join(&mut bus, 0, small(first("a")));
+        let unable = join(&mut bus, engine, small(second("b")));
+        publish_jobs(&mut bus);
+        work(&mut bus, unable);
+        let able = (0, bus.rigs[0].connect_returning("c"));
+        assert_eq!(sorted(work(&mut bus, able)), Vec::from_iter(0..100), "case {case}");
+    }
+}

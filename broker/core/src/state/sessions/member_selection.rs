@@ -1,0 +1,99 @@
+//! Assigns a shared subscription's message to one durable member. Pure.
+
+use std::sync::Arc;
+
+use super::queue_entry::Entry;
+use super::shard::{Incoming, KeepCount};
+use super::shared_subscription::{MEMBERS_ASKED_MAX, Member};
+use crate::cluster_state::Feature;
+use crate::session::share_tag;
+use crate::state::apply::Applier;
+use crate::state::{GroupForm, Pick, SessionKey, lock};
+use crate::types::QoS;
+
+/// Maximum busy members that a message skips.
+const SKIPPED_MAX: usize = 16;
+
+impl Applier<'_> {
+    /// Assigns a message to one group member with capacity, preferring connected members (durable
+    /// or not) to offline ones. `left` is the session that it is being reassigned from.
+    pub(in crate::state) fn share(
+        &mut self,
+        incoming: Incoming<'_>,
+        form: GroupForm<'_>,
+        left: Option<&SessionKey>,
+    ) -> KeepCount {
+        let mut kept = KeepCount::default();
+        if self.share_among(&incoming, form, true, left, &mut kept) {
+            return kept;
+        }
+        if form.has_live {
+            self.reassign(form.key, incoming.message);
+            return KeepCount { sessions: 1, ..KeepCount::default() };
+        }
+        self.share_among(&incoming, form, false, left, &mut kept);
+        kept
+    }
+
+    /// Assigns a message to the first connected or offline member with capacity; false if none.
+    fn share_among(
+        &mut self,
+        incoming: &Incoming<'_>,
+        form: GroupForm<'_>,
+        are_connected: bool,
+        left: Option<&SessionKey>,
+        kept: &mut KeepCount,
+    ) -> bool {
+        let sessions = &self.store.sessions;
+        let (index, mut last, mut is_taken) = (sessions.read_index(), None, false);
+        let (key, declines) = share_tag::split(form.key);
+        let Some((key, group)) = index.groups.get_key_value(key) else { return false };
+        let tag = if declines == 0 { Arc::clone(key) } else { form.key.into() };
+        let candidates = || group.candidates(form.pick, index.turns.value(key), are_connected);
+        let prefers_free = are_connected
+            && matches!(form.pick, Pick::Next | Pick::Near(_))
+            && !lock(&sessions.windows).is_empty();
+        let free =
+            prefers_free.then(|| candidates().take(SKIPPED_MAX).find(|it| sessions.is_free(&it.0)));
+        for (asked, (session, member)) in (1..).zip(free.flatten().into_iter().chain(candidates()))
+        {
+            if left == Some(session) || incoming.message.qos() == QoS::AtMostOnce {
+                continue;
+            }
+            let one = self.give_member(incoming, &tag, session, *member);
+            if one.sessions > 0 {
+                (*kept, last, is_taken) = (one, Some(session.clone()), true);
+                break;
+            }
+            kept.full = 1;
+            if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
+                last = Some(session.clone());
+                break;
+            }
+        }
+        let key = Arc::clone(key);
+        drop(index);
+        if let Some(last) = last {
+            sessions.write_index().turns.set(&key, last);
+        }
+        is_taken
+    }
+
+    /// Enqueues a QoS 1 or 2 message for one member, if it has capacity.
+    pub(super) fn give_member(
+        &mut self,
+        incoming: &Incoming<'_>,
+        tag: &Arc<str>,
+        session: &SessionKey,
+        member: Member,
+    ) -> KeepCount {
+        let (message, id) = (incoming.message, session.as_str());
+        let retain = member.options.retain_as_published && message.retain();
+        let entry = Entry::new(message, member.options.qos.min(message.qos()), retain);
+        let entry = entry.by(member.id.map(|id| [id].into()), Some(Arc::clone(tag)));
+        self.catch_up(id);
+        let kept = self.store.sessions.shard(id).give(id, entry, incoming, &mut self.applied);
+        self.count_kept(kept, message.bytes() as u64);
+        kept
+    }
+}
