@@ -24,6 +24,7 @@ mod history;
 mod invariant;
 mod liveness;
 mod membership;
+mod model;
 mod network;
 mod node;
 mod oracle;
@@ -45,4 +46,5 @@ mod raft_test;
 mod segments_test;
 
 pub use counters::{Count, Counts};
+pub use model::check_model;
 pub use simulation::{Report, run};

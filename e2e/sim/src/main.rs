@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use broker_sim::{Count, Counts, Report, run};
+use broker_sim::{Count, Counts, Report, check_model, run};
 use clap::Parser;
 
 #[global_allocator]
@@ -34,6 +34,9 @@ struct Args {
     /// Continues after a seed fails.
     #[arg(long)]
     keep_going: bool,
+    /// Compares client scripts with the reference model, instead of injecting faults.
+    #[arg(long)]
+    model: bool,
     /// Prints every simulation event.
     #[arg(long)]
     trace: bool,
@@ -57,6 +60,9 @@ fn main() -> ExitCode {
         log.with_ansi(false).with_writer(std::io::stdout).init();
     }
     let next = AtomicU64::new(args.seed);
+    if args.model {
+        return compare_with_model(&args, &next);
+    }
     let outcome = Mutex::<Outcome>::default();
     std::thread::scope(|scope| {
         for _ in 0..args.jobs.max(1) {
@@ -86,6 +92,30 @@ fn main() -> ExitCode {
     }
     eprintln!("all of it: cargo run -p broker-sim -- --seed {seed} --trace");
     ExitCode::FAILURE
+}
+
+/// Shrinks the first failing script, or with `--keep-going` lists all of them.
+fn compare_with_model(args: &Args, next: &AtomicU64) -> ExitCode {
+    let (end, failures) = (args.seed.saturating_add(args.seeds), AtomicU64::new(0));
+    let work = || {
+        while let seed = next.fetch_add(1, Ordering::Relaxed)
+            && seed < end
+        {
+            if let Err(error) = check_model(seed, !args.keep_going) {
+                eprintln!("script {seed}: {error}");
+                failures.fetch_add(1, Ordering::Relaxed);
+                if !args.keep_going {
+                    next.store(end, Ordering::Relaxed);
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| (0..args.jobs.max(1)).for_each(|_| _ = scope.spawn(work)));
+    if failures.into_inner() > 0 {
+        return ExitCode::FAILURE;
+    }
+    println!("{} scripts from {} agree with the model", args.seeds, args.seed);
+    ExitCode::SUCCESS
 }
 
 /// Runs seeds until none remain or one fails.

@@ -106,3 +106,11 @@ fn a_loss_report_survives_a_crash() {
 fn a_demoted_leader_becomes_a_voter_again() {
     assert_eq!(run(5643).violation.map(|it| it.to_string()), None);
 }
+
+#[test]
+fn a_cluster_without_faults_agrees_with_the_model_of_one_broker() {
+    for seed in 1..=50 {
+        broker_sim::check_model(seed, true)
+            .unwrap_or_else(|error| panic!("script {seed}: {error}"));
+    }
+}

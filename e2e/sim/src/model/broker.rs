@@ -1,0 +1,224 @@
+//! The reference model: a naive, single-threaded MQTT broker. Pure.
+//!
+//! Where MQTT leaves a choice, a method returns every possible result. MQTT orders messages only
+//! per topic and subscriber, so an instance delivers one topic to one client, the *observer*.
+
+use std::collections::VecDeque;
+
+use mqtt_client::{QoS, Session};
+
+use super::clients::Delivery;
+use super::script::{Action, CLIENTS, Message, Step};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Broker {
+    observer: usize,
+    topic: usize,
+    /// Each client's connection, by its Connect step.
+    pub(super) connections: [Option<usize>; CLIENTS],
+    wills: [Option<Delivery>; CLIENTS],
+    retained: Option<Delivery>,
+    /// The observer's session.
+    session: SessionState,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+struct SessionState {
+    is_persistent: bool,
+    subscription: Option<QoS>,
+    /// Earlier subscriptions, each with the step that replaced it. Until that step is
+    /// acknowledged, other clients' messages may still match them.
+    replaced: Vec<(usize, Option<QoS>)>,
+    lookups: VecDeque<Lookup>,
+    queue: VecDeque<Delivery>,
+    /// QoS 0 copies for a subscription that is changing to or from QoS 0. They may be lost.
+    extra_copies: Vec<Delivery>,
+}
+
+/// A new subscription that has yet to receive the retained message.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Lookup {
+    step: usize,
+    qos: QoS,
+    /// A newer retained value was delivered live meanwhile.
+    is_optional: bool,
+}
+
+/// Whether the first step was known to have taken effect when the second was sent.
+pub(super) type Precedes<'a> = &'a dyn Fn(usize, usize) -> bool;
+
+impl Delivery {
+    fn at(self, qos: QoS, retain: bool) -> Self {
+        Self { message: Message { qos: qos.min(self.message.qos), retain, ..self.message }, ..self }
+    }
+}
+
+impl Broker {
+    pub(super) fn new(observer: usize, topic: usize) -> Self {
+        Self { observer, topic, ..Self::default() }
+    }
+
+    pub(super) const fn has_session(&self) -> bool {
+        self.session.is_persistent
+    }
+
+    /// Handles a packet. There is no result while an earlier one is incomplete.
+    pub(super) fn handle(
+        mut self,
+        step: usize,
+        Step { client, action, .. }: Step,
+        precedes: Precedes<'_>,
+    ) -> Vec<Self> {
+        let (is_observer, session) = (client == self.observer, &mut self.session);
+        match action {
+            Action::Connect { session, will, .. } => {
+                let mut results = self.close(step, client, precedes);
+                for broker in &mut results {
+                    broker.connections[client] = Some(step);
+                    broker.wills[client] = will.map(|message| Delivery { step, message });
+                    if is_observer {
+                        if !matches!(session, Session::Resumed { .. }) {
+                            broker.session = SessionState::default();
+                        }
+                        broker.session.is_persistent = !matches!(session, Session::Clean);
+                    }
+                }
+                return results;
+            }
+            Action::Subscribe(filter, qos) if is_observer && filter.matches(self.topic) => {
+                session.replaced.push((step, session.subscription.replace(qos)));
+                session.lookups.push_back(Lookup { step, qos, is_optional: false });
+            }
+            Action::Unsubscribe(filter) if is_observer && filter.matches(self.topic) => {
+                session.replaced.push((step, session.subscription.take()));
+            }
+            Action::Subscribe(..) | Action::Unsubscribe(_) => {}
+            Action::Publish(message) if is_observer => {
+                let is_blocked = message.topic == self.topic && !session.lookups.is_empty();
+                return if is_blocked {
+                    Vec::new()
+                } else {
+                    self.publish(Delivery { step, message }, |_| true)
+                };
+            }
+            Action::Publish(message) => {
+                return self.publish(Delivery { step, message }, |it| precedes(it, step));
+            }
+            Action::Disconnect => return self.without_will(client).close(step, client, precedes),
+            Action::Close => return self.close(step, client, precedes),
+        }
+        vec![self]
+    }
+
+    pub(super) fn without_will(mut self, client: usize) -> Self {
+        self.wills[client] = None;
+        self
+    }
+
+    fn close(mut self, step: usize, client: usize, precedes: Precedes<'_>) -> Vec<Self> {
+        self.connections[client] = None;
+        if client == self.observer {
+            if self.session.lookups.drain(..).any(|it| precedes(it.step, usize::MAX)) {
+                return Vec::new();
+            }
+            self.session.queue.retain(|it| it.message.qos != QoS::AtMostOnce);
+            if !self.session.is_persistent {
+                self.session = SessionState::default();
+            }
+        }
+        match self.wills[client].take() {
+            Some(will) => self.publish(will, |it| precedes(it, step)),
+            None => vec![self],
+        }
+    }
+
+    /// `is_complete` tells whether a subscription change precedes the message.
+    fn publish(mut self, sent: Delivery, is_complete: impl Fn(usize) -> bool) -> Vec<Self> {
+        if sent.message.topic != self.topic {
+            return vec![self];
+        }
+        self.retained = Some(sent).filter(|it| it.message.retain).or(self.retained);
+        let session = &mut self.session;
+        let changing = session.replaced.iter().filter(|it| !is_complete(it.0)).map(|it| it.1);
+        let mut copies = Vec::from_iter(
+            changing.chain([session.subscription]).map(|qos| Some(sent.at(qos?, false))),
+        );
+        let qos0 = sent.at(QoS::AtMostOnce, false);
+        if session.is_persistent
+            && copies.contains(&Some(qos0))
+            && copies.iter().flatten().any(|it| *it != qos0)
+        {
+            session.extra_copies.push(qos0);
+            copies.push(None);
+        }
+        let results = copies.into_iter().map(|copy| {
+            let mut broker = self.clone();
+            if let Some(copy) = copy {
+                broker.enqueue(copy);
+                broker
+                    .session
+                    .lookups
+                    .iter_mut()
+                    .for_each(|it| it.is_optional |= sent.message.retain);
+            }
+            broker
+        });
+        results.collect()
+    }
+
+    fn enqueue(&mut self, delivery: Delivery) {
+        if self.connections[self.observer].is_some() || delivery.message.qos != QoS::AtMostOnce {
+            self.session.queue.push_back(delivery);
+        }
+    }
+
+    /// Sends the retained message for the oldest new subscription.
+    pub(super) fn look_up(mut self) -> Vec<Self> {
+        let Some(lookup) = self.session.lookups.pop_front() else { return Vec::new() };
+        let skipped = lookup.is_optional.then(|| self.clone());
+        if let Some(retained) = self.retained {
+            self.enqueue(retained.at(lookup.qos, true));
+        }
+        skipped.into_iter().chain([self]).collect()
+    }
+
+    /// Lets the observer receive this message, if it can be the next.
+    pub(super) fn deliver(mut self, delivery: Delivery) -> Option<Self> {
+        let SessionState { queue, extra_copies, .. } = &mut self.session;
+        let extra = extra_copies.extract_if(.., |it| *it == delivery).next();
+        queue.pop_front_if(|it| *it == delivery).or(extra).map(|_| self)
+    }
+
+    /// Forgets the details of messages that the observer never receives, which keeps the search small.
+    pub(super) fn forget_unreceived(&mut self, future: &[Delivery]) {
+        let SessionState { queue, extra_copies, .. } = &mut self.session;
+        extra_copies.retain(|it| future.contains(it));
+        extra_copies.sort_by_key(|it| it.step);
+        let (mut future, mut blocked) = (future.iter(), None);
+        queue.retain_mut(|queued| {
+            let qos = queued.message.qos.min(QoS::AtLeastOnce);
+            if Some(qos) <= blocked {
+                return false;
+            }
+            let mut rest = future.clone();
+            if rest.find(|it| *it == queued || it.message.qos != QoS::AtMostOnce) == Some(queued) {
+                future = rest;
+            } else {
+                *queued = Delivery {
+                    step: usize::MAX,
+                    message: Message { topic: self.topic, qos, retain: false },
+                };
+                blocked = Some(qos);
+            }
+            true
+        });
+    }
+
+    /// Ends a round, unless the connected observer is still owed a message.
+    pub(super) fn settle(mut self) -> Option<Self> {
+        let session = &mut self.session;
+        (session.replaced, session.extra_copies) = Default::default();
+        let is_done = session.queue.is_empty() && session.lookups.is_empty();
+        (is_done || self.connections[self.observer].is_none()).then_some(self)
+    }
+}
