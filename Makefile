@@ -39,7 +39,7 @@ OLDEST  := ad1a8324
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -70,7 +70,7 @@ example-pipeline example-bridge example-schemas example-extension example-stream
 test: ## run the tests that need no Kubernetes cluster (SLOW=1, CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
-test-full: ## run the second tier: all kind scenarios, 200 simulation seeds, rustdoc and the build without drivers
+test-full: ## run the second tier: all kind scenarios, 200 simulation seeds and model scripts, rustdoc and the build without drivers
 	./e2e/full.sh
 
 test-console: $(CONSOLE)/node_modules ## test the console in Chromium against real brokers (ONLY=word)
@@ -107,6 +107,10 @@ test-long: ## run the pre-release tests: upgrades, extension sandbox, installati
 sim: ## simulate clusters with virtual time and seeded faults (SEEDS=1000 SEED=1)
 	$(RELEASE) --bin broker-sim
 	$(BIN)/broker-sim --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
+
+model: ## compare simulated clusters with the reference model of one broker (SEEDS=1000 SEED=1)
+	$(RELEASE) --bin broker-sim
+	$(BIN)/broker-sim --model --seed $(SEED) --seeds $(SEEDS) --jobs $$(nproc)
 
 chaos: ## partition and kill real brokers, and check message delivery (FAULTS=300 SEED=1)
 	$(RELEASE) --bin mqtt-broker --bin dunlin-e2e

@@ -2388,6 +2388,12 @@ spec:
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"
+                    whenFull:
+                      description: "How a durable session's full queue handles a new message."
+                      enum:
+                        - "DropNewest"
+                        - "Refuse"
+                      type: "string"
                   type: "object"
                 shards:
                   default: 16

@@ -288,10 +288,11 @@ spec:
                       type: "integer"
                     whenFull:
                       default: "DropOldest"
-                      description: "Which message a full queue drops."
+                      description: "How a full queue handles a new message."
                       enum:
                         - "DropOldest"
                         - "DropNewest"
+                        - "Refuse"
                       type: "string"
                   type: "object"
                 "sql":

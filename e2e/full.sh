@@ -17,7 +17,7 @@ part() {
 # Optimising this one crate takes a minute, and makes the seeds three times as fast.
 simulation() {
 	"${build[@]}" --bin broker-sim --config profile.dev.package.broker-sim.opt-level=2 &&
-		make --silent sim SEEDS=200 BINARIES="$target/debug"
+		make --silent sim model SEEDS=200 BINARIES="$target/debug"
 }
 
 "${build[@]}" --bins

@@ -42,7 +42,7 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
         for message in messages.drain(..) {
             left = left.saturating_sub(delivered_bytes(&message));
             if worker.take(message) {
-                return stop(&worker).await;
+                return stop(&worker, inbox).await;
             }
             if left == 0 {
                 left = BYTES_PER_TURN;
@@ -69,7 +69,7 @@ fn delivered_bytes(message: &ToWorker) -> usize {
 }
 
 /// Disconnects every client and waits for them to close, with a timeout.
-async fn stop(worker: &Rc<Worker>) {
+async fn stop(worker: &Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     worker.is_stopping.set(true);
     worker.engine.borrow_mut().leave_wills();
     while worker.engine.borrow_mut().drain_some(worker.now(), CLIENTS_PER_TURN) == CLIENTS_PER_TURN
@@ -81,6 +81,13 @@ async fn stop(worker: &Rc<Worker>) {
     let gone = async {
         while worker.socket_count() > 0 || worker.engine.borrow().holds_due() {
             tokio::time::sleep(STOP_POLL).await;
+            // The messages of disconnect hooks return through the hub.
+            while let Ok(message) = inbox.try_recv() {
+                if !matches!(message, ToWorker::Accept(_)) {
+                    worker.take(message);
+                    worker.flush.set();
+                }
+            }
         }
     };
     if tokio::time::timeout(STOP_TIMEOUT, gone).await.is_err() {

@@ -101,6 +101,9 @@ spec:
                           -
                             message: "a group's name is one level of a topic: remove /, +, # and control characters"
                             rule: "!self.matches('[/+#\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                      ordered:
+                        description: "Whether a message waits until the earlier ones on its topic are finished."
+                        type: "boolean"
                       start:
                         description: "A new group's start position: `first` (default), `new`, an age such as `-15m`, a time, or a\nmessage ID (exclusive)."
                         maxLength: 40
@@ -111,7 +114,7 @@ spec:
                             message: "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID"
                             rule: "self.matches('^(first|earliest|new|latest|[0-9]+|-([0-9]+(d|h|ms|m|s))+|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[-+][0-9:]+))$')"
                       triesMax:
-                        description: "Maximum delivery attempts per message; default: 5."
+                        description: "Maximum delivery attempts per message; default: 30."
                         maximum: 1000.0
                         minimum: 1.0
                         type: "integer"

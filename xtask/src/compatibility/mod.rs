@@ -15,6 +15,9 @@ use serde_json::Value;
 
 use crate::tidy::{code_of, files_of_type, is_test};
 
+/// Defaults that lost acknowledged data, and may therefore change. The changelog lists each one.
+const CORRECTED: [&str; 1] = ["broker.toml: stream.groups.tries_max no longer has the default `5`"];
+
 /// The items of an interface, each with the properties that its users rely on.
 #[derive(Default)]
 struct Interface(BTreeMap<String, Item>);
@@ -83,6 +86,7 @@ pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
     let (client, [old, new]) = (library("mqtt_client")?, library("mqtt_protocol")?);
     report("library", client[0].breaks(&client[1]));
     report("library", library::exposed(old, &client[0]).breaks(&new));
+    breaks.retain(|line| !CORRECTED.contains(&line.as_str()));
     ensure!(
         breaks.is_empty(),
         "these changes break users of the previous release (see docs/reference/compatibility.md):\n{}",

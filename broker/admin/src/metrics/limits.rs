@@ -29,6 +29,7 @@ impl Metrics {
             &[
                 ("quota", sum(|r| r.engine.quota_pauses)),
                 ("memory", sum(|r| r.engine.pressure_pauses)),
+                ("log", sum(|r| r.engine.log_pauses)),
             ],
         )
     }

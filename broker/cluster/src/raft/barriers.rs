@@ -1,4 +1,4 @@
-//! Executes the engines' barriers, which need no log entry (ADR 28).
+//! Executes the engines' barriers, which need no log entry (ADR 6).
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

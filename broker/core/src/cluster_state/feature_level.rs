@@ -95,6 +95,8 @@ pub enum Feature {
     GroupBackoff,
     /// A full queue of a session, rule or bridge can refuse a message.
     RefusingQueues,
+    /// A client that disconnects far over its rate limit stays limited on every broker.
+    QuotaDebts,
 }
 
 impl Feature {
@@ -125,7 +127,8 @@ impl Feature {
             | Self::LocalWills
             | Self::WorkQueues
             | Self::GroupBackoff
-            | Self::RefusingQueues => 9,
+            | Self::RefusingQueues
+            | Self::QuotaDebts => 9,
         }
     }
 

@@ -11,6 +11,8 @@ pub(crate) struct Flow {
     pub(crate) forwarded: u64,
     /// The same for QoS 0 only.
     pub(crate) forwarded_qos0: u64,
+    /// Whether its next PUBLISH could overtake a retained copy in its own queue, or its earlier will.
+    pub(crate) needs_barrier: bool,
     /// SUBSCRIBE packets without a response.
     pub(crate) subscribes: u16,
     /// UNSUBSCRIBE packets without a response.
@@ -19,7 +21,7 @@ pub(crate) struct Flow {
     pub(crate) uncommitted_bytes: u64,
     /// When a pause for a rate limit ends.
     pub(crate) rate_limited_until: Millis,
-    /// When its rate limit admits the current PUBLISH.
+    /// When the rate limit of the client's previous connection admits a PUBLISH.
     pub(crate) admit_at: Millis,
     /// The number of the client's earlier will, while that awaits validation.
     pub(crate) earlier_will: Option<u64>,

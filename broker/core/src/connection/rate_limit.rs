@@ -90,6 +90,12 @@ impl RateLimit {
         Millis(self.used_until() / 1000)
     }
 
+    /// Empties the byte quota, so that it is full at `until`. Returns when it admits a PUBLISH.
+    pub(crate) fn refill_at(&mut self, until: Millis) -> Millis {
+        self.bytes.iter_mut().for_each(|meter| meter.bucket.full_at = until.0 * 1000);
+        Millis(until.0.saturating_sub(BURST_MICROS / 1000))
+    }
+
     fn used_until(&self) -> u64 {
         self.publishes.iter().chain(&self.bytes).map(|it| it.bucket.full_at).max().unwrap_or(0)
     }

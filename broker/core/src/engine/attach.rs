@@ -186,6 +186,7 @@ impl Engine {
             self.counters.clients_connected += 1;
         }
         self.set_rate_limit(slot);
+        self.inherit_quota(now, id, &pending.client_id);
         self.registry().set_member_connected(slot, true);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
             self.begin_auto_subscriptions(now, slot, pending.session_present);

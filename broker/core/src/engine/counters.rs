@@ -33,6 +33,8 @@ pub struct Counters {
     pub limits: Limits,
     /// Times that a client was paused by memory backpressure.
     pub pressure_pauses: u64,
+    /// Times that a publisher waited for the Raft log.
+    pub log_pauses: u64,
     /// Times that a client was paused by a rate limit.
     pub quota_pauses: u64,
     /// Well-formed CONNECT packets received.

@@ -7,11 +7,7 @@ use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
 use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
-use crate::types::{ConnectionId, Millis};
-
-/// A packet that exceeds its quota by more waits before it is handled. A reconnect can then wait
-/// for the quota to refill, and gains nothing.
-const DEBT_MILLIS_MAX: u64 = 1_000;
+use crate::types::{ClientId, ConnectionId, Millis};
 
 /// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,15 +40,24 @@ impl Engine {
             connection.pauses.insert(PauseReason::RateLimit);
             let flow = connection.flow.get_or_insert_default();
             flow.rate_limited_until = at;
-            if own.since(now) > DEBT_MILLIS_MAX {
-                flow.admit_at = Millis(own.0 - DEBT_MILLIS_MAX);
-            }
+
             self.counters.quota_pauses += 1;
             self.arm_connection(id, at);
         }
     }
 
-    /// Applies the user and listener quotas to the session's connection. Each connection has its
+    /// Continues the rate limit of the client's previous connection, if that left a debt.
+    pub(super) fn inherit_quota(&mut self, now: Millis, id: ConnectionId, client_id: &ClientId) {
+        if let Some(connection) = self.connections.get_mut(id)
+            && let Some(limit) = &mut connection.rate_limit
+            && let Some(until) = self.durable.store().and_then(|it| it.quota_debt(client_id))
+            && until > now
+        {
+            connection.flow.get_or_insert_default().admit_at = limit.refill_at(until);
+        }
+    }
+
+    /// Applies the user and listener quotas to the session's connection. Each client ID has its
     /// own allowance. The driver limits HTTP callers.
     pub(super) fn set_rate_limit(&mut self, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot).filter(|it| !it.client_id.is_http()) else {

@@ -13,7 +13,7 @@ use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Deliveries, Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
-use crate::router::{Author, Message, hash_topic};
+use crate::router::{Author, Message};
 use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot, Since};
 use crate::types::{Millis, ProposalId, QoS};
 
@@ -79,7 +79,7 @@ impl Engine {
                 now,
                 budget,
                 &mut |message| match self.withholds(message)
-                    || self.offer_in_order(now, slot, &cursor, message)
+                    || self.proposals().offer_retained(now, slot, &cursor, message)
                 {
                     true => ControlFlow::Continue(()),
                     false => ControlFlow::Break(()),
@@ -102,24 +102,6 @@ impl Engine {
                 return;
             }
         }
-    }
-
-    /// A copy for a durable queue must precede the client's own later messages.
-    fn offer_in_order(
-        &mut self,
-        now: Millis,
-        slot: SessionSlot,
-        cursor: &RetainedCursor,
-        message: &RetainedMessage,
-    ) -> bool {
-        let position = self.durable.backlog.position();
-        let is_taken = self.proposals().offer_retained(now, slot, cursor, message);
-        if self.durable.backlog.position() != position
-            && let Some(connection) = self.sessions.get(slot).and_then(|it| self.connections.of(it))
-        {
-            self.note_proposed(connection.id, hash_topic(message.topic()), message.qos());
-        }
-        is_taken
     }
 
     /// Whether to withhold (and count) a message whose publisher is no longer authorised.
@@ -252,6 +234,9 @@ impl Proposals<'_> {
         }
         if qos != QoS::AtMostOnce && is_durable {
             if self.durable.charge_copy(message.bytes()) {
+                if let Some(connection) = self.connections.at_mut(connection) {
+                    connection.flow.get_or_insert_default().needs_barrier = true;
+                }
                 return self.propose_retained_delivery(slot, message, qos, cursor);
             }
             // QoS 0 needs no disk space, but must not overtake an older value in the queue.

@@ -49,6 +49,7 @@ impl NewSubscriptions {
     pub(crate) fn subscribed(&mut self, filter: &str) {
         self.live.retain(|value| !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
+        self.filters.retain(|(known, _)| **known != *filter);
         self.received.retain(|topic, _| !matches(filter, topic));
     }
 

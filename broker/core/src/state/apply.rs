@@ -181,6 +181,7 @@ impl<'a> Applier<'a> {
                 self.publish(publisher, receivers, is_retained, message, None)
             }
             Operation::PublishStamped(form) => self.publish_stamped(form),
+            Operation::PublishIfRetained(form) => self.publish_if_retained(form),
             Operation::PublishKeyed(form) => self.publish_keyed(&form),
             Operation::Feed(operation) => self.change_feeds(operation),
             Operation::Stream(operation) => self.change_streams(operation),
@@ -207,6 +208,7 @@ impl<'a> Applier<'a> {
             Operation::Orphan(operation) => self.change_orphans(operation),
             Operation::DropExpired { client_id } => self.drop_expired(client_id),
             Operation::Reassign(form) => self.reassign_unsent(&form),
+            Operation::QuotaDebt { client_id, until } => self.add_quota_debt(client_id, until),
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),

@@ -30,6 +30,7 @@ mod operation;
 mod orphans;
 mod personal_data;
 mod publish;
+mod quota_debts;
 mod reassigned_messages;
 mod refusal;
 mod sessions;

@@ -343,6 +343,16 @@ pub enum Operation<'a> {
     },
     /// Moves a group's messages from one member to others. Requires [`Feature::WorkQueues`].
     Reassign(#[serde(borrow)] super::ReassignForm<'a>),
+    /// Like `PublishStamped`, but feeds get the message only if it can be retained. For publishers
+    /// that learn of a rejection. Requires [`Feature::RefusingQueues`].
+    PublishIfRetained(#[serde(borrow)] StampedForm<'a>),
+    /// Carries a rate limit over to the client's next connection. Requires [`Feature::QuotaDebts`].
+    QuotaDebt {
+        /// The client ID.
+        client_id: &'a str,
+        /// When the limit has refilled.
+        until: Millis,
+    },
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

@@ -53,6 +53,30 @@ impl Applier<'_> {
         self.publish(publisher, receivers, is_retained, message, Some(stamp))
     }
 
+    pub(super) fn publish_if_retained(&mut self, form: StampedForm<'_>) -> OperationOutcome {
+        let StampedForm { publisher, shards, groups, served, stamp, message, .. } = form;
+        let Some(topic) = message.topic() else { return OperationOutcome::Malformed };
+        if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
+            return outcome;
+        }
+        if self.is_refused_by_stream(topic, message, &stamp)
+            || self.store.feeds().refuse(topic, &stamp)
+        {
+            return OperationOutcome::Refused;
+        }
+        let outcome = self.publish(
+            publisher,
+            Receivers { shards, groups, served: served.as_deref() },
+            true,
+            message,
+            None,
+        );
+        if outcome == OperationOutcome::Done {
+            self.offer(topic, message, stamp);
+        }
+        outcome
+    }
+
     /// Puts a message into the queues of its receivers, and with a stamp into feeds and streams.
     pub(super) fn publish(
         &mut self,

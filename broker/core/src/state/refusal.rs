@@ -41,7 +41,7 @@ impl SessionStore {
                 self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(|record| {
                     record.holder.is_some()
                         && record.client_id != *publisher
-                        && (record.messages >= messages.max(1) || record.bytes > bytes)
+                        && (record.messages >= messages || record.bytes > bytes)
                 })
             })
     }

@@ -172,14 +172,19 @@ impl Broker {
         }
     }
 
-    /// Sends the retained message for the oldest new subscription.
-    pub(super) fn look_up(mut self) -> Vec<Self> {
-        let Some(lookup) = self.session.lookups.pop_front() else { return Vec::new() };
-        let skipped = lookup.is_optional.then(|| self.clone());
-        if let Some(retained) = self.retained {
-            self.enqueue(retained.at(lookup.qos, true));
+    /// Sends the retained message for any one new subscription.
+    pub(super) fn look_up(&self) -> Vec<Self> {
+        let mut results = Vec::new();
+        for (at, lookup) in self.session.lookups.iter().enumerate() {
+            let mut broker = self.clone();
+            broker.session.lookups.remove(at);
+            results.extend(lookup.is_optional.then(|| broker.clone()));
+            if let Some(retained) = self.retained {
+                broker.enqueue(retained.at(lookup.qos, true));
+            }
+            results.push(broker);
         }
-        skipped.into_iter().chain([self]).collect()
+        results
     }
 
     /// Lets the observer receive this message, if it can be the next.

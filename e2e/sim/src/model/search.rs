@@ -98,7 +98,7 @@ impl Round<'_> {
             {
                 outcomes.extend(broker.clone().settle());
             }
-            for broker in broker.clone().look_up() {
+            for broker in broker.look_up() {
                 stack.push(State { broker, ..state });
             }
             (0..CLIENTS).for_each(|client| self.advance(&state, client, &mut stack));

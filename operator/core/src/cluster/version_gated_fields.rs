@@ -79,6 +79,7 @@ impl ValidatedCluster {
             ("tlsRecordBytesMax", listeners().any(|it| it.tls_record_bytes_max.is_some())),
             ("tlsSessionTickets", listeners().any(|it| it.tls_session_tickets == Some(false))),
             ("certificates.identity", providers.any(|it| it.identity.is_some())),
+            ("sessions.whenFull", self.sessions.refuses()),
         ];
         let used: Vec<&str> = fields.iter().filter(|field| field.1).map(|field| field.0).collect();
         let problem =
@@ -86,6 +87,7 @@ impl ValidatedCluster {
         for listener in &mut self.listeners {
             (listener.tls_record_bytes_max, listener.tls_session_tickets) = (None, None);
         }
+        self.sessions.when_full = Default::default();
         let mut waiting = Vec::new();
         self.authentication.retain(|provider| {
             provider.certificates.as_ref().is_none_or(|spec| {

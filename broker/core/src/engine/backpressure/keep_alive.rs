@@ -12,10 +12,10 @@ const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// Spec: MQTT 5.0 section 3.12.
 const PINGREQ: [u8; 2] = [0xC0, 0];
 
-/// Removes the PINGREQ packets behind the first packet, which may be blocked. Returns their count.
-fn take_pings(input: &mut Vec<u8>) -> usize {
-    let pings =
-        Vec::from_iter(packet_ends(input).filter(|at| input.get(*at..at + 2) == Some(&PINGREQ)));
+/// Removes the PINGREQ packets, except a first one that is blocked. Returns their count.
+fn take_pings(input: &mut Vec<u8>, is_blocked: bool) -> usize {
+    let starts = [0].into_iter().chain(packet_ends(input)).skip(is_blocked.into());
+    let pings = Vec::from_iter(starts.filter(|at| input.get(*at..at + 2) == Some(&PINGREQ)));
     for (count, at) in pings.iter().enumerate() {
         let end = pings.get(count + 1).copied().unwrap_or(input.len());
         input.copy_within(at + 2..end, at - 2 * count);
@@ -42,7 +42,8 @@ impl Engine {
         let (searched_at, answered_at) = throttled.get_or_insert((now, now));
         let mut pings = 0;
         if now.since(*searched_at) >= SEARCH_MILLIS {
-            (pings, *searched_at) = (take_pings(&mut connection.input), now);
+            (pings, *searched_at) =
+                (take_pings(&mut connection.input, connection.pauses.blocks_packet()), now);
             self.counters.other_packets_received += pings as u64;
             if connection.input.len() < READ_AHEAD_BYTES {
                 self.effects.push(Effect::Resume { connection: id });

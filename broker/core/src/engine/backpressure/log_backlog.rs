@@ -96,7 +96,7 @@ impl Engine {
             return Ok(());
         }
         self.durable.backlog.arrivals.push(id);
-        self.counters.pressure_pauses += 1;
+        self.counters.log_pauses += 1;
         Err(Interrupt::Blocked(PauseReason::LogBacklog))
     }
 

@@ -56,7 +56,9 @@ impl Engine {
         };
         let limits = &self.config.sessions;
         let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
-        let messages = messages.saturating_sub(self.proposals.len() as u64);
+        // Uncommitted messages may be for the same queue. An empty one admits one at a time.
+        let is_first = self.connections.get(id).is_some_and(|it| it.pending_acks.is_none());
+        let messages = messages.saturating_sub(self.proposals.len() as u64).max(is_first.into());
         let bytes = limits
             .queued_bytes_max
             .saturating_sub(self.durable.backlog.bytes() + 2 * publish.payload.len() as u64);

@@ -9,6 +9,7 @@ use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{Declined, slot_of};
+use crate::engine::Profile;
 use crate::engine::durable::DurablePart;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
@@ -116,15 +117,16 @@ impl Proposals<'_> {
             for_state.shards = ALL_SHARDS;
         }
         let key = slot.and_then(|slot| self.sessions.durable_key(slot));
-        let mut is_remembered = published.packet_id.is_some() && key.is_some();
-        let mut is_retained = published.is_retained;
+        let is_remembered = published.packet_id.is_some() && key.is_some();
+        let is_retained = published.is_retained && !is_full;
         if is_full {
             self.counters.dropped.count(DropReason::QueueFull);
-            (*for_state, is_retained) = (DurableRecipients::NONE, false);
-            // A negative PUBREC ends the exchange. MQTT 3.1.1 has none.
-            is_remembered &= slot.is_some_and(|slot| !self.deliveries().is_v5_session(slot));
+            *for_state = DurableRecipients::NONE;
         }
-        if for_state.is_empty() && !is_remembered && !published.is_fed {
+        // An MQTT 5.0 publisher learns of a rejection and may retry, so nothing must store the message.
+        let is_told =
+            (is_full || is_retained) && slot.is_some_and(|it| self.deliveries().is_v5_session(it));
+        if is_full && is_told || for_state.is_empty() && !is_remembered && !published.is_fed {
             return Proposed { proposal: None, is_full };
         }
         if let Some(proposal) = self.turn_down(now) {
@@ -135,10 +137,8 @@ impl Proposals<'_> {
             true => self.outputs().retained_expiry(now, publish),
             false => expiry(now, publish),
         };
-        let message = match kept {
-            Some(message) => Some(message.expiring_at(expires_at)),
-            None => Message::new(publish, expires_at).ok(),
-        };
+        let message = kept.map(|it| it.expiring_at(expires_at));
+        let message = message.or_else(|| Message::new(publish, expires_at).ok());
         let Some(message) = message else { return Proposed { proposal: None, is_full } };
         let publisher = key.as_ref().map(|(client_id, attachment)| PublisherForm {
             session: SessionRef { client_id, attachment: *attachment },
@@ -147,9 +147,23 @@ impl Proposals<'_> {
         let proposal = self.proposal_ids.next();
         let wait = self.wait_of(published, proposal, &message);
         let stamp = slot.filter(|_| published.is_fed).map(|slot| self.stamp_of(now, slot));
-        let operation = publish_operation(&message, publisher, for_state, is_retained, stamp);
+        let operation = match publish_operation(&message, publisher, for_state, is_retained, stamp)
+        {
+            Operation::PublishStamped(form)
+                if is_told && published.is_awaited && self.rejects_atomically() =>
+            {
+                Operation::PublishIfRetained(form)
+            }
+            operation => operation,
+        };
         self.durable.push_publish(&operation, is_retained, wait);
         Proposed { proposal: Some(proposal), is_full }
+    }
+
+    /// Mosquitto acknowledges a message that it cannot retain.
+    fn rejects_atomically(&self) -> bool {
+        self.config.mqtt.profile != Profile::Mosquitto
+            && self.durable.store().is_some_and(|it| it.has_feature(Feature::RefusingQueues))
     }
 
     fn wait_of(

@@ -7,10 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::barrier::AfterBarrier;
+use crate::cluster_state::Feature;
 use crate::engine::close::WillAction;
+use crate::engine::durable::Completion;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
-use crate::engine::{Effect, Engine};
+use crate::engine::{CommitLevel, Effect, Engine};
 use crate::session::{SessionSlot, SessionState};
+use crate::state::Operation;
 use crate::types::{Claim, ClientId, ConnectionId, Millis};
 
 /// How long a takeover waits for the old connection's paused input to be handled.
@@ -76,9 +79,13 @@ impl Engine {
             return;
         };
         let (order, client_id) = (&mut self.order, session.client_id.clone());
-        if let Some(until) = connection.rate_limit.as_ref().map(|it| it.refilled_at())
-            && until > now
-        {
+        let until = connection.rate_limit.as_ref().map_or(now, |it| it.refilled_at());
+        let has_debt = until.since(now) > TAKEOVER_MILLIS_MAX
+            && self.durable.store().is_some_and(|it| it.has_feature(Feature::QuotaDebts));
+        if has_debt {
+            let debt = Operation::QuotaDebt { client_id: client_id.as_str(), until };
+            self.durable.push_operation(&debt, Completion::Nothing, CommitLevel::Committed);
+        } else if until > now {
             let until = until.min(now.plus(TAKEOVER_MILLIS_MAX));
             order.departures.clients.entry(client_id.clone()).or_default().until = until;
             order.departures.timers.insert((until, client_id.clone()));
@@ -90,6 +97,7 @@ impl Engine {
         let is_will_due = has_will && will == WillAction::Published;
         let is_in_transit = forwarded.max(proposed) > order.outbound.passed;
         let needs_barrier = is_in_transit
+            || has_debt
             || is_will_due
             || has_will && order.is_clustered
             || session.durable.is_some() && session.expiry_seconds == 0

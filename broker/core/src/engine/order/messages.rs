@@ -50,7 +50,9 @@ impl Engine {
             if pending.is_some_and(|(first, _)| first <= will) {
                 return Err(self.retry_soon(now, id));
             }
-            flow.earlier_will = None;
+            (flow.earlier_will, flow.needs_barrier) = (None, true);
+        }
+        if std::mem::take(&mut flow.needs_barrier) {
             return Err(self.await_outbound(id));
         }
         let is_direct = publish.qos == QoS::AtMostOnce;
@@ -97,7 +99,7 @@ impl Engine {
         }
     }
 
-    /// Records that a message from or for a connection was proposed.
+    /// Records that a connection's message was proposed.
     pub(in crate::engine) fn note_proposed(&mut self, id: ConnectionId, topic_hash: u64, qos: QoS) {
         if self.durable.store().is_some()
             && let Some(flow) = self.connections.flow(id)

@@ -1,5 +1,5 @@
 //! Keeps a client's packets in order, although they travel on two paths: directly to other
-//! engines, and through the Raft log. A packet that could overtake waits for a barrier (ADR 28).
+//! engines, and through the Raft log. A packet that could overtake waits for a barrier (ADR 6).
 //!
 //! | module | orders |
 //! |---|---|

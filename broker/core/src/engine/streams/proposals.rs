@@ -63,7 +63,7 @@ impl Engine {
         let fill = ConsumerOperation::Fill { session, text, messages, to };
         self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
         self.readers.begin_fill(bytes);
-        of.is_filling = true;
+        (of.is_filling, of.is_rewound) = (true, false);
     }
 
     /// Proposes a durable reader's position. If that is lost, the next save replaces it.
@@ -123,7 +123,7 @@ impl Engine {
         reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.queue_again());
         let (store, state) = (self.durable.store()?, &mut reader.state);
         let stored = store.consumers().position_of(session.client_id.as_str(), state.tag.text())?;
-        if stored.offset > state.position.offset {
+        if stored.offset > state.position.offset && !reader.is_rewound {
             (state.position, reader.saved) = (stored, (stored.offset, now));
         }
         // The state's notification may be late, and the reader must not outrun its client.

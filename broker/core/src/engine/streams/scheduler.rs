@@ -37,6 +37,8 @@ pub(super) struct Reader {
     pub(super) has_begun: bool,
     /// Whether a proposal for its durable queue is outstanding.
     pub(super) is_filling: bool,
+    /// Whether its position has moved back since the last such proposal.
+    pub(super) is_rewound: bool,
     /// It proposes nothing before this time.
     pub(super) retry_at: Millis,
     /// The offset that was last proposed for a durable session, and when.
@@ -55,6 +57,7 @@ impl Reader {
             member: None,
             has_begun,
             is_filling: false,
+            is_rewound: false,
             retry_at: Millis(0),
             due_at: Millis::NEVER,
             timer_at: Millis::NEVER,

@@ -1,24 +1,27 @@
 //! Sends one stream message to one client, subject to the current ACLs.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use broker_config::stream_address::StreamAddress;
 use broker_policy::{Action, Authorizer};
 
+use super::scheduler::Key;
 use super::{Turn, WaitFor};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, UserProperties};
 use crate::connection::ConnectionSlot;
 use crate::engine::Engine;
 use crate::engine::config::size;
+use crate::engine::durable::{CommitLevel, Completion};
 use crate::engine::outgoing::{HookStage, Outgoing, Sent};
 use crate::engine::publish_frame_cache::mount_bytes;
 use crate::engine::split_borrows::{Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::router::Message;
 use crate::session::{ReaderTag, SessionSlot, Since};
-use crate::state::ReaderState;
 use crate::state::streams::{ID_PROPERTY as ID, Item};
+use crate::state::{ConsumerOperation, Operation, Position, ReaderState, Selection, SessionRef};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 /// The User Property that counts the preceding messages lost to retention.
@@ -198,7 +201,7 @@ impl Proposals<'_> {
         dup: bool,
     ) -> Option<bool> {
         let (permissions, publish) = (&self.sessions.get(slot)?.authorizer, message.publish()?);
-        let Some((_, reader)) = self.readers.find(slot, text) else {
+        let Some((key, reader)) = self.readers.find(slot, text) else {
             // A delivery that has begun is completed. [MQTT-3.10.4-3]
             let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
             return has_begun.then(|| {
@@ -218,8 +221,44 @@ impl Proposals<'_> {
             self.counters.dropped.expired += 1;
             return None;
         }
-        let may_read = permissions.allows_subscription(&state.selection.filter, state.options.qos);
-        Some(may_read && may_have(permissions, publish.topic, id <= state.past_id))
+        let Selection { stream, group, filter, .. } = &state.selection;
+        let is_past = id <= state.past_id;
+        let needs_replay = is_past || group.is_some();
+        if permissions.allows_subscription(filter, state.options.qos)
+            && permissions.stream_denial(stream, group.as_deref(), needs_replay).is_none()
+            && (!needs_replay || permissions.allows(Action::Replay, filter))
+        {
+            return Some(may_have(permissions, publish.topic, is_past));
+        }
+        if group.is_none() {
+            self.rewind_reader(key, id);
+        }
+        Some(false)
+    }
+
+    /// Moves a reader that has lost its permission back to a message that it had already queued.
+    fn rewind_reader(&mut self, key: Key, id: u64) -> Option<()> {
+        self.readers.wake(key);
+        let reader = self.readers.get_mut(key)?;
+        let offset = self.durable.store()?.streams().seek(&reader.state.selection.stream, id)?;
+        if reader.is_rewound || offset > reader.state.position.offset {
+            return None;
+        }
+        reader.state.position = Position { offset, least_id: id, ..reader.state.position };
+        (reader.is_rewound, reader.saved.0) = (true, offset);
+        let (client_id, attachment) = self.sessions.durable_key(key.slot)?;
+        let session = SessionRef { client_id: &client_id, attachment };
+        let open = ConsumerOperation::Open {
+            session,
+            reader: Cow::Borrowed(&reader.state),
+            goes_on: false,
+        };
+        self.durable.push_operation(
+            &Operation::Reading(open),
+            Completion::Nothing,
+            CommitLevel::Committed,
+        );
+        Some(())
     }
 }
 

@@ -140,7 +140,7 @@ fn packets_after_connect_wait_for_its_answer() {
     assert_eq!(rig.received(id), [""; 0]);
     rig.grant(id, None);
     rig.settle();
-    assert_eq!(rig.received(id), ["CONNACK 0x00", "PINGRESP", "SUBACK #7 0x00"]);
+    assert_eq!(rig.received(id), ["CONNACK 0x00", "SUBACK #7 0x00", "PINGRESP"]);
     assert_eq!(rig.resumed, [id]);
 }
 

@@ -39,17 +39,14 @@ fn a_retained_message_that_is_lost_on_its_way_to_a_new_subscription_is_looked_fo
         assert_eq!(rig.received(subscriber), ["SUBACK #1 0x01"]);
         rig.answer_held(&outcome);
         assert!(!rig.has_held(), "not at once: nothing says that it would be taken");
-        // The subscriber receives the value that is retained by then.
+        // The subscriber receives a newer value once, and never the old one.
         rig.send(publisher, &retained("t/1", AtMostOnce, 0, "new"));
         assert_eq!(rig.received(subscriber), [r#"PUBLISH t/1 q0 "new""#]);
         rig.wait(SECOND);
         rig.answer_held(&outcome);
         rig.answers.sessions = true;
         rig.wait(SECOND);
-        let expected = [r#"PUBLISH t/1 q0 retain "new""#, r#"PUBLISH t/2 q1 #1 retain "old""#];
-        let mut received = rig.received(subscriber);
-        received.sort();
-        assert_eq!(received, expected);
+        assert_eq!(rig.received(subscriber), [r#"PUBLISH t/2 q1 #1 retain "old""#]);
         assert!(rig.engine.durable.get().unwrap().is_settled());
     }
 }

@@ -78,13 +78,16 @@ fn a_reconnect_gains_no_quota() {
     let (subscriber, device) = (rig.client("s"), rig.client("device"));
     rig.subscribe(subscriber, "t", AtMostOnce);
     rig.put(device, AtMostOnce, 0, &"0".repeat(10_000));
-    rig.wait(7_900);
-    assert!(rig.numbers(subscriber).is_empty());
-    rig.wait(200);
-    assert_eq!(rig.numbers(subscriber), [0]);
     rig.lose(device);
+    let device = rig.client("device");
+    rig.put(device, AtMostOnce, 0, "1");
+    rig.wait(8_900);
+    assert_eq!(rig.numbers(subscriber), [0]);
+    rig.wait(200);
+    assert_eq!(rig.numbers(subscriber), [1]);
+    // A smaller debt delays the takeover instead.
     let response = rig.request_takeover("device");
-    rig.wait(1_800);
+    rig.wait(800);
     assert!(response.try_recv().is_err());
     rig.wait(200);
     assert_eq!(response.try_recv(), Ok(()));

@@ -28,6 +28,7 @@ fn carry_one_way(from: &mut Rig, to: &mut Rig) {
             from.engine.interest_confirmed(from.now, seq);
         }
     }
+    from.settle();
     assert_eq!(from.engine.pending_forwards() & !(1 << other().get()), 0);
     loop {
         let batch = from.engine.take_forward(other());

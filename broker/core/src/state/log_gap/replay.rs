@@ -152,6 +152,7 @@ fn narrow_unbounded(
         Op::Publish { publisher, .. }
         | Op::PublishShared { publisher, .. }
         | Op::PublishAnywhere { publisher, .. }
+        | Op::PublishIfRetained(StampedForm { publisher, .. })
         | Op::PublishStamped(StampedForm { publisher, .. }) => {
             *publisher = publisher.and_then(|mut it| {
                 it.session.attachment = store.sessions.holding(it.session.client_id)?.1;

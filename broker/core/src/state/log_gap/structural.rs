@@ -40,6 +40,7 @@ impl Operation<'_> {
             Self::Publish { message, .. }
             | Self::PublishShared { message, .. }
             | Self::PublishAnywhere { message, .. }
+            | Self::PublishIfRetained(StampedForm { message, .. })
             | Self::PublishStamped(StampedForm { message, .. })
             | Self::Feed(Feed::Publish { message, .. }) => message.clears_retained(),
             Self::PublishKeyed(form) => form.message.clears_retained(),
@@ -49,6 +50,7 @@ impl Operation<'_> {
             | Self::Receive { .. }
             | Self::Validated { .. }
             | Self::DropExpired { .. }
+            | Self::QuotaDebt { .. }
             | Self::Feed(Feed::Remove { .. } | Feed::RetainedDone { .. } | Feed::Fill { .. })
             | Self::Reading(Reading::Look | Reading::Fill { .. })
             | Self::Reading(Reading::SupplyOrdered(..) | Reading::AcknowledgeLate(..))

@@ -58,7 +58,9 @@ impl EntrySummary {
             Operation::Publish { message, .. }
             | Operation::PublishShared { message, .. }
             | Operation::PublishAnywhere { message, .. } => self.message(message, true, false),
-            Operation::PublishStamped(form) => self.message(form.message, true, true),
+            Operation::PublishStamped(form) | Operation::PublishIfRetained(form) => {
+                self.message(form.message, true, true)
+            }
             Operation::Feed(FeedOperation::Offer { message, .. }) => {
                 self.message(message, false, true);
             }

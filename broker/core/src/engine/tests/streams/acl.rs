@@ -26,7 +26,7 @@ fn each_message_of_the_past_needs_both_permissions_and_a_live_one_needs_no_repla
 }
 
 #[test]
-fn a_right_that_is_taken_away_stops_a_running_replay() {
+fn a_revoked_permission_pauses_a_running_replay() {
     let no_subscribe = [(AclType::SubscribePattern, "#", false), (AclType::Replay, "#", true)];
     let [no_stream, no_past] = [AclType::SubscribePattern, AclType::Replay]
         .map(|kind| [(kind, "$stream/#", false), (AclType::Replay, "#", true)]);
@@ -38,8 +38,9 @@ fn a_right_that_is_taken_away_stops_a_running_replay() {
                 let reader = rig.reader(with_window(session, 2), filter, AtLeastOnce);
                 rig.set_rules(rules);
                 assert_eq!(rig.consume(reader), [0, 1]);
-                assert_eq!(rig.engine.counters().stream_readers, 0);
-                assert!(rig.store().consumers().readers_of("r").is_empty());
+                rig.grant_replay(&[]);
+                let rest = std::collections::BTreeSet::from_iter(rig.consume(reader));
+                assert!((2..300).all(|it| rest.contains(&it)), "{filter}: {rest:?}");
             }
         }
     }
