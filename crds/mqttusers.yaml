@@ -218,7 +218,7 @@ spec:
                   description: "Connection and rate limits."
                   properties:
                     bytesPerSecond:
-                      description: "Byte rate limit per connection; excess data is delayed. A packet that would wait over 30\nseconds is rejected with 0x95 (Packet too large)."
+                      description: "Byte rate limit per client ID; excess data is delayed. A packet that would wait over 30\nseconds is rejected with 0x95 (Packet too large)."
                       maxLength: 24
                       minLength: 1
                       type: "string"
@@ -232,7 +232,7 @@ spec:
                       minimum: 1.0
                       type: "integer"
                     publishesPerSecond:
-                      description: "Message rate limit per connection; excess messages are delayed."
+                      description: "Message rate limit per client ID; excess messages are delayed."
                       maximum: 100000000.0
                       minimum: 1.0
                       type: "integer"

@@ -18,7 +18,7 @@ use super::authentication::{
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
 use super::rejections::{QUOTA_USED, Why};
-use super::socket::{Phase, Socket};
+use super::socket::{Input, Phase, Socket};
 use super::state::Worker;
 use broker_cluster::inter_thread::ToHub;
 
@@ -107,15 +107,29 @@ impl Worker {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     return write_when_there_is_room(self, socket);
                 }
-                Err(_) => {
-                    return self.forget(socket);
-                }
+                Err(error) => return self.write_failed(socket, error.kind()),
             }
         }
         if socket.phase() == Phase::Closing {
             self.forget(socket);
             linger(self, socket);
         }
+    }
+
+    /// A client can close without reading its acknowledgements. What it sent before still counts,
+    /// so its output is discarded until the reader reaches the end of its input.
+    #[cold]
+    fn write_failed(&self, socket: &Socket, error: ErrorKind) {
+        let (mut engine, connection) = (self.engine.borrow_mut(), socket.connection);
+        let has_closed = matches!(error, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
+        if !has_closed || socket.phase() != Phase::Open || socket.descriptor().is_none() {
+            drop(engine);
+            return self.forget(socket);
+        }
+        let bytes = engine.output(connection).len();
+        engine.output_written(self.now(), connection, bytes);
+        socket.note_input(Input::Closed);
+        self.woken.push(socket.token());
     }
 
     fn carry_out(self: &Rc<Self>, effect: Effect) {

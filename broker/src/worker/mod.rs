@@ -166,10 +166,11 @@ async fn run(
     worker.spawn_service("revoked", revocation::run(Rc::clone(&worker)));
     worker.spawn_service("handshakes", tls_scheduler::run(Rc::clone(&worker)));
     worker.spawn_outboxes();
+    let inbox = tasks::supervised("inbox", inbox::run(Rc::clone(&worker), inbox));
     tokio::select! {
         biased;
         reason = worker.failure.wait() => Err(std::io::Error::other(reason)),
-        () = inbox::run(Rc::clone(&worker), inbox) => Ok(()),
+        ended = inbox => ended.map_err(std::io::Error::other),
     }
 }
 

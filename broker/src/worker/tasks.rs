@@ -63,10 +63,8 @@ impl Worker {
     ) -> JoinHandle<()> {
         let worker = Rc::clone(self);
         tokio::task::spawn_local(async move {
-            if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
-                worker
-                    .failure
-                    .set(format!("its task {name:?} panicked: {}", panic_message(&*panic)));
+            if let Err(reason) = supervised(name, task).await {
+                worker.failure.set(reason);
             }
         })
     }
@@ -83,6 +81,16 @@ impl Worker {
             worker.failure.set(format!("its task {name:?} has ended"));
         });
     }
+}
+
+/// Runs a task, and describes its panic.
+pub(super) fn supervised(
+    name: &'static str,
+    task: impl Future<Output = ()>,
+) -> impl Future<Output = Result<(), String>> {
+    AssertUnwindSafe(task).catch_unwind().map(move |ended| {
+        ended.map_err(|panic| format!("its task {name:?} panicked: {}", panic_message(&*panic)))
+    })
 }
 
 /// Catches panics while parsing unauthenticated input, so that only that connection fails. The

@@ -6,10 +6,13 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
+use broker_core::engine::ListenerRates;
 use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
 use broker_core::types::Millis;
 
-use crate::support::client::{CONNACK, Client, connect, connect_tcp, publish, subscribe_to};
+use crate::support::client::{
+    CONNACK, Client, connect, connect_tcp, publish, publish_qos1, subscribe_to,
+};
 use crate::support::eventually;
 use crate::support::node::{Node, Options, limits};
 
@@ -175,4 +178,19 @@ fn a_storm_is_let_in_as_fast_as_the_broker_answers_and_silent_clients_keep_nobod
     }
     assert_eq!(node.plain_reading().refused, 0);
     drop(silent);
+}
+
+#[test]
+fn a_paused_client_that_closes_without_reading_its_acknowledgements_loses_no_message() {
+    let mut options = single();
+    let mut rates = ListenerRates::default();
+    rates.client.publishes_per_second = Some(20);
+    options.engine.listener_rates = [rates].into();
+    let node = Node::start(options);
+    let mut subscriber = plain(&node, "subscriber");
+    subscriber.subscribe("t", 0);
+    plain(&node, "publisher").send(&publish_qos1("t", b"sent", false).repeat(40));
+    for _ in 0..40 {
+        assert_eq!(subscriber.message().1, b"sent");
+    }
 }

@@ -156,9 +156,9 @@ fn a_backup_without_a_quorum_omits_damaged_messages_that_a_returning_peer_still_
 /// receive these messages.
 fn reassign_damaged(brokers: &[Broker], numbers: impl Iterator<Item = u64>) {
     fill_through(brokers, "$share/workers/kept");
+    corrupt(&brokers[0].raw.data_dir, 5);
     let mut member = brokers[0].plain("member");
     member.subscribe("$share/workers/kept", 1);
-    corrupt(&brokers[0].raw.data_dir, 5);
     let _clean_start = brokers[0].plain("backend");
     let mut missing = BTreeSet::from_iter(numbers.map(payload));
     while !missing.is_empty() {

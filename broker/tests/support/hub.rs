@@ -72,13 +72,15 @@ impl Hub {
                 let messages = Some(Vec::new());
                 self.tell(worker, ToWorker::RestFetched { claim, messages }).await;
             }
+            ToHub::Barrier { worker, barrier } => {
+                self.tell(worker, ToWorker::BarrierPassed(barrier)).await
+            }
             ToHub::Withdraw { .. }
             | ToHub::Rest { .. }
             | ToHub::Forward { .. }
             | ToHub::Echo(_)
             | ToHub::PolicyEnforced { .. }
-            | ToHub::ProposeSessions { .. }
-            | ToHub::Barrier { .. } => {}
+            | ToHub::ProposeSessions { .. } => {}
         }
     }
 

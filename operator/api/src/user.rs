@@ -212,11 +212,11 @@ pub struct Quotas {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000_000))]
     pub connections: Option<u32>,
-    /// Message rate limit per connection; excess messages are delayed.
+    /// Message rate limit per client ID; excess messages are delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub publishes_per_second: Option<u32>,
-    /// Byte rate limit per connection; excess data is delayed. A packet that would wait over 30
+    /// Byte rate limit per client ID; excess data is delayed. A packet that would wait over 30
     /// seconds is rejected with 0x95 (Packet too large).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]

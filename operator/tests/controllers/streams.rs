@@ -117,6 +117,28 @@ async fn old_brokers_get_no_stream_and_keep_the_rule_that_they_can_run() {
 }
 
 #[tokio::test]
+async fn old_brokers_get_no_refusing_queue_and_no_ordered_group() {
+    let (world, running) = started(8).await;
+    let edits = [
+        (FILL, format!("{RULE}, queue: {{whenFull: Refuse}}")),
+        (PLANT, STREAM.replace("ackTimeout", "ordered: true, ackTimeout")),
+    ];
+    for (key, spec) in edits {
+        let before = record(&world, key);
+        apply(&world, key, &spec);
+        until(&world, key, "Ready", "BrokersTooOld").await;
+        push(&world, key).await;
+        assert_eq!(record(&world, key), before);
+    }
+    world.brokers.set_feature_level(9);
+    push(&world, "upgraded").await;
+    until(&world, FILL, "Ready", "Running").await;
+    assert_eq!(record(&world, FILL)["queue"]["when_full"], "refuse");
+    assert_eq!(record(&world, PLANT)["groups"][0]["ordered"], true);
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_stream_tells_its_contents_and_warns_of_refusals_the_volume_and_backups() {
     let (world, running) = started(8).await;
     until(&world, PLANT, "QueuesFit", "Fit").await;

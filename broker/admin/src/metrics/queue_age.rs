@@ -42,15 +42,15 @@ impl Metrics {
             (self.parts.meta.session_limits(), self.parts.meta.state(), sampler.ages.longest);
         let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
         let session = percent(messages, limits.messages_max).max(percent(bytes, limits.bytes_max));
+        let messages_total_max = self.parts.config.sessions.queued_messages_total_max;
+        let total = percent(state.queued_messages(), messages_total_max)
+            .max(percent(state.queued_bytes(), limits.bytes_total_max));
         page.family(
             Kind::Gauge,
             "durable_queue_used_percent",
             "Use of the queue limits by the fullest durable session, and by all sessions.",
             "limit",
-            &[
-                ("session", session),
-                ("total", percent(state.queued_bytes(), limits.bytes_total_max)),
-            ],
+            &[("session", session), ("total", total)],
         )?;
         let OldestQueued { connected, away } = sampler.oldest;
         page.family(

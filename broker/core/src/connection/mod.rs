@@ -281,7 +281,7 @@ pub(crate) struct Outlet<'a> {
 }
 
 /// A shared subscription's message that a member cannot receive.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Declined {
     pub(crate) at: Millis,
     pub(crate) tag: Arc<str>,

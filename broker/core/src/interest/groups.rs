@@ -93,9 +93,9 @@ impl NodeGroups {
         position: u32,
         qos: QoS,
     ) -> Option<(WorkerIndex, u32)> {
-        let (filter, declines) = share_tag::split(filter);
+        let (filter, offers) = share_tag::split(filter);
         let group = self.groups.get_mut(filter)?;
-        if declines > 0 {
+        if offers.is_some() {
             return group.locate(position, |members| members.in_memory());
         }
         if self.is_sticky

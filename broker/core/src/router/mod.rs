@@ -208,6 +208,14 @@ impl Router {
         })
     }
 
+    /// The members of a group that the replicated state does not serve, on all engines.
+    pub(crate) fn in_memory_members(&self, key: &str) -> usize {
+        self.groups.of_key(key).map_or(0, |group| {
+            let local = group.connected.iter().filter(|it| !it.is_served_by_state).count();
+            local + group.remote.iter().map(|it| it.members.in_memory() as usize).sum::<usize>()
+        })
+    }
+
     /// A group's member selection state.
     pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut PickState> {
         self.groups.turn(group)

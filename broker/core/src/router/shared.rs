@@ -10,8 +10,9 @@ use slab::Slab;
 use super::entry::Subscriber;
 use crate::interest::{Destination, InterestChange, InterestSeq, SharedMembers};
 use crate::session::SessionSlot;
+use crate::state::BacklogSearch;
 use crate::topic::{FilterTrie, TopicFilter};
-use crate::types::{ClientId, Millis, NodeId};
+use crate::types::{Claim, Millis, NodeId};
 
 /// A group's index in its router. Routes are rebuilt before an index is reused.
 pub(crate) type GroupIndex = u32;
@@ -42,9 +43,11 @@ pub(crate) struct PickState {
     pub(crate) place: Option<MemberPlace>,
     /// The sticky local session.
     pub(crate) session: Option<SessionSlot>,
-    /// When to search the queues of offline durable members next, and after which member.
+    /// When to search the queues of offline durable members next.
     pub(crate) search_at: Millis,
-    pub(crate) searched_to: Option<ClientId>,
+    pub(crate) search: BacklogSearch,
+    /// The claim of the newest member that has searched them.
+    pub(crate) searched_by: Option<Claim>,
     /// Whether a proposal to reassign their messages is outstanding.
     pub(crate) is_reassigning: bool,
 }

@@ -15,7 +15,7 @@ use super::{
     ReplicatedState, SessionBatch, SessionBatchResult, SessionLimits, SessionRef, shard_of,
 };
 use crate::session::SubscriptionState;
-use crate::types::Millis;
+use crate::types::{Millis, PacketId};
 
 /// Maximum tracked proposers. The earliest started is evicted first.
 const PROPOSERS_MAX: usize = 1024;
@@ -189,15 +189,12 @@ impl<'a> Applier<'a> {
                 let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
                 self.publish(publisher, receivers, is_retained, message, None)
             }
-            Operation::Acknowledge { session, seqs } => self.with_current(session, |record| {
-                seqs.iter().for_each(|seq| drop(record.finish(*seq)));
-            }),
-            Operation::Receive { session, seqs } => self.with_current(session, |record| {
-                seqs.iter().for_each(|seq| _ = record.receive(*seq));
-            }),
-            Operation::Release { session, packet_ids } => self.with_current(session, |record| {
-                packet_ids.iter().for_each(|id| record.inbound.remove(id));
-            }),
+            Operation::PublishAccepted { shards, groups, message } => {
+                self.publish_accepted(shards, &groups, message)
+            }
+            Operation::Acknowledge { session, seqs } => self.acknowledge(session, &seqs),
+            Operation::Receive { session, seqs } => self.receive(session, &seqs),
+            Operation::Release { session, packet_ids } => self.release(session, &packet_ids),
             Operation::Deliver { session, qos, retain, subscription_id, message } => {
                 self.deliver(session, qos, retain, subscription_id, message)
             }
@@ -221,6 +218,18 @@ impl<'a> Applier<'a> {
                 OperationOutcome::Done
             }
         }
+    }
+
+    fn acknowledge(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
+        self.with_current(session, |record| seqs.iter().for_each(|seq| drop(record.finish(*seq))))
+    }
+
+    fn receive(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
+        self.with_current(session, |record| seqs.iter().for_each(|seq| _ = record.receive(*seq)))
+    }
+
+    fn release(&mut self, session: SessionRef<'_>, ids: &[PacketId]) -> OperationOutcome {
+        self.with_current(session, |record| ids.iter().for_each(|id| record.inbound.remove(id)))
     }
 
     /// Detaches a session. `live` lists its groups with connected non-durable members.

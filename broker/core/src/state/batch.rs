@@ -58,6 +58,18 @@ impl Default for SessionLimits {
     }
 }
 
+impl SessionLimits {
+    /// The limits for a message that cannot be refused, with a session's own ones multiplied.
+    pub(super) const fn times(self, factor: u64) -> Self {
+        Self {
+            messages_max: self.messages_max.saturating_mul(factor),
+            bytes_max: self.bytes_max.saturating_mul(factor),
+            refuses: false,
+            ..self
+        }
+    }
+}
+
 /// Encoded operations with their origin, time and limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionBatch {

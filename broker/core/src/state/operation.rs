@@ -346,6 +346,17 @@ pub enum Operation<'a> {
     /// Like `PublishStamped`, but feeds get the message only if it can be retained. For publishers
     /// that learn of a rejection. Requires [`Feature::RefusingQueues`].
     PublishIfRetained(#[serde(borrow)] StampedForm<'a>),
+    /// Like `PublishShared`, for a message that is already acknowledged. It is never refused, and
+    /// may exceed a session's limits. Requires [`Feature::WorkQueues`].
+    PublishAccepted {
+        /// Shards with matching sessions, as bits.
+        shards: u16,
+        /// The groups.
+        #[serde(borrow)]
+        groups: Vec<GroupForm<'a>>,
+        /// The message.
+        message: MessageForm<'a>,
+    },
     /// Carries a rate limit over to the client's next connection. Requires [`Feature::QuotaDebts`].
     QuotaDebt {
         /// The client ID.

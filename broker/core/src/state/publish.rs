@@ -12,7 +12,7 @@ use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, LiveMessage, MessageForm,
-    OperationOutcome, PublisherForm, SessionRef, StampedForm,
+    OperationOutcome, PublisherForm, SessionLimits, SessionRef, StampedForm,
 };
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
@@ -51,6 +51,21 @@ impl Applier<'_> {
         let StampedForm { publisher, shards, groups, served, is_retained, stamp, message } = form;
         let receivers = Receivers { shards, groups, served: served.as_deref() };
         self.publish(publisher, receivers, is_retained, message, Some(stamp))
+    }
+
+    pub(super) fn publish_accepted(
+        &mut self,
+        shards: u16,
+        groups: &[GroupForm<'_>],
+        form: MessageForm<'_>,
+    ) -> OperationOutcome {
+        let (Some(topic), limits) = (form.topic(), self.limits) else {
+            return OperationOutcome::Malformed;
+        };
+        self.limits = SessionLimits { refuses: limits.refuses && shards == 0, ..limits.times(2) };
+        self.keep(&Arc::new(form.message()), topic, None, shards, groups);
+        self.limits = limits;
+        OperationOutcome::Done
     }
 
     pub(super) fn publish_if_retained(&mut self, form: StampedForm<'_>) -> OperationOutcome {
@@ -281,7 +296,7 @@ impl Applier<'_> {
             self.count_full(1);
             return OperationOutcome::Full;
         }
-        let limits = self.limits;
+        let limits = self.limits.times(1);
         let log_index = self.context.log_index;
         let now = self.now;
         let incoming = Incoming::addressed(&message, &limits, log_index, now);
@@ -306,7 +321,11 @@ impl Applier<'_> {
             None => Millis::NEVER,
         };
         let earlier = self.applied.live.len();
+        // Each refusal disconnects an MQTT 3 client, so its wills need a limit.
+        let limits = self.limits;
+        self.limits = limits.times(1 + u64::from(limits.refuses));
         self.publish_due(Due { client_id, username, message: will.message, expires_at });
+        self.limits = limits;
         self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
     }
 

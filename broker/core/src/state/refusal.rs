@@ -6,9 +6,11 @@
 use std::sync::atomic::Ordering;
 
 use super::apply::Applier;
+use super::sessions::record::SessionRecord;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
-use super::{DurableRoute, GroupForm, MessageForm, ReplicatedState, SessionStore};
+use super::{DurableRoute, GroupForm, MessageForm, ReplicatedState, SessionStore, lock};
 use crate::feed::Stamp;
+use crate::router::Message;
 use crate::session::share_tag;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -16,6 +18,8 @@ use crate::types::{ClientId, Millis, QoS};
 const CONGESTION_MILLIS: u64 = 15_000;
 /// Publishers do not wait for a topic with more subscriptions.
 const SUBSCRIPTIONS_MAX: u64 = 16;
+/// Maximum sessions whose progress is tracked.
+const AWAITED_MAX: usize = 16_384;
 
 impl ReplicatedState {
     /// Whether a connected session's queue was recently more than half full. Not replicated.
@@ -25,10 +29,24 @@ impl ReplicatedState {
 }
 
 impl SessionStore {
+    /// Whether a session has acknowledged nothing while publishers have waited for it.
+    fn is_hung(&self, now: Millis, record: &SessionRecord) -> bool {
+        let mut awaited = lock(&self.awaited);
+        if awaited.len() >= AWAITED_MAX && !awaited.contains_key(&record.client_id) {
+            awaited.pop_first();
+        }
+        let known = awaited.entry(record.client_id.clone()).or_default();
+        if known.0 != record.first_seq || record.messages == 0 {
+            *known = (record.first_seq, now);
+        }
+        now.since(known.1) >= CONGESTION_MILLIS
+    }
+
     /// Whether a topic has durable subscribers, which are all connected and have reached a limit.
     /// A publisher never waits for itself, because its acknowledgements would wait too.
     pub(crate) fn are_all_behind(
         &self,
+        now: Millis,
         topic: &str,
         publisher: &ClientId,
         messages: u64,
@@ -42,6 +60,7 @@ impl SessionStore {
                     record.holder.is_some()
                         && record.client_id != *publisher
                         && (record.messages >= messages || record.bytes > bytes)
+                        && !self.is_hung(now, record)
                 })
             })
     }
@@ -61,6 +80,18 @@ impl Applier<'_> {
             && (stamp.is_some_and(|stamp| self.store.feeds().refuse(topic, stamp))
                 || self.limits.refuses
                     && self.sessions_refuse(topic, message.frame.len() as u64, shards, groups))
+    }
+
+    /// The same for an unexpired message and the feeds alone.
+    pub(super) fn is_refused_by_feed(&self, message: &Message) -> bool {
+        message.expires_at() > self.now
+            && self.is_refused_by_queue(
+                message.topic(),
+                MessageForm::of(message),
+                Some(&Stamp::of(self.now, "", None)),
+                0,
+                &[],
+            )
     }
 
     /// The same for a message to all subscribers.

@@ -25,10 +25,10 @@ use crate::{MqttAcl, MqttBackup, MqttUser, crd};
 
 /// Evaluates an expression for each declared kind and returns an array.
 ///
-/// `each_declared!(K => crd::<K>())` returns their CRDs.
+/// `each_declared_latest!(K => crd::<K>())` returns their CRDs.
 #[macro_export]
 #[rustfmt::skip]
-macro_rules! each_declared {
+macro_rules! each_declared_latest {
     ($K:ident => $value:expr) => {
         [
             { type $K = $crate::MqttSink; $value },
@@ -49,7 +49,7 @@ pub static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
         Kind::new::<MqttAcl>,
         Kind::new::<MqttBackup>,
     ];
-    own.map(|new| new()).into_iter().chain(each_declared!(K => Kind::new::<K>())).collect()
+    own.map(|new| new()).into_iter().chain(each_declared_latest!(K => Kind::new::<K>())).collect()
 });
 
 /// The names, definition and admission of one kind.

@@ -21,6 +21,22 @@ pub use listener::Listener;
 pub use sessions::Sessions;
 pub use stream::{Group, MqttStream, MqttStreamSpec};
 
+/// Superseded by [`crate::each_declared_latest`].
+#[macro_export]
+#[rustfmt::skip]
+macro_rules! each_declared {
+    ($K:ident => $value:expr) => {
+        [
+            { type $K = $crate::MqttSink; $value },
+            { type $K = $crate::MqttRule; $value },
+            { type $K = $crate::MqttBridge; $value },
+            { type $K = $crate::MqttSchema; $value },
+            { type $K = $crate::MqttExtension; $value },
+            { type $K = $crate::MqttStream; $value },
+        ]
+    };
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -12,6 +12,9 @@ use crate::access_control::BrokerStatuses;
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 
+/// The feature level of `queue.whenFull: Refuse` and of ordered groups.
+const FLOW_CONTROL_LEVEL: u32 = 9;
+
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
@@ -58,6 +61,15 @@ impl OtherObjects<'_> {
         self.asked().too_old(Kind::of_record(key)?)
     }
 
+    /// Fails if the brokers are too old for `setting`, which needs [`FLOW_CONTROL_LEVEL`].
+    pub(super) fn require_flow_control(&self, setting: &str) -> Result<(), Problem> {
+        let level = FLOW_CONTROL_LEVEL;
+        self.asked().upgrade_advice(level).map_or(Ok(()), |advice| {
+            let message = format!("{setting} requires feature level {level}: {advice}");
+            Err(Problem::new(ProblemReason::BrokersTooOld, message))
+        })
+    }
+
     fn asked(&self) -> &Compiler {
         self.was_asked.set(true);
         self.compiler
@@ -84,7 +96,7 @@ impl OtherObjects<'_> {
     }
 }
 
-/// Whether the brokers support a kind.
+/// Whether the brokers support a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {
     /// No broker has responded. Assuming support keeps the revision stable across a restart.
@@ -137,7 +149,8 @@ impl Compiler {
 
     /// Records the brokers' feature levels. Returns whether the policy may change.
     pub(crate) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
-        let supports = |it: &Self| Vec::from_iter(DECLARED.iter().map(|kind| it.support(kind)));
+        let required = || DECLARED.iter().map(|kind| kind.traits.level).chain([FLOW_CONTROL_LEVEL]);
+        let supports = |it: &Self| Vec::from_iter(required().map(|level| it.support(level)));
         let (before, answers) = (supports(self), || survey.answers.values());
         let was_assumed = self.level_lowest.is_none();
         let levels = answers().map(|one| one.cluster_feature_level);
@@ -164,11 +177,11 @@ impl Compiler {
         Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
     }
 
-    fn support(&self, kind: &Kind) -> Support {
+    fn support(&self, level: u32) -> Support {
         match self.level_lowest {
-            _ if self.level_reached >= kind.traits.level => Support::Proven,
+            _ if self.level_reached >= level => Support::Proven,
             None => Support::Assumed,
-            Some(lowest) if lowest < kind.traits.level => Support::TooOld,
+            Some(lowest) if lowest < level => Support::TooOld,
             Some(_) => Support::NotYet,
         }
     }
@@ -238,7 +251,7 @@ impl Compiler {
     /// Replaces the declared records of a policy.
     pub(crate) fn add_to(&self, policy: &mut CompiledPolicy) {
         let is_sent = |key: &RecordKey| {
-            let support = Kind::of_record(key).map(|kind| self.support(kind));
+            let support = Kind::of_record(key).map(|kind| self.support(kind.traits.level));
             matches!(support, Some(Support::Assumed | Support::Proven))
                 && self.records.contains_key(key)
         };
@@ -263,13 +276,20 @@ impl Compiler {
     /// The error for a kind that the brokers cannot support without user action.
     fn too_old(&self, kind: &Kind) -> Option<Problem> {
         let level = kind.traits.level;
-        let advice = match self.support(kind) {
-            Support::TooOld => "upgrade all brokers",
-            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => REMOVE_CAP,
-            Support::NotYet | Support::Assumed | Support::Proven => return None,
-        };
+        let advice = self.upgrade_advice(level)?;
         let message = format!("the brokers need feature level {level}: {advice}");
         Some(Problem::new(ProblemReason::BrokersTooOld, message))
+    }
+
+    /// What the user must do before the cluster can reach `level`, if anything.
+    fn upgrade_advice(&self, level: u32) -> Option<&'static str> {
+        match self.support(level) {
+            Support::TooOld => Some("upgrade all brokers"),
+            Support::NotYet if self.wanted.level_max.is_some_and(|max| max < level) => {
+                Some(REMOVE_CAP)
+            }
+            Support::NotYet | Support::Assumed | Support::Proven => None,
+        }
     }
 
     /// The Secret copies that records use. Others are removed once the policy `is_enforced`.

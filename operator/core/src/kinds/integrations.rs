@@ -1,7 +1,7 @@
 //! MqttSink, MqttBridge and MqttRule as declared kinds. Pure.
 
 use broker_admin_api::IntegrationStatus as Reported;
-use broker_config::{EntryError, KeyError, KeyErrorCause, RuleSpec, Step};
+use broker_config::{EntryError, KeyError, KeyErrorCause, RuleSpec, Step, WhenFull};
 use broker_integration_spec::{BridgeRecord, Rule, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
@@ -43,6 +43,13 @@ impl Declared for MqttSink {
     }
 }
 
+fn check_when_full(when_full: WhenFull, others: &OtherObjects<'_>) -> Result<(), Problem> {
+    if when_full == WhenFull::Refuse {
+        others.require_flow_control("spec.queue.whenFull: Refuse")?;
+    }
+    Ok(())
+}
+
 impl Declared for MqttBridge {
     type Record = BridgeRecord;
     const TRAITS: Traits = Traits { has_queue: true, ..MqttSink::TRAITS };
@@ -55,7 +62,8 @@ impl Declared for MqttBridge {
         Ok(BridgeRecord(integration_config::bridge(self, files, find.secret)))
     }
 
-    fn check(record: &BridgeRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
+    fn check(record: &BridgeRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
+        check_when_full(record.0.queue.when_full, others)?;
         record.0.validate().map(|()| Vec::new()).map_err(invalid)
     }
 
@@ -84,6 +92,7 @@ impl Declared for MqttRule {
         RuleRecord(rule): &RuleRecord,
         others: &OtherObjects<'_>,
     ) -> Result<Vec<String>, Problem> {
+        check_when_full(rule.queue.when_full, others)?;
         let sink = |name: &str| others.record::<SinkRecord>(name)?.read::<SinkRecord>()?.0.kind();
         let bridge = |name: &str| others.record::<BridgeRecord>(name).is_some();
         let error = match Rule::compile(rule, sink, bridge) {

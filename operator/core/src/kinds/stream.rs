@@ -55,6 +55,9 @@ impl Declared for MqttStream {
         others: &OtherObjects<'_>,
     ) -> Result<Vec<String>, Problem> {
         spec.validate().map_err(invalid)?;
+        if let Some(at) = spec.groups.iter().position(|group| group.ordered) {
+            others.require_flow_control(&format!("spec.groups[{at}].ordered"))?;
+        }
         let mut warnings = Vec::new();
         if spec.when_full == StreamWhenFull::Refuse && spec.retention.age_seconds.is_none() {
             let warning =

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ObjectMeta;
 use operator_api::kinds::Namespaced;
 use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus, each_declared};
+use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus, each_declared_latest};
 use operator_core::access_control::Report;
 use operator_core::acl_status;
 use operator_core::events::{StatusView, news};
@@ -280,7 +280,8 @@ impl Subject for Object {
     }
 
     fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a> {
-        let typed = each_declared!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
+        let typed =
+            each_declared_latest!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
         typed.into_iter().flatten().next().expect("the caches contain only declared kinds")
     }
 }

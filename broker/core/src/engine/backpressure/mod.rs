@@ -64,7 +64,7 @@ impl Engine {
             .saturating_sub(self.durable.backlog.bytes() + 2 * publish.payload.len() as u64);
         publish.qos != QoS::AtMostOnce
             && self.config.mqtt.profile != Profile::Mosquitto
-            && store.sessions().are_all_behind(publish.topic, client_id, messages, bytes)
+            && store.sessions().are_all_behind(now, publish.topic, client_id, messages, bytes)
     }
 
     pub(super) fn retry_soon(&mut self, now: Millis, id: ConnectionId) -> Interrupt {

@@ -8,7 +8,7 @@ use super::{CommitLevel, Completion, DurableRecipients};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::connection::{Declined, slot_of};
+use crate::connection::slot_of;
 use crate::engine::Profile;
 use crate::engine::durable::DurablePart;
 use crate::engine::split_borrows::{Deliveries, Proposals};
@@ -261,26 +261,25 @@ impl DurablePart {
         (!is_known).then(|| DurableRecipients::of_unknown(notes_served))
     }
 
-    /// Proposes a message for durable group members, without awaiting the commit.
+    /// Proposes an acknowledged message for durable sessions, and retries until it is committed.
     pub(in crate::engine) fn propose_left(
         &mut self,
         message: &Message,
         for_state: &DurableRecipients,
     ) {
-        if !for_state.is_empty() {
-            let operation = publish_operation(message, None, for_state, false, None);
-            self.push_publish(&operation, false, Completion::Nothing);
+        if for_state.is_empty() {
+            return;
         }
-    }
-
-    /// Like [`Self::propose_left`], and retried because the declining member has dropped its copy.
-    pub(in crate::engine) fn propose_declined(
-        &mut self,
-        declined: &Declined,
-        for_state: &DurableRecipients,
-    ) {
-        let operation = publish_operation(&declined.message, None, for_state, false, None);
-        self.push_publish(&operation, false, Completion::Decline(declined.clone()));
+        let (shards, groups, mut encoded) = (for_state.shards, for_state.group_forms(), Vec::new());
+        let operation = match self.has_work_queues() {
+            true => {
+                Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) }
+            }
+            false => publish_operation(message, None, for_state, false, None),
+        };
+        if operation.encode(&mut encoded) {
+            self.propose_accepted(encoded);
+        }
     }
 
     /// Like [`Self::propose_left`], for a message forwarded by another engine.

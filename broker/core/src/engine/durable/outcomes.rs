@@ -4,11 +4,10 @@ use super::super::close::WillAction;
 use super::super::output_buffers::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
 use super::attach::PendingAttach;
-use super::is_lost;
 use super::retry::PendingDetach;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
-use crate::connection::{AckKind, Declined, slot_of};
+use crate::connection::{AckKind, slot_of};
 use crate::engine::streams::ReadingWait;
 use crate::router::GroupIndex;
 use crate::session::{RetainedCursor, SessionSlot};
@@ -50,8 +49,8 @@ pub(in crate::engine) enum Completion {
     Reassign(GroupIndex),
     /// Close a member whose unsent messages may still be reassigned.
     Yield(ConnectionId),
-    /// Retry passing a declined message on.
-    Decline(Declined),
+    /// Retry this encoded operation with an acknowledged message until it is committed.
+    Accepted(Vec<u8>),
     /// On failure, retry with the session's next acknowledgement.
     Acknowledge(ConnectionId, Vec<u64>),
     /// PUBREL to a subscriber.
@@ -141,12 +140,8 @@ impl Engine {
             Completion::Yield(id) if verdict == ProposalResult::Unknown => {
                 _ = self.goes_on(now, id, verdict)
             }
-            Completion::Decline(declined)
-                if is_lost(verdict) && verdict != ProposalResult::Refused =>
-            {
-                self.connections.declined.push_back(declined)
-            }
-            Completion::Nothing | Completion::Yield(_) | Completion::Decline(_) => {}
+            Completion::Accepted(operation) => self.accepted_settled(now, operation, verdict),
+            Completion::Nothing | Completion::Yield(_) => {}
             Completion::Reading(wait) => self.settle_reading(now, *wait, verdict),
             Completion::Offer(bytes) => self.offered(now, bytes, verdict),
             Completion::Detach(end) => self.durable.detached(now, *end, verdict),

@@ -1,4 +1,4 @@
-//! Recovers from unconfirmed Raft proposals: attach, detach and retained delivery.
+//! Recovers from unconfirmed Raft proposals: attach, detach, retained delivery and moved messages.
 //!
 //! Only this engine can retry them. It does so every second, and after any successful commit.
 
@@ -9,7 +9,7 @@ use super::outcomes::ProposalResult;
 use super::{CommitLevel, Completion};
 use crate::engine::durable::DurablePart;
 use crate::engine::split_borrows::Proposals;
-use crate::engine::{Claim, Engine};
+use crate::engine::{Claim, DropReason, Engine};
 use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{Operation, SessionRef};
 use crate::types::{ClientId, Millis};
@@ -22,6 +22,9 @@ const AGAIN_MAX: usize = 4096;
 
 /// Maximum unconfirmed attaches tracked. Further ones are resolved when the client reconnects.
 const BEGUN_MAX: usize = 65_536;
+
+/// Maximum size of the acknowledged messages that await a retry. Further ones are dropped.
+const ACCEPTED_BYTES_MAX: usize = 32 << 20;
 
 /// A pending detach of a session from its connection.
 #[derive(Debug)]
@@ -83,6 +86,8 @@ pub(super) struct Retries {
     searching: Vec<(SessionSlot, u32)>,
     /// Bounded by the number of replicated wills plus a constant.
     pub(super) wills: BTreeMap<Claim, super::WillEnd>,
+    /// Encoded operations with acknowledged messages, and their size.
+    accepted: (Vec<Vec<u8>>, usize),
     again_at: Option<Millis>,
 }
 
@@ -101,6 +106,22 @@ impl Retries {
 }
 
 impl Engine {
+    pub(super) fn accepted_settled(
+        &mut self,
+        now: Millis,
+        operation: Vec<u8>,
+        verdict: ProposalResult,
+    ) {
+        let Some(durable) = self.durable.get_mut().filter(|_| is_lost(verdict)) else { return };
+        let (operations, bytes) = &mut durable.lost.accepted;
+        if *bytes >= ACCEPTED_BYTES_MAX {
+            return self.counters.dropped.count(DropReason::QueueFull);
+        }
+        *bytes += operation.len();
+        operations.push(operation);
+        durable.lost.again(now);
+    }
+
     /// Retries unconfirmed proposals if the retry timer has expired.
     pub(in crate::engine) fn propose_lost(&mut self, now: Millis) {
         if self.durable.next_lost().is_some_and(|at| at <= now) {
@@ -116,6 +137,7 @@ impl Engine {
         let lost = &mut durable.lost;
         lost.again_at = None;
         let searching = std::mem::take(&mut lost.searching);
+        let (accepted, _) = std::mem::take(&mut lost.accepted);
         let ends = std::iter::from_fn(|| lost.ends.pop_first()).map(|(_, end)| end);
         let ends: Vec<PendingDetach> = ends.take(AGAIN_MAX).collect();
         let mut looks = Vec::new();
@@ -128,6 +150,7 @@ impl Engine {
         if [ends.len(), looks.len(), wills.len()].contains(&AGAIN_MAX) {
             lost.again(now);
         }
+        accepted.into_iter().for_each(|operation| self.durable.propose_accepted(operation));
         for (_, end) in wills {
             self.end_will(now, end);
         }
@@ -226,6 +249,11 @@ impl Proposals<'_> {
 }
 
 impl DurablePart {
+    pub(super) fn propose_accepted(&mut self, operation: Vec<u8>) {
+        let wait = Completion::Accepted(operation.clone());
+        self.push_encoded(wait, CommitLevel::Committed, |out| out.extend(operation));
+    }
+
     /// The time of the next retry.
     pub(in crate::engine) fn next_lost(&self) -> Option<Millis> {
         self.proposer().and_then(|durable| durable.lost.again_at)

@@ -14,7 +14,7 @@ use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::visit_batch;
 use crate::message_store::Health;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
-use crate::session::{SessionSlot, Sessions};
+use crate::session::{SessionSlot, Sessions, share_tag};
 use crate::state::{DropCause, LiveAudience, LiveBody, LiveMessage};
 use crate::topic::matches;
 use crate::types::{ClientId, Millis, QoS};
@@ -196,7 +196,13 @@ impl Engine {
             is_awaited: true,
             is_fed: false,
         };
-        self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
+        if !self.config.sessions.refuses() {
+            self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
+        } else if publish.qos != QoS::AtMostOnce
+            && let Some(message) = outgoing.kept()
+        {
+            self.durable.propose_left(&message, &outgoing.for_state);
+        }
         self.router.put_route(route);
     }
 
@@ -224,6 +230,10 @@ impl Engine {
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);
                 self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
+            }
+            LiveAudience::Group(tag) if share_tag::split(tag).1.is_some() => {
+                self.connections
+                    .decline(now, Some(&Arc::from(&**tag)), || Some(Arc::clone(&message)));
             }
             LiveAudience::Group(key) => {
                 let mut route = self.router.take_route(publish.topic, &self.sessions);

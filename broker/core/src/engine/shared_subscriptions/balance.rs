@@ -8,7 +8,8 @@ use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::router::{GroupIndex, LocalMember};
-use crate::state::{Operation, ReassignForm, SessionRef};
+use crate::session::share_tag;
+use crate::state::{BacklogSearch, DeclinedLimit, Operation, ReassignForm, SessionRef};
 use crate::types::Millis;
 
 /// The interval between checks.
@@ -62,6 +63,15 @@ impl Engine {
         self.config.wanted_readiness() != Readiness::Takes
     }
 
+    /// How often busy members may pass on a declined message: twice for each other member, because
+    /// one that joins shifts the positions.
+    fn rounds_max(&self, key: &str) -> u8 {
+        let durable =
+            self.durable.session_store().map_or(0, |it| it.sessions().connected_members(key));
+        let others = (durable + self.router.in_memory_members(key)).saturating_sub(1);
+        (2 * others).try_into().unwrap_or(u8::MAX)
+    }
+
     /// `None` unless messages move.
     fn balance(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
         let slot = member.subscriber.session;
@@ -69,7 +79,9 @@ impl Engine {
         let Some(connection) = self.connections.of(session) else {
             return self.yield_queued(now, member);
         };
-        connection.is_open().then_some(())?;
+        // Some clients expect their SUBACK before a backlog.
+        let is_subscribed = connection.flow.as_ref().is_none_or(|it| it.subscribes == 0);
+        (connection.is_open() && is_subscribed).then_some(())?;
         let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
         let room = session.in_flight.room(connection.send_window);
         let is_busy = room == 0 || is_behind || !session.queue.is_empty();
@@ -95,33 +107,55 @@ impl Engine {
                 .session_store()
                 .is_some_and(|it| it.sessions().has_free_member(&member.key, &session.client_id))
         };
-        (self.router.has_live(&member.key) || has_free_durable()).then_some(())?;
+        let can_propose = !self.durable.backlog.is_full() && self.durable.next_lost().is_none();
+        (self.router.has_live(&member.key) || can_propose && has_free_durable()).then_some(())?;
         // Only a part, so that the receiver's queue does not overflow before it is marked as busy.
         let (limits, length) = (queue_limits(&self.config), session.queue.len());
         let part = length.div_ceil(2).min(MOVED_MAX).min(limits.messages_max.div_ceil(4));
         let mut count = if self.keeps_order() { length } else { part };
         let mut bytes = limits.bytes_max / 4;
         self.balancer.entries_left = self.balancer.entries_left.saturating_sub(length);
-        let moved = self.deliveries().take_queued_if(member.subscriber.session, |delivery| {
-            let is_moved = count > 0 && bytes > 0 && delivery.share.as_ref() == Some(&member.key);
+        let rounds_max = self.rounds_max(&member.key);
+        let next_round = |tag: &str| share_tag::next_round(tag, &member.key, rounds_max);
+        let mut moved = self.deliveries().take_queued_if(member.subscriber.session, |delivery| {
+            let is_moved = count > 0
+                && bytes > 0
+                && delivery
+                    .share
+                    .as_ref()
+                    .is_some_and(|it| *it == member.key || next_round(it).is_some());
             if is_moved {
                 (count, bytes) = (count - 1, bytes.saturating_sub(delivery.message.bytes()));
             }
             is_moved
         });
-        (!moved.is_empty()).then(|| self.redispatch(now, moved))
+        moved.first()?;
+        for declined in moved.extract_if(.., |it| it.share.as_ref() != Some(&member.key)) {
+            let tag = declined.share.as_deref().and_then(next_round);
+            self.connections.decline(now, tag.as_ref(), || Some(declined.message));
+        }
+        self.redispatch(now, moved);
+        Some(())
     }
 
     /// Proposes reassigning a busy durable member's unsent messages. Sending pauses meanwhile.
     fn yield_durable(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
         (self.durable.has_work_queues() && self.sessions.has_durable(slot)).then_some(())?;
+        let declined = DeclinedLimit::Rounds(self.rounds_max(key));
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
         let (id, has_live) = (self.connections.of(session)?.id, self.router.has_live(key));
         let (client_id, view) = (&session.client_id, session.durable.as_mut()?);
-        let is_useful = (has_live || stored.has_free_member(key, client_id))
-            && stored.has_unsent(client_id, key, view.next_seq, &mut self.balancer.entries_left);
+        let is_useful =
+            (has_live || !stored.knows_window(client_id) || stored.has_free_member(key, client_id))
+                && stored.has_unsent(
+                    client_id,
+                    key,
+                    view.next_seq,
+                    declined,
+                    &mut self.balancer.entries_left,
+                );
         is_useful.then_some(())?;
         view.leaving += 1;
         let form = ReassignForm {
@@ -130,6 +164,7 @@ impl Engine {
             busy: Some((view.next_seq, session.in_flight.unacknowledged().max(1) as u16)),
             live_max: if has_live { MOVED_MIN as u32 } else { 0 },
             keeps_order: false,
+            declined,
         };
         let wait = Completion::Leave(slot, session.serial, Box::new(Completion::Yield(id)));
         self.durable.push_operation(&Operation::Reassign(form), wait, CommitLevel::AppliedHere);
@@ -141,16 +176,18 @@ impl Engine {
         let stored =
             self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
         let (key, keeps_order) = (&*member.key, self.keeps_order());
-        let state = self
-            .router
-            .turn(member.group)
-            .filter(|it| !it.is_reassigning && it.search_at <= now)?;
-        let found =
-            stored.find_backlog(key, &mut state.searched_to, &mut self.balancer.entries_left);
-        if found.is_none() && state.searched_to.is_none() {
+        let claim = Some(self.sessions.get(member.subscriber.session)?.claim);
+        let state = self.router.turn(member.group).filter(|it| !it.is_reassigning)?;
+        if claim > state.searched_by {
+            (state.search, state.searched_by, state.search_at) =
+                (BacklogSearch::default(), claim, now);
+        }
+        (state.search_at <= now).then_some(())?;
+        let found = stored.find_backlog(key, &mut state.search, &mut self.balancer.entries_left);
+        if found.is_none() && state.search.is_between_passes() {
             state.search_at = now.plus(SEARCH_MILLIS);
         }
-        let (client_id, attachment) = found?;
+        let (client_id, attachment, declined) = found?;
         state.is_reassigning = true;
         let live_max = if member.subscriber.is_served_by_state {
             0
@@ -158,8 +195,14 @@ impl Engine {
             room.clamp(MOVED_MIN, MOVED_MAX) as u32
         };
         let session = SessionRef { client_id: client_id.as_str(), attachment };
-        let operation =
-            Operation::Reassign(ReassignForm { session, key, busy: None, live_max, keeps_order });
+        let operation = Operation::Reassign(ReassignForm {
+            session,
+            key,
+            busy: None,
+            live_max,
+            keeps_order,
+            declined,
+        });
         self.durable.push_operation(
             &operation,
             Completion::Reassign(member.group),

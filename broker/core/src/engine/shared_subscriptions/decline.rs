@@ -17,9 +17,6 @@ use crate::session::{ReaderTag, share_tag};
 use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};
 
-/// Maximum declines of one message.
-const DECLINES_MAX: u32 = 256;
-
 impl Connections {
     /// Returns an unsent message to its group, if it has one.
     #[cold]
@@ -64,8 +61,9 @@ impl Engine {
         outgoing: &mut Outgoing<'_>,
         route: &Route,
     ) -> Option<()> {
-        let (key, declines) =
-            Some(share_tag::split(&declined.tag)).filter(|it| it.1 < DECLINES_MAX)?;
+        let (key, made) = share_tag::split(&declined.tag);
+        let made = made.unwrap_or_default();
+        let declines = u32::from(made.in_round);
         let group = route.groups.iter().find(|group| *group.key == *key);
         let is_stored = outgoing.publish.qos != QoS::AtMostOnce;
         let durable = route.durable.groups.iter().find(|group| is_stored && *group.key == *key);
@@ -73,18 +71,18 @@ impl Engine {
         let kept = durable.map_or(0, DurableGroup::connected);
         let total = kept + places().map(|(_, count)| count).sum::<u32>();
         let offers = match total {
-            0 | 1 => 0,
+            1 => u32::from(made.round > 0),
             _ if total == kept => total,
             // The positions of in-memory members change as they become busy.
             _ => 2 * total,
         };
-        let tag = share_tag::declined(key, declines + 1);
-        let mut position = ((route.hash >> 33) as u32 + declines) % total.max(1);
+        let tag = made.next()?.tag(key);
+        let mut position = ((route.hash >> 33) as u32 + u32::from(made.total)) % total.max(1);
         if declines >= offers || position < kept {
             let pick = declines.checked_sub(offers).map_or(Pick::At(position), Pick::Offline);
             let mut recipients = DurableRecipients::NONE;
             recipients.choose_member(&tag, pick, false);
-            return durable.map(|_| self.durable.propose_declined(declined, &recipients));
+            return durable.map(|_| self.durable.propose_left(&declined.message, &recipients));
         }
         position -= kept;
         let mut is_after =
@@ -124,7 +122,7 @@ impl Engine {
 }
 
 impl DurablePart {
-    pub(super) fn has_work_queues(&self) -> bool {
+    pub(in crate::engine) fn has_work_queues(&self) -> bool {
         self.store().is_none_or(|store| store.has_feature(Feature::WorkQueues))
     }
 }

@@ -92,9 +92,9 @@ impl Engine {
             return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
         }
         self.frames.clear();
-        let (key, declines) = share_tag::split(shared.filter);
+        let (key, offers) = share_tag::split(shared.filter);
         let group = route.groups.iter().find(|group| *group.key == *key);
-        if declines > 0 {
+        if offers.is_some() {
             return self.offer_declined(now, outgoing, shared, group);
         }
         let Some(group) = group else {
@@ -241,7 +241,7 @@ impl Sharing<'_> {
             (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
                 // Otherwise the local members would take it back from the state at once.
                 outgoing.for_state.choose_member(
-                    &share_tag::declined(&known.key, 1),
+                    &share_tag::Offers::FIRST.tag(&known.key),
                     Pick::Next,
                     false,
                 )

@@ -338,9 +338,7 @@ impl Engine {
                 turn.work += 1;
                 if item.id >= from.least_id
                     && matches(&reader.selection.filter, item.topic())
-                    && !finished
-                        .iter()
-                        .any(|(it, end)| item.offset < *end && matches(it, item.topic()))
+                    && !finished.iter().any(|it| it.contains(item.offset, item.topic()))
                 {
                     topics.extend(is_ordered.then(|| hash_topic(item.topic())));
                     scan.found.push((item.offset, item.id));

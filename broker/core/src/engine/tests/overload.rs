@@ -104,22 +104,28 @@ fn with_queues(when_full: SessionWhenFull) -> Rig {
     rig
 }
 
+fn declare_refusing_feed(rig: &mut Rig, messages_max: u64) {
+    let feed = FeedSpec {
+        name: "f".into(),
+        filters: vec!["t".into()],
+        messages_max,
+        bytes_max: 1 << 20,
+        when_full: WhenFull::Refuse,
+        ..FeedSpec::default()
+    };
+    rig.commit(&Operation::Feed(FeedOperation::Declare {
+        serial: messages_max,
+        feeds: vec![feed],
+    }));
+}
+
 #[test]
 fn a_refusing_queue_stores_every_acknowledged_message_and_no_other_queue_stores_a_refused_one() {
     for (version, filter) in
         [V5, V311].into_iter().flat_map(|it| ["t", "$share/g/t", "feed"].map(|filter| (it, filter)))
     {
         let mut rig = with_queues(SessionWhenFull::Refuse);
-        let (messages_max, filters) = (if filter == "feed" { 4 } else { 99 }, vec!["t".into()]);
-        let feed = FeedSpec {
-            name: "f".into(),
-            filters,
-            messages_max,
-            bytes_max: 1 << 20,
-            when_full: WhenFull::Refuse,
-            ..FeedSpec::default()
-        };
-        rig.commit(&Operation::Feed(FeedOperation::Declare { serial: 1, feeds: vec![feed] }));
+        declare_refusing_feed(&mut rig, if filter == "feed" { 4 } else { 99 });
         let (offline, healthy) = (rig.connect(returning("a")), rig.connect(returning("b")));
         rig.subscribe(offline, filter, AtLeastOnce);
         rig.subscribe(healthy, "t", AtLeastOnce);
@@ -151,5 +157,34 @@ fn an_mqtt_3_publisher_waits_for_a_connected_subscriber_unless_it_hangs() {
             rig.wait(100);
         }
         assert_eq!((rig.received(device).len(), count), (20, expected));
+    }
+}
+
+#[test]
+fn a_refusing_queue_takes_every_copy_of_a_message_that_it_has_accepted() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let (subscriber, device) = (rig.connect(returning("s")), rig.client("device"));
+    for filter in ["t", "$share/a/t", "$share/b/t"] {
+        rig.subscribe(subscriber, filter, AtLeastOnce);
+    }
+    rig.lose(subscriber);
+    (1..=3).for_each(|id| rig.put(device, AtLeastOnce, id, &id.to_string()));
+    let subscriber = rig.connect_returning("s");
+    assert_eq!(rig.consume(subscriber), [1, 1, 1, 2, 2, 2]);
+}
+
+#[test]
+fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
+    let mut rig =
+        Rig::durable_with(EngineConfig::default().with(|it| it.delayed = super::delayed::LIMITS));
+    let device = rig.client("device");
+    for id in 1..=3 {
+        rig.send(device, &Packet::Publish(publish("$delayed/1/t", AtLeastOnce, id, "0")));
+    }
+    for messages_max in [1, 3] {
+        declare_refusing_feed(&mut rig, messages_max);
+        rig.wait(2_000);
+        rig.commit(&Operation::Expire { sessions_max: 100 });
+        assert_eq!(rig.store().feeds().totals().0, messages_max);
     }
 }

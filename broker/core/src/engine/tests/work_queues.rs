@@ -4,7 +4,7 @@ use super::bus::Bus;
 use super::rig::*;
 use super::streams::with_window;
 use crate::codec::packet::Connect;
-use crate::engine::SharedSubscriptionStrategy as Strategy;
+use crate::engine::{SessionsOutcome, SharedSubscriptionStrategy as Strategy};
 use crate::types::ConnectionId;
 
 type Session = fn(&str) -> Connect<'_>;
@@ -123,5 +123,41 @@ fn a_message_that_no_connected_member_can_take_waits_for_an_offline_one() {
         work(&mut bus, unable);
         let able = (0, bus.rigs[0].connect_returning("c"));
         assert_eq!(sorted(work(&mut bus, able)), Vec::from_iter(0..100), "case {case}");
+    }
+}
+
+#[test]
+fn a_message_that_moves_to_a_durable_member_survives_a_failed_proposal() {
+    let mut bus = Bus::durable(2, Strategy::RoundRobin);
+    join(&mut bus, 0, with_window(connect("a"), 5));
+    publish_jobs(&mut bus);
+    let durable = join(&mut bus, 1, returning("b"));
+    bus.rigs[0].answers.sessions = false;
+    bus.rigs[0].wait(100);
+    assert!(bus.rigs[0].has_held());
+    bus.rigs[0].answer_held(&SessionsOutcome::Refused);
+    bus.rigs[0].answers.sessions = true;
+    assert_eq!(sorted(work(&mut bus, durable)), Vec::from_iter(5..100));
+}
+
+#[test]
+fn a_declined_message_leaves_a_hung_or_offline_member_when_an_able_one_joins() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        for (holder, sent) in [(connect as Session, 1), (returning, 1), (returning, 0)] {
+            let mut bus = Bus::durable(2, Strategy::RoundRobin);
+            let (_, at) = join(&mut bus, 0, with_window(holder("a"), 1));
+            if sent == 0 {
+                bus.rigs[0].lose(at);
+            }
+            let unable = join(&mut bus, 0, small(first("b")));
+            publish_jobs(&mut bus);
+            let declines = [(); 2].map(|()| {
+                work(&mut bus, unable);
+                bus.rigs[0].engine.counters().dropped.too_large
+            });
+            assert_eq!(declines[0], declines[1], "case {case}: the messages come to rest");
+            let able = join(&mut bus, engine, second("c"));
+            assert_eq!(work(&mut bus, able).len(), 100 - sent, "case {case}, {sent} sent");
+        }
     }
 }

@@ -11,7 +11,7 @@ use broker_config::StreamGroup;
 use broker_config::stream_address::Start;
 use serde::{Deserialize, Serialize};
 
-use super::work_queue::{Job, MEMBERS_MAX, Rules, Schedule, Tally, WorkQueue};
+use super::work_queue::{Finished, Job, MEMBERS_MAX, Rules, Schedule, Tally, WorkQueue};
 use super::{MemberId, Position, Selection};
 use crate::state::streams::{Bounds, GroupStart, StreamStore};
 use crate::state::{OperationOutcome, ReplicatedState};
@@ -70,8 +70,8 @@ pub(crate) struct ScanRequest {
     pub(crate) epoch: u64,
     pub(crate) from: Position,
     pub(crate) is_ordered: bool,
-    /// Filters whose messages before an offset are skipped.
-    pub(crate) finished: Vec<(Arc<str>, u64)>,
+    /// The messages to skip.
+    pub(crate) finished: Vec<Arc<Finished>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -152,16 +152,20 @@ impl Group {
         for (other, queue) in
             self.queues.iter_mut().filter(|it| it.0 != filter && overlaps(it.0, filter))
         {
-            finished
-                .push((Arc::clone(other), queue.unfinished().min().unwrap_or(queue.next.offset)));
+            finished.push(Arc::new(Finished {
+                filter: Arc::clone(other),
+                before: queue.next.offset,
+                except: queue.unfinished().collect(),
+            }));
             Arc::make_mut(queue).schedule.is_superseded = true;
         }
         if self.queues.len() > QUEUES_MAX {
             self.queues.extract_if(.., |_, queue| queue.is_abandoned()).next();
         }
         let Some(queue) = self.queues.get_mut(filter).map(Arc::make_mut) else { return };
-        let covering = finished.iter().filter(|(other, _)| covers(other, filter));
-        queue.next.offset = covering.fold(queue.next.offset, |next, (_, offset)| next.max(*offset));
+        let covering = finished.iter().filter(|it| covers(&it.filter, filter));
+        let oldest = covering.map(|it| it.except.first().copied().unwrap_or(it.before));
+        queue.next.offset = oldest.fold(queue.next.offset, u64::max);
         (queue.schedule.finished, queue.schedule.is_superseded) = (finished, false);
     }
 
@@ -287,7 +291,12 @@ impl Groups {
     ) -> Option<T> {
         let group = self.group(of)?;
         let rules = group.rules(now);
+        let is_only_active = group
+            .queues
+            .iter()
+            .all(|(it, queue)| (queue.members().len() > 0) == (*it == of.filter));
         let queue = Arc::make_mut(group.queues.get_mut(&of.filter)?);
+        queue.schedule.is_superseded &= !is_only_active;
         let result = change(queue, rules, &mut group.tally);
         queue.deal(rules);
         Some(result)

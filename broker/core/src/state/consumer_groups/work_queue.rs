@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{LeaseEnd, MemberId, Position, Scan};
+use crate::topic::matches;
 use crate::types::{Millis, NodeId};
 
 /// Maximum members per queue. Further members are rejected.
@@ -45,10 +46,26 @@ pub(in crate::state) struct Schedule {
     pub(super) retries: BTreeSet<(Millis, u64)>,
     /// In an ordered queue: the topic hashes of unfinished messages, by offset.
     topics: BTreeMap<u64, u64>,
-    /// Other filters of the group, each with the offset before which its messages are finished.
-    pub(super) finished: Vec<(Arc<str>, u64)>,
+    /// In an ordered queue: leased retries whose first delivery was acknowledged late.
+    acknowledged: BTreeSet<u64>,
+    /// The progress of the group's overlapping filters when this one was first used.
+    pub(super) finished: Vec<Arc<Finished>>,
     /// Whether a member with an overlapping filter has joined after this queue's last one.
     pub(super) is_superseded: bool,
+}
+
+/// The messages that a group has finished under one filter.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Finished {
+    pub(super) filter: Arc<str>,
+    pub(super) before: u64,
+    pub(super) except: BTreeSet<u64>,
+}
+
+impl Finished {
+    pub(crate) fn contains(&self, offset: u64, topic: &str) -> bool {
+        offset < self.before && !self.except.contains(&offset) && matches(&self.filter, topic)
+    }
 }
 
 /// A message that is not finished.
@@ -141,6 +158,7 @@ impl WorkQueue {
         }
         self.schedule.topics.extend(scan.found.iter().map(|it| it.0).zip(topics.iter().copied()));
         self.next.offset = self.next.offset.max(scan.to);
+        self.schedule.finished.retain(|it| it.before > self.next.offset);
     }
 
     /// Ends a lease. Returns the message if it has exhausted its attempts.
@@ -153,7 +171,7 @@ impl WorkQueue {
     ) -> Option<Job> {
         let member = self.members.get_mut(&id)?;
         let mut job = member.leases.remove(&lease)?;
-        match end {
+        match if self.schedule.acknowledged.remove(&job.offset) { LeaseEnd::Done } else { end } {
             LeaseEnd::Done => member.is_failing = false,
             LeaseEnd::Missed => tally.missed += 1,
             LeaseEnd::Passed => {
@@ -187,17 +205,23 @@ impl WorkQueue {
                 jobs.remove(&offset);
             }
         }
-        // A retry is leased on its own. It keeps its topic's turn in an ordered queue.
-        if !self.schedule.topics.contains_key(&offset) {
-            let leases = self.members.values_mut().filter_map(|it| it.leases.first_entry());
-            leases.filter(|it| is_meant(it.get())).for_each(|it| _ = it.remove());
+        // A retry is leased on its own. In an ordered queue, it keeps its topic's turn until it ends.
+        let mut leases = self.members.values_mut().filter_map(|it| it.leases.first_entry());
+        match leases.find(|it| is_meant(it.get())) {
+            Some(_) if self.schedule.topics.contains_key(&offset) => {
+                _ = self.schedule.acknowledged.insert(offset)
+            }
+            lease => _ = lease.map(|it| it.remove()),
         }
     }
 
     /// The offset of each topic's oldest unfinished message. An unknown topic may be any topic.
     fn first_of_topics(&mut self) -> BTreeSet<u64> {
-        let (unfinished, mut seen) = (BTreeSet::from_iter(self.unfinished()), BTreeSet::new());
+        let (mut unfinished, mut seen) = (BTreeSet::from_iter(self.unfinished()), BTreeSet::new());
         self.schedule.topics.retain(|offset, _| unfinished.contains(offset));
+        self.schedule.acknowledged.retain(|offset| unfinished.contains(offset));
+        // A message that no member can receive would stop its topic, and then the whole queue.
+        unfinished.retain(|offset| self.parked.get(offset).is_none_or(|it| it.passed.is_none()));
         let known =
             unfinished.iter().map_while(|offset| self.schedule.topics.get_key_value(offset));
         let firsts = known.filter(|(_, topic)| seen.insert(**topic)).map(|(offset, _)| offset);

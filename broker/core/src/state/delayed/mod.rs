@@ -239,6 +239,11 @@ impl Applier<'_> {
         while count < count_max && self.control.work.total < end {
             let Some(held) = self.control.delayed.take_due(self.now) else { break };
             count += 1;
+            if self.is_refused_by_feed(&held.message) {
+                let number = self.control.delayed.last + 1;
+                self.control.delayed.insert(self.now.plus_seconds(1), number, held);
+                continue;
+            }
             let DelayedEntry { message, client_id, username } = Arc::unwrap_or_clone(held);
             if message.expires_at() <= self.now {
                 self.applied.drops.expired += 1;

@@ -38,6 +38,7 @@ impl Operation<'_> {
             | Self::Reading(Reading::DeleteGroup { .. }) => true,
             // Messages, which the entry's summary counts, unless they are deletions too.
             Self::Publish { message, .. }
+            | Self::PublishAccepted { message, .. }
             | Self::PublishShared { message, .. }
             | Self::PublishAnywhere { message, .. }
             | Self::PublishIfRetained(StampedForm { message, .. })

@@ -57,6 +57,7 @@ impl EntrySummary {
         match operation {
             Operation::Publish { message, .. }
             | Operation::PublishShared { message, .. }
+            | Operation::PublishAccepted { message, .. }
             | Operation::PublishAnywhere { message, .. } => self.message(message, true, false),
             Operation::PublishStamped(form) | Operation::PublishIfRetained(form) => {
                 self.message(form.message, true, true)

@@ -31,7 +31,14 @@ impl Applier<'_> {
             self.reassign(form.key, incoming.message);
             return KeepCount { sessions: 1, ..KeepCount::default() };
         }
-        self.share_among(&incoming, form, false, left, &mut kept);
+        if !self.share_among(&incoming, form, false, left, &mut kept) && incoming.limits.refuses {
+            // It is too late to refuse the message.
+            return self.share(
+                Incoming { limits: &incoming.limits.times(u64::MAX), ..incoming },
+                form,
+                left,
+            );
+        }
         kept
     }
 
@@ -46,9 +53,9 @@ impl Applier<'_> {
     ) -> bool {
         let sessions = &self.store.sessions;
         let (index, mut last, mut is_taken) = (sessions.read_index(), None, false);
-        let (key, declines) = share_tag::split(form.key);
+        let (key, offers) = share_tag::split(form.key);
         let Some((key, group)) = index.groups.get_key_value(key) else { return false };
-        let tag = if declines == 0 { Arc::clone(key) } else { form.key.into() };
+        let tag = if offers.is_none() { Arc::clone(key) } else { form.key.into() };
         let candidates = || group.candidates(form.pick, index.turns.value(key), are_connected);
         let prefers_free = are_connected
             && matches!(form.pick, Pick::Next | Pick::Near(_))

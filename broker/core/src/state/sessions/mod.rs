@@ -33,6 +33,7 @@ pub(super) mod shared_subscription;
 pub(super) mod subscription_index;
 pub(super) mod table;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -67,6 +68,8 @@ pub struct SessionStore {
     has_subscriptions: AtomicBool,
     unreachable: Mutex<Vec<NodeId>>,
     pub(super) windows: Mutex<Windows>,
+    /// Sessions that publishers have waited for: their oldest message, and since when. Not replicated.
+    pub(super) awaited: Mutex<BTreeMap<super::SessionKey, (u64, Millis)>>,
 }
 
 /// The in-flight windows of group members that have been busy since they connected.
@@ -91,6 +94,7 @@ impl SessionStore {
             has_subscriptions: AtomicBool::default(),
             unreachable: Mutex::default(),
             windows: Mutex::default(),
+            awaited: Mutex::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use super::queue_entry::{Entry, Progress};
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use super::shared_subscription::{MEMBERS_ASKED_MAX, Member};
+use crate::session::share_tag;
 use crate::state::apply::Applier;
 use crate::state::{OperationOutcome, Pick, SessionKey, SessionRef, lock};
 use crate::types::{ClientId, QoS};
@@ -36,14 +37,53 @@ pub struct ReassignForm<'a> {
     pub live_max: u32,
     /// Whether all messages go to one member.
     pub keeps_order: bool,
+    /// Which declined messages move too.
+    pub declined: DeclinedLimit,
+}
+
+/// Keeps a message that members have declined from moving endlessly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeclinedLimit {
+    /// Those before this sequence number start over, because a member has joined.
+    Before(u64),
+    /// Those that have had fewer rounds go to the next member.
+    Rounds(u8),
+}
+
+/// The progress of a search through a group's offline members.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct BacklogSearch {
+    /// The last member without messages to move.
+    after: Option<ClientId>,
+    /// The end of the next member's queue when the search reached it.
+    queue_end: Option<u64>,
+    /// Only the first pass moves declined messages.
+    is_repeated: bool,
+}
+
+impl BacklogSearch {
+    pub(crate) const fn is_between_passes(&self) -> bool {
+        self.after.is_none()
+    }
 }
 
 impl SessionRecord {
     /// Whether an entry can move. A sent QoS 2 message cannot. [MQTT-4.8.2-5]
-    fn can_reassign(&self, key: &str, (seq, entry): (u64, &Entry)) -> bool {
+    fn can_reassign(
+        &self,
+        key: &str,
+        declined: DeclinedLimit,
+        (seq, entry): (u64, &Entry),
+    ) -> bool {
         entry.progress() == Progress::Waiting
             && (entry.qos() == QoS::AtLeastOnce || seq > self.sent_to)
-            && entry.share().is_some_and(|share| **share == *key)
+            && entry.share().map(|tag| share_tag::split(tag)).is_some_and(|(group, offers)| {
+                group == key
+                    && offers.is_none_or(|offers| match declined {
+                        DeclinedLimit::Before(end) => seq < end,
+                        DeclinedLimit::Rounds(max) => offers.round < max,
+                    })
+            })
     }
 }
 
@@ -52,6 +92,10 @@ impl SessionStore {
     pub(in crate::state) fn is_free(&self, client_id: &SessionKey) -> bool {
         let window = lock(&self.windows).value(client_id).copied();
         window.is_none_or(|window| self.backlog(client_id.as_str()) < Some(window.into()))
+    }
+
+    pub(crate) fn knows_window(&self, client_id: &SessionKey) -> bool {
+        lock(&self.windows).value(client_id).is_some()
     }
 
     fn free_members(
@@ -79,6 +123,7 @@ impl SessionStore {
         client_id: &ClientId,
         key: &str,
         seq: u64,
+        declined: DeclinedLimit,
         budget: &mut usize,
     ) -> bool {
         *budget = budget.saturating_sub(SESSION_COST);
@@ -86,27 +131,44 @@ impl SessionStore {
             let entries = record.entries_from(seq).take(SEARCHED_MAX);
             entries
                 .inspect(|_| *budget = budget.saturating_sub(1))
-                .any(|it| record.can_reassign(key, it))
+                .any(|it| record.can_reassign(key, declined, it))
         })
     }
 
-    /// The next offline member with messages of the group, and its attachment. `cursor` is the last
-    /// member without any, and `None` after the last member.
+    pub(crate) fn connected_members(&self, key: &str) -> usize {
+        self.read_index().groups.get(key).map_or(0, |it| it.by_node.values().sum::<u32>() as usize)
+    }
+
+    /// The next offline member with messages of the group, and its attachment.
     pub(crate) fn find_backlog(
         &self,
         key: &str,
-        cursor: &mut Option<ClientId>,
+        search: &mut BacklogSearch,
         budget: &mut usize,
-    ) -> Option<(ClientId, u64)> {
+    ) -> Option<(ClientId, u64, DeclinedLimit)> {
         while *budget > 0 {
-            let last = cursor.take();
-            let next = self.read_index().groups.get(key)?.offline_after(last.as_ref())?.clone();
-            if self.has_unsent(&next, key, 0, budget) {
-                *cursor = last;
-                let attachment = self.shard(next.as_str()).get(next.as_str())?.attachment;
-                return Some((next, attachment));
+            let next = self
+                .read_index()
+                .groups
+                .get(key)
+                .and_then(|it| it.offline_after(search.after.as_ref()).cloned());
+            let Some(next) = next else {
+                *search = BacklogSearch { is_repeated: true, ..BacklogSearch::default() };
+                break;
+            };
+            let (attachment, end) = self
+                .shard(next.as_str())
+                .get(next.as_str())
+                .map_or((0, 0), |it| (it.attachment, it.next_seq()));
+            let declined = DeclinedLimit::Before(if search.is_repeated {
+                0
+            } else {
+                *search.queue_end.get_or_insert(end)
+            });
+            if self.has_unsent(&next, key, 0, declined, budget) {
+                return Some((next, attachment, declined));
             }
-            *cursor = Some(next);
+            (search.after, search.queue_end) = (Some(next), None);
         }
         None
     }
@@ -117,7 +179,8 @@ impl Applier<'_> {
         &mut self,
         form: &ReassignForm<'_>,
     ) -> OperationOutcome {
-        let (sessions, client_id) = (&self.store.sessions, form.session.client_id);
+        let store = self.store;
+        let (sessions, client_id) = (&store.sessions, form.session.client_id);
         let (pick, receivers_max, count_max) = match form.keeps_order {
             true => (Pick::Sticky, 1, SPAN_MAX),
             false => (Pick::Next, RECEIVERS_MAX, MOVED_MAX),
@@ -132,18 +195,25 @@ impl Applier<'_> {
         };
         let (limits, key, mut moved) = (self.limits, Arc::from(form.key), Vec::new());
         let (mut receivers, mut live_bytes) = (receivers.iter().cycle(), 0);
-        for (seq, message) in
-            entries.iter().filter_map(|(seq, entry)| Some((*seq, entry.message()?)))
-        {
+        for (seq, entry) in entries {
+            let Some(message) = entry.message() else { continue };
             let incoming = Incoming::addressed(&message, &limits, self.context.log_index, self.now);
-            match receivers.next() {
+            let next_round =
+                form.busy.and_then(|_| share_tag::next_round(entry.share()?, form.key, u8::MAX));
+            match receivers.next().filter(|_| next_round.is_none()) {
                 Some((id, member))
                     if self.give_member(&incoming, &key, id, *member).sessions > 0 => {}
                 None if live_bytes <= limits.bytes_max / 8 => {
                     live_bytes += message.bytes() as u64;
-                    self.reassign(form.key, &message);
+                    self.reassign(next_round.as_deref().unwrap_or(form.key), &message);
                 }
-                _ => break,
+                Some((id, _)) => {
+                    // A full member is busy, whatever its window.
+                    let backlog = sessions.backlog(id.as_str()).unwrap_or(0);
+                    lock(&sessions.windows).set(id, backlog.clamp(1, u16::MAX.into()) as u16);
+                    break;
+                }
+                None => break,
             }
             moved.push(seq);
         }
@@ -168,7 +238,8 @@ impl Applier<'_> {
                 count_max.min(record.messages.saturating_sub(window.into()) as usize / 2 + 1);
         }
         let entries = record.entries_from(form.busy.map_or(0, |(seq, _)| seq)).take(SEARCHED_MAX);
-        let entries = entries.filter(|it| record.can_reassign(form.key, *it)).take(count_max);
+        let entries =
+            entries.filter(|it| record.can_reassign(form.key, form.declined, *it)).take(count_max);
         Some(entries.map(|(seq, entry)| (seq, entry.clone())).collect())
     }
 }

@@ -305,6 +305,22 @@ fn a_changed_filter_repeats_nothing_and_skips_nothing() {
 }
 
 #[test]
+fn a_changed_filter_skips_what_was_completed_behind_a_failing_message() {
+    let mut rig = declared(spec());
+    rig.append("t/a", 0..1);
+    let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    for _ in 0..2 {
+        let got = rig.take(member);
+        reject(&mut rig, member, &got[0]);
+    }
+    rig.append("t/a", 1..3);
+    assert_eq!(rig.consume(member), [1, 2]);
+    rig.lose(member);
+    let member = rig.reader(connect("a"), &GROUP.replace('#', "t/a"), AtLeastOnce);
+    assert_eq!(rig.consume(member), [0]);
+}
+
+#[test]
 fn an_ordered_group_holds_a_topic_back_behind_its_failing_message_only() {
     let groups = vec![GroupSpec {
         name: "g".into(),
