@@ -175,8 +175,10 @@ fn a_refusing_queue_takes_every_copy_of_a_message_that_it_has_accepted() {
 
 #[test]
 fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
-    let mut rig =
-        Rig::durable_with(EngineConfig::default().with(|it| it.delayed = super::delayed::LIMITS));
+    let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
+        it.delayed = super::delayed::LIMITS;
+        (it.delayed.kept.messages_max, it.delayed.kept.bytes_max) = (3, 10_000);
+    }));
     let device = rig.client("device");
     for id in 1..=3 {
         rig.send(device, &Packet::Publish(publish("$delayed/1/t", AtLeastOnce, id, "0")));
@@ -184,7 +186,7 @@ fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
     for messages_max in [1, 3] {
         declare_refusing_feed(&mut rig, messages_max);
         rig.wait(2_000);
-        rig.commit(&Operation::Expire { sessions_max: 100 });
+        rig.expire();
         assert_eq!(rig.store().feeds().totals().0, messages_max);
     }
 }
