@@ -59,11 +59,12 @@ impl Default for SessionLimits {
 }
 
 impl SessionLimits {
-    /// The limits for a message that cannot be refused, with a session's own ones multiplied.
+    /// Multiplied limits, for a message that cannot be refused.
     pub(super) const fn times(self, factor: u64) -> Self {
         Self {
             messages_max: self.messages_max.saturating_mul(factor),
             bytes_max: self.bytes_max.saturating_mul(factor),
+            bytes_total_max: self.bytes_total_max.saturating_mul(factor),
             refuses: false,
             ..self
         }

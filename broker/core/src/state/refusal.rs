@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 use super::apply::Applier;
 use super::sessions::record::SessionRecord;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
-use super::{DurableRoute, GroupForm, MessageForm, ReplicatedState, SessionStore, lock};
+use super::{DurableRoute, GroupForm, MessageForm, Pick, ReplicatedState, SessionStore, lock};
 use crate::feed::Stamp;
-use crate::router::Message;
+
 use crate::session::share_tag;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -29,6 +29,20 @@ impl ReplicatedState {
 }
 
 impl SessionStore {
+    /// Whether a group's offline members are far beyond their limits, with messages that the
+    /// connected ones have declined. The excess goes to the first of them.
+    pub(crate) fn is_overfull(&self, key: &str, messages_max: u64, bytes_max: u64) -> bool {
+        let first =
+            self.read_index().groups.get(key).and_then(|it| {
+                Some(it.candidates(Pick::Offline(0), None, false).next()?.0.clone())
+            });
+        first.is_some_and(|id| {
+            self.shard(id.as_str())
+                .get(id.as_str())
+                .is_some_and(|it| it.messages / 2 > messages_max || it.bytes / 2 > bytes_max)
+        })
+    }
+
     /// Whether a session has acknowledged nothing while publishers have waited for it.
     fn is_hung(&self, now: Millis, record: &SessionRecord) -> bool {
         let mut awaited = lock(&self.awaited);
@@ -82,19 +96,12 @@ impl Applier<'_> {
                     && self.sessions_refuse(topic, message.frame.len() as u64, shards, groups))
     }
 
-    /// The same for an unexpired message and the feeds alone.
-    pub(super) fn is_refused_by_feed(&self, message: &Message) -> bool {
-        message.expires_at() > self.now
-            && self.is_refused_by_queue(
-                message.topic(),
-                MessageForm::of(message),
-                Some(&Stamp::of(self.now, "", None)),
-                0,
-                &[],
-            )
+    /// Whether a full queue would refuse messages on this topic.
+    pub(super) fn can_refuse(&self, topic: &str) -> bool {
+        self.limits.refuses || !self.store.feeds().refusing(topic).is_empty()
     }
 
-    /// The same for a message to all subscribers.
+    /// Like [`Self::is_refused_by_queue`], for a message to all subscribers.
     pub(super) fn is_refused_by_any_queue(
         &self,
         topic: &str,
@@ -119,6 +126,12 @@ impl Applier<'_> {
     ) -> bool {
         let (sessions, limits, count_max) =
             (&self.store.sessions, &self.limits, self.receivers_max());
+        if groups
+            .iter()
+            .any(|it| sessions.is_overfull(it.key, limits.messages_max, limits.bytes_max))
+        {
+            return true;
+        }
         let (index, mut matched) = (sessions.read_index(), Vec::new());
         let count = if shards == 0 { 0 } else { index.matching(topic, count_max, &mut matched) };
         let is_group_full = |form: &GroupForm<'_>| {

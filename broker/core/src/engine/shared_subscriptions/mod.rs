@@ -188,7 +188,13 @@ impl Sharing<'_> {
                 is_wanted = true;
                 continue;
             }
-            let choice = self.choose(Candidates::new(group, route, qos, hash));
+            let draw = Candidates::new(group, route, qos, hash);
+            if draw.durable.is_some() && self.is_refusing(&group.key) {
+                outgoing.for_state.choose_member(&group.key, Pick::Next, false);
+                is_wanted = true;
+                continue;
+            }
+            let choice = self.choose(draw);
             is_wanted |= choice.is_some();
             if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
                 outgoing.for_state.has_member(&group.key);
@@ -214,6 +220,19 @@ impl Sharing<'_> {
             }
         }
         is_wanted
+    }
+
+    /// Whether the group could not keep a message that an in-memory member declines.
+    fn is_refusing(&self, key: &str) -> bool {
+        let limits = &self.config.sessions;
+        self.durable.session_store().filter(|_| limits.refuses()).is_some_and(|store| {
+            store.queued_bytes() > limits.durable_bytes_max
+                || store.sessions().is_overfull(
+                    key,
+                    limits.queued_messages_max.into(),
+                    limits.queued_bytes_max,
+                )
+        })
     }
 
     /// Delivers a group message that the replicated state has delegated to in-memory members.

@@ -97,6 +97,8 @@ fn with_queues(when_full: SessionWhenFull) -> Rig {
     let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
         (it.sessions.queued_messages_max, it.sessions.inflight_max, it.sessions.when_full) =
             (4, 2, when_full);
+        it.delayed = super::delayed::LIMITS;
+        (it.delayed.kept.messages_max, it.delayed.kept.bytes_max) = (30, 10_000);
     }));
     let limits = &mut rig.state.as_mut().unwrap().limits;
     (limits.messages_max, limits.in_flight_max, limits.refuses) =
@@ -175,10 +177,7 @@ fn a_refusing_queue_takes_every_copy_of_a_message_that_it_has_accepted() {
 
 #[test]
 fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
-    let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
-        it.delayed = super::delayed::LIMITS;
-        (it.delayed.kept.messages_max, it.delayed.kept.bytes_max) = (3, 10_000);
-    }));
+    let mut rig = with_queues(SessionWhenFull::DropNewest);
     let device = rig.client("device");
     for id in 1..=3 {
         rig.send(device, &Packet::Publish(publish("$delayed/1/t", AtLeastOnce, id, "0")));
@@ -188,5 +187,55 @@ fn a_delayed_message_waits_for_room_in_a_refusing_feed() {
         rig.wait(2_000);
         rig.expire();
         assert_eq!(rig.store().feeds().totals().0, messages_max);
+    }
+}
+
+#[test]
+fn delayed_messages_keep_their_order_while_a_queue_refuses_them() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let (subscriber, device) = (rig.connect(returning("s")), rig.client("device"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    let mut received = Vec::new();
+    for id in 1..100 {
+        if id <= 30 {
+            rig.send(
+                device,
+                &Packet::Publish(publish("$delayed/1/t", AtLeastOnce, id, &id.to_string())),
+            );
+        }
+        rig.wait(130);
+        rig.expire();
+        if id > 20 {
+            received.extend(rig.consume(subscriber));
+        }
+    }
+    assert_eq!(received, Vec::from_iter(1..=30));
+}
+
+#[test]
+fn a_member_that_declines_everything_neither_loses_messages_nor_lifts_the_limit() {
+    for (mut member, total) in
+        [1_000, 1 << 20].into_iter().flat_map(|it| [(connect("b"), it), (returning("b"), it)])
+    {
+        let mut rig = with_queues(SessionWhenFull::Refuse);
+        rig.engine.config.sessions.durable_bytes_max = total;
+        rig.state.as_mut().unwrap().limits.bytes_total_max = total;
+        member.properties.packet_bytes_max = Some(100);
+        let members = [returning("a"), member].map(|it| rig.connect(it));
+        for at in members {
+            rig.subscribe(at, "$share/g/t", AtLeastOnce);
+        }
+        rig.lose(members[0]);
+        let device = rig.client("device");
+        let acknowledged = Vec::from_iter((0..30).filter(|number| {
+            rig.put(device, AtLeastOnce, 1, &format!("{number:0200}"));
+            rig.wait(100);
+            rig.received(device) == ["PUBACK #1"]
+        }));
+        assert!((1..=10).contains(&acknowledged.len()), "{acknowledged:?}");
+        let able = rig.connect_returning("a");
+        let mut received = rig.consume(able);
+        received.sort_unstable();
+        assert_eq!(received, acknowledged);
     }
 }

@@ -11,9 +11,12 @@ use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
 use super::publish::Due;
-use super::{Applier, DelayForm, DelayLimits, Operation, OperationOutcome, ReplicatedState};
+use super::{
+    Applier, DelayForm, DelayLimits, MessageForm, Operation, OperationOutcome, ReplicatedState,
+};
 use crate::admin_scan::DelayedKey;
 use crate::cluster_state::Feature;
+use crate::feed::Stamp;
 use crate::personal_data::{has_topic, is_user};
 use crate::router::Message;
 use crate::sorted_list::Sorted;
@@ -107,9 +110,10 @@ impl Delayed {
         }
     }
 
-    fn take_due(&mut self, now: Millis) -> Option<Arc<DelayedEntry>> {
+    fn take_due(&mut self, now: Millis) -> Option<(DelayedKey, Arc<DelayedEntry>)> {
         self.next().filter(|at| *at <= now)?;
-        self.take(self.messages.first()?.0)
+        let key = self.messages.first()?.0;
+        Some((key, self.take(key)?))
     }
 
     fn take(&mut self, key: DelayedKey) -> Option<Arc<DelayedEntry>> {
@@ -223,7 +227,10 @@ impl Applier<'_> {
             return OperationOutcome::Malformed;
         }
         if !self.control.delayed.has_room(message.bytes() as u64, limits) {
-            return OperationOutcome::Full;
+            return match self.can_refuse(message.topic()) {
+                true => OperationOutcome::QueueFull,
+                false => OperationOutcome::Full,
+            };
         }
         let client_id = ClientId::new(client_id);
         let held = Arc::new(DelayedEntry { message, client_id, username: username.map(Arc::from) });
@@ -233,15 +240,32 @@ impl Applier<'_> {
         OperationOutcome::Done
     }
 
+    /// When to retry a due message that a queue refuses, or that would overtake such a message.
+    /// Retries are at whole seconds, so that the waiting messages sort by their numbers.
+    fn postponed_to(&self, (due_at, number): DelayedKey, message: &Message) -> Option<Millis> {
+        let topic = message.topic();
+        (message.expires_at() > self.now && self.can_refuse(topic)).then_some(())?;
+        let second = Millis(due_at.0.next_multiple_of(1_000));
+        let first = self.control.delayed.starting_at((second, 0), 1).pop();
+        if first.is_some_and(|(key, _)| key < (second, number)) {
+            return Some(second);
+        }
+        self.is_refused_by_any_queue(
+            topic,
+            MessageForm::of(message),
+            &Stamp::of(self.now, "", None),
+        )
+        .then(|| Millis((self.now.0 + 1).next_multiple_of(1_000)))
+    }
+
     /// Publishes up to `count_max` due messages, until the work reaches `end`. Returns the count.
     pub(super) fn publish_delayed(&mut self, count_max: u32, end: u64) -> u32 {
         let mut count = 0;
         while count < count_max && self.control.work.total < end {
-            let Some(held) = self.control.delayed.take_due(self.now) else { break };
+            let Some((key, held)) = self.control.delayed.take_due(self.now) else { break };
             count += 1;
-            if self.is_refused_by_feed(&held.message) {
-                let number = self.control.delayed.last + 1;
-                self.control.delayed.insert(self.now.plus_seconds(1), number, held);
+            if let Some(at) = self.postponed_to(key, &held.message) {
+                self.control.delayed.insert(at, key.1, held);
                 continue;
             }
             let DelayedEntry { message, client_id, username } = Arc::unwrap_or_clone(held);
