@@ -156,7 +156,11 @@ impl Proposals<'_> {
             }
             operation => operation,
         };
-        self.durable.push_publish(&operation, is_retained, wait);
+        // Throttling counts pending and applied messages, so none may be acknowledged in between.
+        let may_throttle = self.durable.session_store().is_some_and(|it| it.is_congested(now))
+            && slot.is_some_and(|it| !self.deliveries().is_v5_session(it));
+        let level = if may_throttle { CommitLevel::AppliedHere } else { CommitLevel::Committed };
+        self.durable.push_publish(&operation, is_retained, wait, level);
         Proposed { proposal: Some(proposal), is_full }
     }
 
@@ -295,8 +299,14 @@ impl DurablePart {
         }
     }
 
-    fn push_publish(&mut self, operation: &Operation<'_>, is_retained: bool, wait: Completion) {
-        self.push_operation(operation, wait, CommitLevel::Committed);
+    fn push_publish(
+        &mut self,
+        operation: &Operation<'_>,
+        is_retained: bool,
+        wait: Completion,
+        level: CommitLevel,
+    ) {
+        self.push_operation(operation, wait, level);
         if let Some(durable) = self.get_mut() {
             durable.has_retained |= is_retained;
         }
