@@ -133,11 +133,10 @@ spec:
                       type: "integer"
                     whenFull:
                       default: "DropOldest"
-                      description: "How a full queue handles a new message."
+                      description: "Which message a full queue drops."
                       enum:
                         - "DropOldest"
                         - "DropNewest"
-                        - "Refuse"
                       type: "string"
                   type: "object"
                 remote:
@@ -365,6 +364,12 @@ spec:
                   maxItems: 1000
                   minItems: 0
                   type: "array"
+                whenFull:
+                  description: "Whether a full queue drops or rejects messages."
+                  enum:
+                    - "Drop"
+                    - "Refuse"
+                  type: "string"
                 will:
                   description: "The will on the remote broker."
                   properties:

@@ -288,11 +288,10 @@ spec:
                       type: "integer"
                     whenFull:
                       default: "DropOldest"
-                      description: "How a full queue handles a new message."
+                      description: "Which message a full queue drops."
                       enum:
                         - "DropOldest"
                         - "DropNewest"
-                        - "Refuse"
                       type: "string"
                   type: "object"
                 "sql":
@@ -320,6 +319,12 @@ spec:
                   required:
                     - "name"
                   type: "object"
+                whenFull:
+                  description: "Whether a full queue drops or rejects messages."
+                  enum:
+                    - "Drop"
+                    - "Refuse"
+                  type: "string"
               required:
                 - "actions"
                 - "clusterRef"

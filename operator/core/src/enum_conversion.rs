@@ -3,7 +3,7 @@
 //! The two sets cannot share types: both are released, and they spell their values differently.
 
 use operator_api::cluster::{self, authentication};
-use operator_api::integration::{bridge, rule, sink};
+use operator_api::integration::{self, bridge, rule, sink};
 use operator_api::kinds::{extension, schema, stream};
 use operator_api::{latest, remote};
 
@@ -43,6 +43,7 @@ same_variants! {
     cluster::Protocol => Protocol { Mqtt, Mqtts, Ws, Wss, Http, Https }
     cluster::WhenStale => WhenStale { Keep, Refuse }
     extension::OnFailure => OnHookFailure { Refuse, Continue }
+    integration::WhenFull => WhenFull { DropOldest, DropNewest }
     latest::CertificateField => CertificateField { CommonName, LastCommonName, Dns, Uri, Email }
     remote::TlsMode => TlsMode { VerifyFull, VerifyCa, Require, Disable }
     rule::HttpMethod => HttpMethod { Post, Put, Patch, Get, Delete }
@@ -53,16 +54,6 @@ same_variants! {
     sink::Compression => KafkaCompression { None, Gzip, Snappy }
     sink::SaslMechanism => SaslMechanism { Plain, ScramSha256, ScramSha512 }
     stream::WhenFull => StreamWhenFull { DropOldest, Refuse }
-}
-
-impl ToConfig<broker_config::WhenFull> for latest::WhenFull {
-    fn to_config(self) -> broker_config::WhenFull {
-        match self {
-            Self::DropOldest => broker_config::WhenFull::DropOldest,
-            Self::DropNewest => broker_config::WhenFull::DropNewest,
-            _ => broker_config::WhenFull::Refuse,
-        }
-    }
 }
 
 impl ToConfig<broker_config::SessionWhenFull> for latest::SessionWhenFull {

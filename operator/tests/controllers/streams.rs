@@ -120,7 +120,7 @@ async fn old_brokers_get_no_stream_and_keep_the_rule_that_they_can_run() {
 async fn old_brokers_get_no_refusing_queue_and_no_ordered_group() {
     let (world, running) = started(8).await;
     let edits = [
-        (FILL, format!("{RULE}, queue: {{whenFull: Refuse}}")),
+        (FILL, format!("{RULE}, whenFull: Refuse")),
         (PLANT, STREAM.replace("ackTimeout", "ordered: true, ackTimeout")),
     ];
     for (key, spec) in edits {

@@ -9,8 +9,35 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use crate::released::{Queue, WhenFull};
+use crate::schema;
 pub use legacy::Integration;
+
+/// Cluster-wide queue limits.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Queue {
+    /// Maximum bytes, at least 1Ki; default: 1Gi.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::bytes")]
+    pub bytes_max: Option<String>,
+    /// Maximum messages; default: 1000000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100_000_000))]
+    pub messages_max: Option<u64>,
+    /// Which message a full queue drops.
+    #[serde(default)]
+    pub when_full: WhenFull,
+}
+
+/// Which message a full queue drops.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WhenFull {
+    /// The oldest message.
+    #[default]
+    DropOldest,
+    /// The incoming message.
+    DropNewest,
+}
 
 /// The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and
 /// `failed` resets when it restarts.

@@ -1,12 +1,12 @@
-//! `MqttRule`, `MqttBridge` and their queues. Pure.
+//! `MqttRule` and `MqttBridge`. Pure.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::integration::IntegrationStatus;
 use crate::integration::bridge::{BridgeTopic, Notifications, Remote, Will};
 use crate::integration::rule::Action;
+use crate::integration::{IntegrationStatus, Queue};
 use crate::kinds::stream::RuleStream;
 use crate::reference::ClusterRef;
 use crate::schema;
@@ -48,6 +48,9 @@ crate::crds::cluster_resource! {
         /// Queue limits.
         #[serde(default)]
         pub queue: Queue,
+        /// Whether a full queue rejects new messages, or drops as in `queue.whenFull`; default: Drop.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub when_full: Option<WhenFull>,
         /// The dead-letter topic; default: `dead-letter/NAME`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::topic_name")]
@@ -114,6 +117,9 @@ crate::crds::cluster_resource! {
         /// Queue limits.
         #[serde(default)]
         pub queue: Queue,
+        /// Whether a full queue rejects new messages, or drops as in `queue.whenFull`; default: Drop.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub when_full: Option<WhenFull>,
         /// The dead-letter topic; default: `dead-letter/NAME`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::topic_name")]
@@ -121,33 +127,13 @@ crate::crds::cluster_resource! {
     }
 }
 
-/// Cluster-wide queue limits.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Queue {
-    /// Maximum bytes, at least 1Ki; default: 1Gi.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schema::bytes")]
-    pub bytes_max: Option<String>,
-    /// Maximum messages; default: 1000000.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 100_000_000))]
-    pub messages_max: Option<u64>,
-    /// How a full queue handles a new message.
-    #[serde(default)]
-    pub when_full: WhenFull,
-}
-
-/// How a full queue handles a new message.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Whether a full queue drops or rejects messages.
+// Not a value of `queue.whenFull`, because released clients could not decode it.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WhenFull {
-    /// Drops the oldest message.
-    #[default]
-    DropOldest,
-    /// Drops the new message.
-    DropNewest,
+    /// Drops the message that `queue.whenFull` selects.
+    Drop,
     /// Rejects a new QoS 1 or 2 message, and drops one with QoS 0.
     Refuse,
 }

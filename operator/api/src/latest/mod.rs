@@ -17,7 +17,7 @@ pub use authentication::{
 };
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
-pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, Queue, WhenFull};
+pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, WhenFull};
 pub use listener::Listener;
 pub use sessions::{SessionWhenFull, Sessions};
 pub use stream::{Group, MqttStream, MqttStreamSpec};

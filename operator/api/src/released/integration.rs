@@ -4,9 +4,9 @@ use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::integration::IntegrationStatus;
 use crate::integration::bridge::{BridgeTopic, Notifications, Remote, Will};
 use crate::integration::rule::Action;
+use crate::integration::{IntegrationStatus, Queue};
 use crate::kinds::stream::RuleStream;
 use crate::reference::ClusterRef;
 
@@ -80,26 +80,4 @@ crate::crds::cluster_resource! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub dead_letter_topic: Option<String>,
     }
-}
-
-/// Superseded by [`crate::latest::Queue`].
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-#[schemars(with = "crate::latest::Queue")]
-pub struct Queue {
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bytes_max: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub messages_max: Option<u64>,
-    #[serde(default)]
-    pub when_full: WhenFull,
-}
-
-/// Superseded by [`crate::latest::WhenFull`].
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[schemars(with = "crate::latest::WhenFull")]
-pub enum WhenFull {
-    #[default]
-    DropOldest,
-    DropNewest,
 }

@@ -16,7 +16,7 @@ mod stream;
 pub use authentication::{CertificateSource, IdentitySource};
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
-pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, Queue, WhenFull};
+pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec};
 pub use listener::Listener;
 pub use sessions::Sessions;
 pub use stream::{Group, MqttStream, MqttStreamSpec};

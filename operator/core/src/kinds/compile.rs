@@ -12,7 +12,7 @@ use crate::access_control::BrokerStatuses;
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 
-/// The feature level of `queue.whenFull: Refuse` and of ordered groups.
+/// The feature level of `whenFull: Refuse` and of ordered groups.
 const FLOW_CONTROL_LEVEL: u32 = 9;
 
 /// The result of compiling one object.

@@ -3,8 +3,8 @@
 //! An out-of-range number becomes a value that fails the broker's validation.
 
 use broker_config as config;
-use operator_api::integration::{bridge, rule, sink};
-use operator_api::latest::{MqttBridge, MqttRule, Queue};
+use operator_api::integration::{Queue, bridge, rule, sink};
+use operator_api::latest::{MqttBridge, MqttRule, WhenFull};
 use operator_api::{MqttSink, measure};
 
 use super::credentials::{Credentials, FindSecret, Login};
@@ -22,7 +22,7 @@ pub fn rule_spec(object: &MqttRule) -> config::RuleSpec {
         sql: spec.sql.clone(),
         dead_letter_topic: spec.dead_letter_topic.clone(),
         ordered: spec.ordered,
-        queue: queue(&spec.queue),
+        queue: queue(&spec.queue, spec.when_full),
         actions: spec.actions.iter().filter_map(action).collect(),
         stream: spec.stream.clone().map(|stream| config::RuleStream {
             name: stream.name,
@@ -45,13 +45,16 @@ fn milliseconds(text: &str) -> u32 {
     measure::duration(text).and_then(|time| time.as_millis().try_into().ok()).unwrap_or(u32::MAX)
 }
 
-fn queue(spec: &Queue) -> config::QueueSpec {
+fn queue(spec: &Queue, when_full: Option<WhenFull>) -> config::QueueSpec {
     let default = config::QueueSpec::default();
     let bytes_max = spec.bytes_max.as_deref().map(|text| measure::bytes(text).unwrap_or(0));
     config::QueueSpec {
         bytes_max: bytes_max.unwrap_or(default.bytes_max),
         messages_max: spec.messages_max.unwrap_or(default.messages_max),
-        when_full: spec.when_full.to_config(),
+        when_full: match when_full {
+            Some(WhenFull::Refuse) => config::WhenFull::Refuse,
+            _ => spec.when_full.to_config(),
+        },
     }
 }
 
@@ -205,7 +208,7 @@ pub(super) fn bridge(
         will: spec.will.clone().map(|bridge::Will { topic, payload, qos, retain }| {
             config::BridgeWill { topic, payload, qos, retain }
         }),
-        queue: queue(&spec.queue),
+        queue: queue(&spec.queue, spec.when_full),
         topics: spec.topics.iter().map(topic).collect(),
     }
 }

@@ -45,7 +45,7 @@ impl Declared for MqttSink {
 
 fn check_when_full(when_full: WhenFull, others: &OtherObjects<'_>) -> Result<(), Problem> {
     if when_full == WhenFull::Refuse {
-        others.require_flow_control("spec.queue.whenFull: Refuse")?;
+        others.require_flow_control("spec.whenFull: Refuse")?;
     }
     Ok(())
 }
