@@ -1,4 +1,4 @@
-//! `MqttRule`, `MqttBridge` and their queues, as released in 0.2.0. Pure.
+//! `MqttRule` and `MqttBridge`, as released in 0.2.0. Pure.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
