@@ -11,15 +11,18 @@ use crate::types::NodeId;
 pub(super) const GROUP: &str = "$share/g/$stream/s/#";
 
 /// The group `g` allows three attempts of ten seconds each.
-fn declared(spec: StreamSpec) -> Rig {
-    let (name, start) = ("g".into(), GroupStart::First);
-    let groups = vec![GroupSpec {
-        name,
+fn group_from(start: GroupStart) -> GroupSpec {
+    GroupSpec {
+        name: "g".into(),
         start,
         ack_timeout_millis: 10_000,
         tries_max: 3,
         is_ordered: false,
-    }];
+    }
+}
+
+fn declared(spec: StreamSpec) -> Rig {
+    let groups = vec![group_from(GroupStart::First)];
     broker_with(EngineConfig::default(), StreamSpec { groups, ..spec })
 }
 
@@ -55,14 +58,7 @@ fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() 
     rig.wait(1_000);
     let time = rig.store().time();
     time.mark(TimeMark { at: rig.now, offset: 86_400_000, ..TimeMark::default() });
-    let (name, start) = ("g".into(), GroupStart::At(time.date_of(since).0 * 1_000));
-    let groups = vec![GroupSpec {
-        name,
-        start,
-        ack_timeout_millis: 10_000,
-        tries_max: 3,
-        is_ordered: false,
-    }];
+    let groups = vec![group_from(GroupStart::At(time.date_of(since).0 * 1_000))];
     rig.declare_streams(vec![StreamSpec { groups, ..spec() }]);
     let member = rig.reader(connect("a"), GROUP, AtLeastOnce);
     assert_eq!(rig.consume(member), [2, 3, 4]);
