@@ -78,7 +78,8 @@ pub(super) struct Login {
 
 /// A worker's buffer, shared by all its sockets: an idle connection owns none.
 pub(super) struct Scratch {
-    raw: Box<[u8]>,
+    /// Allocated by the first read.
+    raw: Vec<u8>,
 }
 
 /// How long the kernel keeps sending unread data after the socket is closed.
@@ -88,8 +89,8 @@ const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 const RAW_BYTES: usize = 64 * 1024;
 
 impl Scratch {
-    pub(super) fn new() -> Self {
-        Self { raw: vec![0; RAW_BYTES].into_boxed_slice() }
+    pub(super) const fn new() -> Self {
+        Self { raw: Vec::new() }
     }
 }
 
@@ -213,6 +214,9 @@ impl Socket {
             return None;
         }
         let mut transport = self.transport.borrow_mut();
+        if scratch.raw.is_empty() {
+            scratch.raw = vec![0; RAW_BYTES];
+        }
         let count = match transport.wire.try_read(&mut scratch.raw, waker) {
             Ok(count @ 1..) => count,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

@@ -59,10 +59,13 @@ impl Engine {
         (self.counters.output_packets, self.counters.output_bytes) = self.connections.waiting();
         for value in values {
             let publish = value.publish();
-            let route = self.router.take_route(&value.topic, &self.sessions);
-            let mut outgoing = Outgoing::new(&publish, Millis::NEVER);
-            self.deliveries().deliver_to_all(now, &mut outgoing, None, &route);
-            self.router.put_route(route);
+            // An idle broker needs no route cache.
+            if self.counters.subscriptions > 0 {
+                let route = self.router.take_route(&value.topic, &self.sessions);
+                let mut outgoing = Outgoing::new(&publish, Millis::NEVER);
+                self.deliveries().deliver_to_all(now, &mut outgoing, None, &route);
+                self.router.put_route(route);
+            }
             // Feeds get each value once from each broker.
             if self.config.worker == 0 {
                 self.proposals().offer_due(now, &publish, "", None);

@@ -29,7 +29,7 @@ pub enum PasswordPoolError {
     /// The verification queue is full.
     #[error("the password verification queue is full")]
     Busy,
-    /// The threads have stopped because the process is exiting.
+    /// The threads cannot start, or have stopped because the process is exiting.
     #[error("the password pool has stopped")]
     Stopped,
 }
@@ -38,7 +38,8 @@ type Fingerprint = [u8; 32];
 
 /// The verification threads and the cache, shared by all workers.
 pub struct PasswordPool {
-    jobs: SyncSender<Job>,
+    /// `None` until the first verification starts the threads.
+    jobs: Mutex<Option<SyncSender<Job>>>,
     threads: usize,
     secret: hmac::Key,
     remembered: Arc<Mutex<SuccessCache>>,
@@ -86,24 +87,29 @@ impl SuccessCache {
 }
 
 impl PasswordPool {
-    /// Starts `threads` threads.
+    /// Creates a pool of `threads` threads, which start on first use.
     ///
     /// # Errors
-    /// Random bytes are unavailable, or a thread cannot be spawned.
+    /// Random bytes are unavailable.
     pub fn start(threads: usize) -> std::io::Result<Self> {
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
             .map_err(|_| std::io::Error::other("cannot generate random bytes"))?;
+        let (jobs, remembered) = Default::default();
+        Ok(Self { jobs, threads: threads.max(1), secret, remembered })
+    }
+
+    fn spawn_threads(&self) -> Option<SyncSender<Job>> {
         let (jobs, queue) = sync_channel(VERIFICATIONS_MAX);
         let queue = Arc::new(Mutex::new(queue));
-        let remembered = Arc::new(Mutex::new(SuccessCache::default()));
-        let threads = threads.max(1);
-        for number in 0..threads {
-            let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&remembered));
+        for number in 0..self.threads {
+            let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&self.remembered));
             std::thread::Builder::new()
                 .name(format!("password-{number}"))
-                .spawn(move || verify_all(&queue, &remembered))?;
+                .spawn(move || verify_all(&queue, &remembered))
+                .inspect_err(|error| tracing::error!(%error, "cannot start a password thread"))
+                .ok()?;
         }
-        Ok(Self { jobs, threads, secret, remembered })
+        Some(jobs)
     }
 
     pub(super) const fn threads(&self) -> usize {
@@ -128,7 +134,14 @@ impl PasswordPool {
     ) -> Result<oneshot::Receiver<bool>, PasswordPoolError> {
         let fingerprint = self.fingerprint(&hash, &password);
         let (reply, answer) = oneshot::channel();
-        match self.jobs.try_send(Job { hash, password, fingerprint, reply }) {
+        let mut jobs = lock(&self.jobs);
+        *jobs = jobs.take().or_else(|| self.spawn_threads());
+        match jobs.as_ref().ok_or(PasswordPoolError::Stopped)?.try_send(Job {
+            hash,
+            password,
+            fingerprint,
+            reply,
+        }) {
             Ok(()) => Ok(answer),
             Err(TrySendError::Full(_)) => Err(PasswordPoolError::Busy),
             Err(TrySendError::Disconnected(_)) => Err(PasswordPoolError::Stopped),
@@ -222,7 +235,12 @@ mod tests {
         // No thread takes from this queue.
         let (jobs, _queue) = sync_channel(1);
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).unwrap();
-        let pool = PasswordPool { jobs, threads: 0, secret, remembered: Arc::default() };
+        let pool = PasswordPool {
+            jobs: Mutex::new(Some(jobs)),
+            threads: 0,
+            secret,
+            remembered: Arc::default(),
+        };
         let record = hash(b"secret", 1);
         let ask = || pool.verify(record.clone(), Zeroizing::new(b"secret".to_vec())).map(drop);
         assert_eq!(ask(), Ok(()));
