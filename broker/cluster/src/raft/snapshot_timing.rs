@@ -172,7 +172,7 @@ fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs
         true => {
             let links = facts.queued_messages * LINK_BYTES;
             let state = (rest.min(grown) + links).max(whole.min(growth.snapshot_bytes));
-            state + machine.segments.room_needed()
+            state + replicated.streams().tail_bytes() + machine.segments.room_needed()
         }
         false => whole.min(grown),
     }

@@ -161,6 +161,12 @@ impl StreamStore {
         })
     }
 
+    /// The bytes of all unsealed messages, which are in no segment yet.
+    #[must_use]
+    pub fn tail_bytes(&self) -> u64 {
+        self.inner().state.streams.iter().map(|stream| stream.tail.read().bytes()).sum()
+    }
+
     /// Increases whenever the result of [`Self::read`] may change. Load it before reading.
     #[must_use]
     pub fn changes(&self) -> u64 {
