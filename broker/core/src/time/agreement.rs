@@ -9,6 +9,9 @@ use crate::types::Millis;
 /// Smaller differences are drift, which is corrected gradually. Larger ones are jumps.
 pub(super) const DRIFT_MILLIS_MAX: u64 = 1_000;
 
+/// How far a working system clock may be behind the fastest one, which cluster time can follow.
+const LAG_MILLIS_MAX: u64 = 15_000;
+
 /// The largest gradual correction per round. It must stay well within the margin of a read lease.
 const SLEW_MILLIS_MAX: i64 = 20;
 
@@ -185,8 +188,8 @@ impl Round<'_> {
     /// The earliest plausible time after all brokers were down: no deadline may pass early.
     fn after_gap(&self, calendar: &Calendar, system: Interval) -> Millis {
         let latest = calendar.latest;
-        // A clock that is behind the Raft log is certainly wrong.
-        let is_behind = latest.since(unsigned(system.low)) > DRIFT_MILLIS_MAX;
+        // A clock that is far behind the Raft log is certainly wrong.
+        let is_behind = latest.since(unsigned(system.low)) > LAG_MILLIS_MAX;
         let time = unsigned(if is_behind { system.high } else { system.low });
         match self.has_unconfirmed_gap(calendar) && time.since(latest) > PLAUSIBLE_GAP_MILLIS_MAX {
             true => latest.plus(UNCONFIRMED_GAP_MILLIS_MAX),

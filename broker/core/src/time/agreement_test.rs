@@ -314,3 +314,14 @@ fn retention_ignores_a_clock_that_is_wrong_until_the_next_reboot() {
         assert!(is_confirmed(&world), "{error}");
     }
 }
+
+#[test]
+fn a_clock_that_lags_by_seconds_is_no_reason_to_trust_one_that_is_a_day_ahead() {
+    let mut world = World::new(&[0; 3], 1);
+    (world.brokers[0].error, world.brokers[1].error) = (-9_000, DAY);
+    world.restart_all(0);
+    world.brokers[2].is_up = false;
+    world.run(2);
+    let broker = &world.brokers[0];
+    assert!(broker.is_known && broker.time.at(shifted(world.truth, broker.origin)) <= world.truth);
+}
