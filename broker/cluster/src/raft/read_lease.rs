@@ -100,11 +100,20 @@ pub(super) struct ReadLeases<E: Environment> {
     confirmed: Arc<Mutex<Option<Confirmed<E>>>>,
     /// The last node to confirm that it is leader with a quorum.
     leads: LeaderContact<E>,
+    /// The cluster time since which this node has had a lease without interruption.
+    pub(super) held_since: Arc<Mutex<Millis>>,
 }
 
 impl<E: Environment> ReadLeases<E> {
     pub(super) fn new(raft: Raft<E>, links: E::Links, applied: Arc<AppliedIndex>) -> Self {
-        Self { raft, links, applied, confirmed: Arc::default(), leads: LeaderContact::default() }
+        Self {
+            raft,
+            links,
+            applied,
+            confirmed: Arc::default(),
+            leads: LeaderContact::default(),
+            held_since: Arc::default(),
+        }
     }
 
     /// Checks that the leader has a quorum, until Raft stops. A leader in the same minority
@@ -152,6 +161,11 @@ impl<E: Environment> ReadLeases<E> {
             let reached = self.applied.reached(confirmation.log_index);
             let time = Duration::from_millis(VIEW_MILLIS_MAX);
             if E::Runtime::timeout(time, reached).await.is_ok() {
+                if let now = state.time().at(clock.now())
+                    && !state.is_confirmed_at(now)
+                {
+                    *lock(&self.held_since) = now;
+                }
                 let as_of = asked.0.saturating_sub(u64::from(confirmation.silent_millis));
                 state.confirm_until(state.time().at(Millis(as_of + VIEW_MILLIS_MAX)));
             }

@@ -142,8 +142,12 @@ impl<E: Environment> RaftGroup<E> {
     /// stopped waiting. They are routed after catching up, unless their clients have reconnected.
     pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
         let is_late = |live: &mut LiveMessage| {
-            live.will_at.is_some_and(|at| self.now().since(at) >= VIEW_MILLIS_MAX)
-                && self.node_of_client(live) != Some(self.node_id())
+            // No node waits for one without a read lease.
+            live.will_at.is_some_and(|at| {
+                self.now().since(at) >= VIEW_MILLIS_MAX
+                    || !self.state().is_confirmed_at(self.now())
+                    || at < *lock(&self.views.held_since)
+            }) && self.node_of_client(live) != Some(self.node_id())
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
         let events = self.session_events();
