@@ -84,7 +84,11 @@ pub(super) fn tell_workers<E: Environment>(
         core.answer(WorkerId(0), ToWorker::PublishLive(messages));
     }
     if !news.echoes.is_empty() {
-        core.answer(WorkerId(0), ToWorker::Echo(news.echoes));
+        core.answer(WorkerId(0), ToWorker::Echo(news.echoes.into()));
+    }
+    if !news.flushes.is_empty() {
+        let senders = Arc::<[_]>::from(news.flushes);
+        core.tell_workers(|| ToWorker::Echo(Arc::clone(&senders)));
     }
     for sender in news.routed {
         core.answer(WorkerId(0), ToWorker::Pace(sender));

@@ -89,7 +89,7 @@ pub enum ToHub {
         barrier: Barrier,
     },
     /// Answers [`ToWorker::Echo`]. The hub drops the senders.
-    Echo(Vec<oneshot::Sender<()>>),
+    Echo(Arc<[oneshot::Sender<()>]>),
     /// Claims a client ID for a connection; answered by [`ToWorker::Claimed`].
     Claim {
         /// The requesting worker.
@@ -284,7 +284,7 @@ pub enum ToWorker {
     /// Backpressure for a rule or bridge: the worker drops the sender once it accepts publishes.
     Pace(oneshot::Sender<()>),
     /// Returned as [`ToHub::Echo`], after all messages that the worker has routed.
-    Echo(Vec<oneshot::Sender<()>>),
+    Echo(Arc<[oneshot::Sender<()>]>),
     /// The broker is stopping: disconnect all clients, but keep routing their wills.
     Leave,
     /// Messages that the replicated state dropped while applying this node's proposals.

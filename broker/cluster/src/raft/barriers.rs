@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire};
 use std::time::Duration;
 
+use broker_core::cluster_state::Feature;
 use broker_core::engine::BarrierKind;
 use broker_core::state::WillStorage;
 use broker_core::types::NodeId;
@@ -22,6 +23,9 @@ use crate::runtime_traits::{Environment, PeerLinks, spawn};
 
 /// How long a SUBACK waits for retained messages. Later ones follow it.
 const RETAINED_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Follows the index of a [`kind::APPLIED`] that also waits for the workers. Since feature level 9.
+const FLUSH: u8 = 1;
 
 /// The progress of this node's proposer. Proposals are numbered in queue order.
 #[derive(Debug, Default)]
@@ -59,12 +63,32 @@ impl<E: Environment> RaftGroup<E> {
             return;
         }
         let log_index = self.settled(&progress.urgent).await.max(self.machine.applied().get());
-        let routed = async {
-            self.applied_here(log_index).await;
-            self.session_events().echo().await;
+        let _ = E::Runtime::timeout(APPLIED_TIMEOUT, self.flushed_here(log_index)).await;
+        let mut body = log_index.to_le_bytes().to_vec();
+        body.extend(self.state().has_feature(Feature::LocalWills).then_some(FLUSH));
+        self.ask_peers(body, APPLIED_TIMEOUT).await;
+    }
+
+    /// Workers read durable queues directly, so a later entry could overtake a message in their inbox.
+    async fn flushed_here(&self, log_index: u64) {
+        self.applied_here(log_index).await;
+        self.session_events().flush().await;
+    }
+
+    /// Handles [`kind::APPLIED`].
+    pub(super) fn answer_applied(&self, body: &[u8], replier: Replier) {
+        if body.is_empty() {
+            return self.answer_retained(replier);
+        }
+        let Some([log_index]) = body.strip_suffix(&[FLUSH]).and_then(numbers) else {
+            return self.views.answer_applied(body, replier);
         };
-        let _ = E::Runtime::timeout(APPLIED_TIMEOUT, routed).await;
-        self.ask_peers(log_index.to_le_bytes().into(), APPLIED_TIMEOUT).await;
+        let meta = self.clone();
+        spawn::<E>(async move {
+            // The requester has a timeout too, which expires first.
+            let _ = E::Runtime::timeout(APPLIED_TIMEOUT, meta.flushed_here(log_index)).await;
+            replier.reply(&[]);
+        });
     }
 
     /// Waits for the result of a proposal, and returns a log index that is not before it.
@@ -97,8 +121,7 @@ impl<E: Environment> RaftGroup<E> {
         join_all(awaited).await.into_iter().flatten().max().unwrap_or(0)
     }
 
-    /// Handles [`kind::APPLIED`] without an index.
-    pub(super) fn answer_retained(&self, replier: Replier) {
+    fn answer_retained(&self, replier: Replier) {
         let meta = self.clone();
         spawn::<E>(async move {
             // The requester must not mistake a slow log for a failure of this node.

@@ -69,11 +69,8 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             self.proposals.take_forwarded(&self.raft, body, replier);
             return;
         }
-        if kind == kind::APPLIED && body.is_empty() {
-            return self.meta.answer_retained(replier);
-        }
         if kind == kind::APPLIED {
-            return self.views.answer_applied(&body, replier);
+            return self.meta.answer_applied(&body, replier);
         }
         if kind == kind::ENFORCED {
             return self.enforced.answer(&body, replier);

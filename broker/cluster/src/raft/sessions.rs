@@ -140,6 +140,8 @@ pub struct SessionUpdates {
     pub routed: Vec<oneshot::Sender<()>>,
     /// To be dropped when the hub has also forwarded them.
     pub echoes: Vec<oneshot::Sender<()>>,
+    /// To be dropped when every worker has handled all that it was sent.
+    pub flushes: Vec<oneshot::Sender<()>>,
     /// Dropped messages.
     pub drops: Drops,
     /// After a snapshot install or a repair, every session may have something to send.
@@ -166,16 +168,22 @@ impl SessionEvents {
 
     /// Waits until a worker has routed the messages of all entries that are applied here.
     pub async fn routed(&self) {
-        let (sender, dropped) = oneshot::channel();
-        lock(&self.waiting).routed.push(sender);
-        self.wake.notify_one();
-        let _ = dropped.await;
+        self.until_dropped(|it| &mut it.routed).await;
     }
 
     /// As [`Self::routed`], and until those messages are on the links to the peers.
     pub(super) async fn echo(&self) {
+        self.until_dropped(|it| &mut it.echoes).await;
+    }
+
+    /// As [`Self::echo`], for all workers and all that they were sent.
+    pub(super) async fn flush(&self) {
+        self.until_dropped(|it| &mut it.flushes).await;
+    }
+
+    async fn until_dropped(&self, list: fn(&mut SessionUpdates) -> &mut Vec<oneshot::Sender<()>>) {
         let (sender, dropped) = oneshot::channel();
-        lock(&self.waiting).echoes.push(sender);
+        list(&mut lock(&self.waiting)).push(sender);
         self.wake.notify_one();
         let _ = dropped.await;
     }

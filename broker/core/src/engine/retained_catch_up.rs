@@ -60,10 +60,14 @@ impl Engine {
         cursors: &[RetainedCursor],
     ) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
+        let flow = self.connections.of(session).and_then(|it| it.flow.as_ref());
+        let is_pipelined = flow.is_some_and(|it| it.subscribes > 1);
         let until = now.plus(UNDER_WAY_MILLIS_MAX);
         if let Some(known) = &mut session.new_subscriptions {
             known.until = until;
-            return cursors.iter().for_each(|cursor| known.subscribed(&cursor.filter));
+            return cursors
+                .iter()
+                .for_each(|cursor| known.subscribed(&cursor.filter, is_pipelined));
         }
         session.new_subscriptions.get_or_insert_default().until = until;
         if self.newcomers.sessions.is_empty() {

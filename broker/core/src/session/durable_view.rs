@@ -23,8 +23,8 @@ pub(crate) struct DurableView {
     pub(crate) is_marked: bool,
     /// Retained messages proposed for the queue but not yet committed.
     pub(crate) delivering: usize,
-    /// Groups that the session is leaving. Sending pauses until the commit, because unsent messages
-    /// are reassigned to other members.
+    /// Groups that the session is leaving. Until the commit, sending stops at a group's message,
+    /// because it may be reassigned to another member.
     pub(crate) leaving: usize,
     /// The filters of pending SUBSCRIBEs. The state may already queue messages for them.
     pub(crate) asked: Vec<Arc<str>>,

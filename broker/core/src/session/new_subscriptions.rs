@@ -45,9 +45,10 @@ pub(crate) struct NewSubscriptions {
 }
 
 impl NewSubscriptions {
-    /// Resets a filter's state on subscribe or resubscribe.
-    pub(crate) fn subscribed(&mut self, filter: &str) {
-        self.live.retain(|value| !matches(filter, &value.topic));
+    /// Resets a filter's state on subscribe or resubscribe. `is_pipelined`: an earlier SUBSCRIBE is
+    /// unanswered, and its lookup must not send a value that is older than a live one.
+    pub(crate) fn subscribed(&mut self, filter: &str, is_pipelined: bool) {
+        self.live.retain(|value| is_pipelined || !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
         self.filters.retain(|(known, _)| **known != *filter);
         self.received.retain(|topic, _| !matches(filter, topic));

@@ -22,12 +22,14 @@ const SHRINK_TIMINGS: u64 = 3;
 pub fn check_model(seed: u64, shrinks: bool) -> Result<(), String> {
     let mut script = Script::generate(seed);
     let Err(mut error) = simulated::check(&script, seed) else { return Ok(()) };
-    for index in (0..script.0.len()).rev().filter(|_| shrinks) {
-        let shorter = script.without(index);
-        let mut timings = seed..seed + SHRINK_TIMINGS;
-        if let Some(found) = timings.find_map(|it| simulated::check(&shorter, it).err()) {
-            (script, error) = (shorter, found);
-        }
+    if shrinks {
+        script.shrink(|shorter| {
+            let mut timings = seed..seed + SHRINK_TIMINGS;
+            timings
+                .find_map(|it| simulated::check(shorter, it).err())
+                .map(|it| error = it)
+                .is_some()
+        });
     }
     Err(format!("{error}\n{script}"))
 }

@@ -120,8 +120,22 @@ impl Script {
         Self(steps)
     }
 
+    /// Removes steps for as long as the script still fails.
+    pub(super) fn shrink(&mut self, mut fails: impl FnMut(&Self) -> bool) {
+        let mut length = 0;
+        while std::mem::replace(&mut length, self.0.len()) != self.0.len() {
+            for index in (0..length).rev() {
+                if let shorter = self.without(index)
+                    && fails(&shorter)
+                {
+                    *self = shorter;
+                }
+            }
+        }
+    }
+
     /// The script without one step, and without those that then lack a connection.
-    pub(super) fn without(&self, index: usize) -> Self {
+    fn without(&self, index: usize) -> Self {
         let (mut steps, mut is_connected) = (self.0.clone(), [false; CLIENTS]);
         if let (wait @ Wait::Quiet, Some(next)) = (steps.remove(index).wait, steps.get_mut(index)) {
             next.wait = wait;
@@ -155,5 +169,19 @@ impl fmt::Display for Script {
         self.0.iter().enumerate().try_for_each(|(index, Step { wait, client, action })| {
             writeln!(f, "{index:2} after {wait:?}, client {client}: {action:?}")
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_shrinks_to_the_failing_step_and_its_connect() {
+        for seed in 1..20 {
+            let mut script = Script::generate(seed);
+            script.shrink(|it| it.0.iter().any(|step| matches!(step.action, Action::Publish(_))));
+            assert_eq!(script.0.len(), 2, "{script}");
+        }
     }
 }

@@ -29,7 +29,7 @@ const READ_MAX: usize = 32;
 /// Maximum uncommitted retained deliveries per session.
 const DELIVERING_MAX: usize = 64;
 
-/// Sending stops at a message until it is repaired, or the identity provider has responded.
+/// Sending stops at a message until it is repaired or reassigned, or the identity provider responds.
 struct Stop;
 
 impl Engine {
@@ -128,6 +128,9 @@ impl Proposals<'_> {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
             return None;
         };
+        if share.is_some() && session.durable.as_ref().is_some_and(|view| view.leaving > 0) {
+            return self.stop_at(slot, seq);
+        }
         let dup = session.durable.as_ref().is_some_and(|view| seq <= view.sent_to);
         if message.expires_at() <= now && !dup {
             session.drops.expired += 1;
@@ -347,7 +350,7 @@ impl Sessions {
     /// Whether a durable session may have something to send.
     pub(in crate::engine) fn has_durable(&self, slot: SessionSlot) -> bool {
         let view = self.get(slot).and_then(|session| session.durable.as_ref());
-        view.is_some_and(|view| view.has_more && view.leaving == 0)
+        view.is_some_and(|view| view.has_more)
     }
 
     /// Whether a PUBREL may have preceded the PUBLISH with this Packet Identifier.

@@ -11,7 +11,7 @@ use crate::types::{ClientId, ConnectionId, Millis};
 /// What a barrier waits for. A broker that fails or lags is skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BarrierKind {
-    /// Every broker has applied this node's proposals, and received its forwarded messages.
+    /// Every broker has applied this node's proposals, and delivered its forwarded messages.
     Outbound,
     /// This node has applied every broker's retained messages, and received their live copies.
     Retained,

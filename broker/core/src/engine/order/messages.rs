@@ -79,8 +79,8 @@ impl Engine {
         is_durable
     }
 
-    /// Records that a connection's message was forwarded. Within one broker, it arrives before
-    /// anything that follows.
+    /// Records that a connection's message was forwarded. Within one broker, only a durable
+    /// queue can overtake it.
     #[inline]
     pub(in crate::engine) fn note_forwarded(
         &mut self,
@@ -88,7 +88,9 @@ impl Engine {
         topic_hash: u64,
         qos: QoS,
     ) {
-        if self.order.is_clustered
+        let has_queues =
+            || self.durable.session_store().is_some_and(|it| it.sessions().version() > 0);
+        if (self.order.is_clustered || qos == QoS::AtMostOnce && has_queues())
             && let Some(flow) = self.connections.flow(id)
         {
             flow.forwarded = self.order.outbound.next();

@@ -146,7 +146,8 @@ impl Engine {
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
         let (id, has_live) = (self.connections.of(session)?.id, self.router.has_live(key));
-        let (client_id, view) = (&session.client_id, session.durable.as_mut()?);
+        let (client_id, view) =
+            (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
         let is_useful =
             (has_live || !stored.knows_window(client_id) || stored.has_free_member(key, client_id))
                 && stored.has_unsent(

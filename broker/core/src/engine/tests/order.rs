@@ -137,3 +137,14 @@ fn a_subscriber_ends_with_the_retained_value_in_either_commit_order() {
         assert_eq!(rig.numbers(subscriber), expected);
     }
 }
+
+#[test]
+fn leaving_a_group_does_not_hold_back_the_messages_of_other_subscriptions() {
+    let (mut rig, subscriber, publisher) = stalled();
+    rig.send(subscriber, &unsubscribe(2, "$share/g/jobs"));
+    rig.effects.clear();
+    rig.answers.sessions = true;
+    rig.put(publisher, AtLeastOnce, 1, "1");
+    rig.put(publisher, AtMostOnce, 0, "2");
+    assert_eq!(rig.numbers(subscriber), [1, 2]);
+}
