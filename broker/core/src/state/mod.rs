@@ -37,6 +37,7 @@ mod sessions;
 mod snapshot;
 mod store;
 pub mod streams;
+mod throttling;
 mod timed_work;
 mod wills;
 

@@ -1,0 +1,59 @@
+//! Decides whether a publisher waits for slow subscribers. Local to one broker, and not replicated.
+
+use std::sync::atomic::Ordering;
+
+use super::sessions::record::SessionRecord;
+use super::{ReplicatedState, SessionStore, lock};
+use crate::types::{ClientId, Millis};
+
+/// How long publishers wait for a connected subscriber that accepts nothing.
+const CONGESTION_MILLIS: u64 = 15_000;
+/// Publishers do not wait for a topic with more subscriptions.
+const SUBSCRIPTIONS_MAX: u64 = 16;
+/// Maximum sessions whose progress is tracked.
+const AWAITED_MAX: usize = 16_384;
+
+impl ReplicatedState {
+    /// Whether a connected session's queue was recently more than half full. Not replicated.
+    pub(crate) fn is_congested(&self, now: Millis) -> bool {
+        now.0 < self.congested_at.load(Ordering::Relaxed) + CONGESTION_MILLIS
+    }
+}
+
+impl SessionStore {
+    /// Whether a session has acknowledged nothing while publishers have waited for it.
+    fn is_hung(&self, now: Millis, record: &SessionRecord) -> bool {
+        let mut awaited = lock(&self.awaited);
+        if awaited.len() >= AWAITED_MAX && !awaited.contains_key(&record.client_id) {
+            awaited.pop_first();
+        }
+        let known = awaited.entry(record.client_id.clone()).or_default();
+        if known.0 != record.first_seq || record.messages == 0 {
+            *known = (record.first_seq, now);
+        }
+        now.since(known.1) >= CONGESTION_MILLIS
+    }
+
+    /// Whether a topic has durable subscribers, which are all connected and have reached a limit.
+    /// A publisher never waits for itself, because its acknowledgements would wait too.
+    pub(crate) fn are_all_behind(
+        &self,
+        now: Millis,
+        topic: &str,
+        publisher: &ClientId,
+        messages: u64,
+        bytes: u64,
+    ) -> bool {
+        let mut matched = Vec::new();
+        let count = self.read_index().matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
+        (1..=SUBSCRIPTIONS_MAX).contains(&count)
+            && matched.iter().all(|it| {
+                self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(|record| {
+                    record.holder.is_some()
+                        && record.client_id != *publisher
+                        && (record.messages >= messages || record.bytes > bytes)
+                        && !self.is_hung(now, record)
+                })
+            })
+    }
+}
