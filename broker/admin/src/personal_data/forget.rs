@@ -72,16 +72,24 @@ async fn erase(
         }
         PersonStep::Pending => {
             let (store, person) = (context.meta.state(), Arc::clone(request));
-            let find =
-                move || [store.wills().erasures(&person), store.delayed_erasures(&person)].concat();
-            for erasures in spawn_blocking(find).await? {
+            let find = move || (store.wills().erasures(&person), store.delayed_erasures(&person));
+            let ((wills, delayed), mut is_done) = (spawn_blocking(find).await?, true);
+            for erasures in wills {
                 commit(context, erasures).await?;
+            }
+            for erasures in delayed {
+                // A message that has fallen due meanwhile may return, because a queue refuses it.
+                is_done &= commit(context, erasures).await?;
             }
             let topics = request.topics.iter().map(String::as_str).collect();
             let mut operation = Vec::new();
             let _ =
                 Operation::Forget { username: &request.username, topics }.encode(&mut operation);
-            Ok(Some(if commit(context, operation).await? { search::FIRST_QUEUE } else { step }))
+            Ok(Some(if commit(context, operation).await? && is_done {
+                search::FIRST_QUEUE
+            } else {
+                step
+            }))
         }
         PersonStep::Queues(shard, ref client_id, seq) => {
             let search = search::queues(context, request, shard, client_id.clone(), seq).await?;

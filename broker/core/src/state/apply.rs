@@ -67,6 +67,8 @@ pub(super) struct Applier<'a> {
     /// The lowest message ID at this time.
     pub(super) first_id: u64,
     pub(super) limits: SessionLimits,
+    /// The limits of the batch, also while a will raises `limits`.
+    pub(super) batch_limits: SessionLimits,
     pub(super) context: ApplyContext<'a>,
     pub(super) applied: SessionBatchResult,
     /// Whether the cached set of validated topics matches this batch's policy.
@@ -83,13 +85,15 @@ impl<'a> Applier<'a> {
     ) -> Self {
         let mut control = store.control();
         control.work.enter(context.log_index);
+        let limits = store.in_effect(limits);
         Self {
             store,
             control,
             origin,
             now,
             first_id: store.time().first_id(now),
-            limits: store.in_effect(limits),
+            limits,
+            batch_limits: limits,
             context,
             knows_coverage: false,
             applied: SessionBatchResult {

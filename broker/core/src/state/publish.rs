@@ -21,6 +21,9 @@ use crate::router::{Author, Message};
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS, SubscriptionId};
 
+/// The retained copies that a worker can propose before it sees that the in-flight window is full.
+const COPIES_MAX: u64 = 256;
+
 /// A due will and its publisher.
 pub(super) struct DueWill {
     pub(super) client_id: ClientId,
@@ -34,6 +37,17 @@ pub(super) struct Due {
     pub(super) username: Option<Arc<str>>,
     pub(super) message: Arc<Message>,
     pub(super) expires_at: Millis,
+    /// See [`DelayedEntry::delayed_as`].
+    pub(super) delayed_as: Option<u64>,
+}
+
+/// Whether to retain a message, and what happens at the retained message limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retain {
+    No,
+    /// The publisher gets a positive acknowledgement anyway, so its subscribers need the message.
+    IfPossible,
+    OrReject,
 }
 
 /// The sessions and groups that a message is for.
@@ -79,10 +93,10 @@ impl Applier<'_> {
         {
             return OperationOutcome::Refused;
         }
-        let outcome = self.publish(
+        let outcome = self.store_message(
             publisher,
             Receivers { shards, groups, served: served.as_deref() },
-            true,
+            Retain::OrReject,
             message,
             None,
         );
@@ -101,6 +115,23 @@ impl Applier<'_> {
         form: MessageForm<'_>,
         stamp: Option<Stamp>,
     ) -> OperationOutcome {
+        let retain = match is_retained {
+            false => Retain::No,
+            true if self.store.has_feature(Feature::RefusingQueues) => Retain::IfPossible,
+            true => Retain::OrReject,
+        };
+        self.store_message(publisher, receivers, retain, form, stamp)
+    }
+
+    fn store_message(
+        &mut self,
+        publisher: Option<PublisherForm<'_>>,
+        receivers: Receivers<'_>,
+        retain: Retain,
+        form: MessageForm<'_>,
+        stamp: Option<Stamp>,
+    ) -> OperationOutcome {
+        let is_retained = retain != Retain::No;
         if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
             return outcome;
         }
@@ -128,7 +159,7 @@ impl Applier<'_> {
             return OperationOutcome::Done;
         }
         let message = Arc::new(form.message());
-        if is_retained && !self.retain(&message) {
+        if is_retained && !self.retain(&message) && retain == Retain::OrReject {
             return OperationOutcome::Full;
         }
         let from = publisher.as_ref().map(|publisher| publisher.session.client_id);
@@ -296,7 +327,11 @@ impl Applier<'_> {
             self.count_full(1);
             return OperationOutcome::Full;
         }
-        let limits = self.limits.times(1);
+        let mut limits = self.limits.times(1);
+        if self.limits.refuses {
+            limits = limits.times(2);
+            limits.messages_max = limits.messages_max.saturating_add(COPIES_MAX);
+        }
         let log_index = self.context.log_index;
         let now = self.now;
         let incoming = Incoming::addressed(&message, &limits, log_index, now);
@@ -321,12 +356,17 @@ impl Applier<'_> {
             None => Millis::NEVER,
         };
         let earlier = self.applied.live.len();
-        // Each refusal disconnects an MQTT 3 client, so its wills need a limit.
+        let due = Due { client_id, username, message: will.message, expires_at, delayed_as: None };
+        self.with_will_limits(|it| it.publish_due(due));
+        self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
+    }
+
+    /// A will cannot be refused. But each refusal disconnects an MQTT 3 client, so wills need a limit.
+    pub(super) fn with_will_limits(&mut self, publish: impl FnOnce(&mut Self)) {
         let limits = self.limits;
         self.limits = limits.times(1 + u64::from(limits.refuses));
-        self.publish_due(Due { client_id, username, message: will.message, expires_at });
+        publish(self);
         self.limits = limits;
-        self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
     }
 
     /// Whether the topic is reserved for broker commands, regardless of ACLs.
@@ -339,7 +379,7 @@ impl Applier<'_> {
     /// Publishes a message if its user is authorised: directly to durable sessions, and through the
     /// proposing node to all others.
     pub(super) fn publish_due(&mut self, due: Due) {
-        let Due { client_id, username, message, expires_at } = due;
+        let Due { client_id, username, message, expires_at, delayed_as } = due;
         let Some(publish) = message.publish() else { return };
         let mut authorizer =
             self.context.policy.authorizer(username.as_deref(), client_id.as_str());
@@ -359,6 +399,7 @@ impl Applier<'_> {
                 message: Arc::new(message),
                 client_id,
                 username,
+                delayed_as,
             });
         }
         self.publish_as(&client_id, username.as_deref(), message, true);
@@ -425,7 +466,9 @@ impl Applier<'_> {
             let mut route = DurableRoute::default();
             self.store.sessions().route(publish.topic, &mut route);
             // A group without connected durable members may have a connected non-durable one.
-            let groups = route.groups.iter().filter(|group| group.connected() > 0);
+            // A refusing group must count the message at once, and reassigns it later.
+            let groups =
+                route.groups.iter().filter(|it| it.connected() > 0 || self.batch_limits.refuses);
             served = groups.map(|group| Arc::clone(&group.key)).collect();
             let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
             let from = Some(client_id.as_str());

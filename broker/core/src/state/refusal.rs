@@ -4,7 +4,9 @@
 //! retransmission reaches no queue twice.
 
 use super::apply::Applier;
+use super::sessions::shard::Shard;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
+use super::sessions::table::Slot;
 use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionStore};
 use crate::feed::Stamp;
 use crate::session::share_tag;
@@ -29,7 +31,7 @@ impl SessionStore {
 impl Applier<'_> {
     /// Whether a refusing queue lacks room for a QoS 1 or 2 message. Feeds need a `stamp`.
     pub(super) fn is_refused_by_queue(
-        &self,
+        &mut self,
         topic: &str,
         message: MessageForm<'_>,
         stamp: Option<&Stamp>,
@@ -49,7 +51,7 @@ impl Applier<'_> {
 
     /// Like [`Self::is_refused_by_queue`], for a message to all subscribers.
     pub(super) fn is_refused_by_any_queue(
-        &self,
+        &mut self,
         topic: &str,
         message: MessageForm<'_>,
         stamp: &Stamp,
@@ -64,14 +66,14 @@ impl Applier<'_> {
 
     /// A broadcast is checked only against the total limit, and may then exceed a session's own.
     fn sessions_refuse(
-        &self,
+        &mut self,
         topic: &str,
         bytes: u64,
         shards: u16,
         groups: &[GroupForm<'_>],
     ) -> bool {
         let (sessions, limits, count_max) =
-            (&self.store.sessions, &self.limits, self.receivers_max());
+            (&self.store.sessions, self.limits, self.receivers_max());
         if groups
             .iter()
             .any(|it| sessions.is_overfull(it.key, limits.messages_max, limits.bytes_max))
@@ -80,6 +82,12 @@ impl Applier<'_> {
         }
         let (index, mut matched) = (sessions.read_index(), Vec::new());
         let count = if shards == 0 { 0 } else { index.matching(topic, count_max, &mut matched) };
+        let is_session_full = match count > count_max {
+            true => self.control.broadcasts.is_full(),
+            false => matched.iter().any(|it| {
+                !self.make_room(&mut sessions.shard_at(it.place.shard()), it.place.slot(), bytes)
+            }),
+        };
         let is_group_full = |form: &GroupForm<'_>| {
             let group =
                 index.groups.get_key_value(share_tag::group(form.key)).filter(|_| !form.has_live);
@@ -90,22 +98,26 @@ impl Applier<'_> {
                         .take(MEMBERS_ASKED_MAX - 1)
                 };
                 !members(true).chain(members(false)).any(|(id, _)| {
-                    sessions
-                        .shard(id.as_str())
-                        .get(id.as_str())
-                        .is_some_and(|it| it.has_room(bytes, limits))
+                    let mut shard = sessions.shard(id.as_str());
+                    shard
+                        .slot_of(id.as_str())
+                        .is_some_and(|slot| self.make_room(&mut shard, slot, bytes))
                 })
             })
-        };
-        let is_session_full = match count > count_max {
-            true => self.control.broadcasts.is_full(),
-            false => matched.iter().any(|it| {
-                let shard = sessions.shard_at(it.place.shard());
-                shard.table.at(it.place.slot()).is_some_and(|it| !it.has_room(bytes, limits))
-            }),
         };
         is_session_full
             || groups.iter().any(is_group_full)
             || (count > 0 || !groups.is_empty()) && self.lacks_room_for(bytes)
+    }
+
+    /// Whether a session has room for a message, if necessary after dropping expired ones.
+    fn make_room(&mut self, shard: &mut Shard, slot: Slot, bytes: u64) -> bool {
+        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, &self.limits))
+            || shard.table.at_mut(slot).is_some_and(|record| {
+                let dropped = record.drop_expired(self.now, &self.limits, &mut self.applied);
+                self.control.count(dropped, (0, 0));
+                self.applied.drops.expired += dropped.0;
+                record.has_room(bytes, &self.limits)
+            })
     }
 }

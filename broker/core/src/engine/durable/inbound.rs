@@ -146,14 +146,13 @@ impl Proposals<'_> {
         });
         let proposal = self.proposal_ids.next();
         let wait = self.wait_of(published, proposal, &message);
-        let stamp = slot.filter(|_| published.is_fed).map(|slot| self.stamp_of(now, slot));
+        let is_conditional = is_told && published.is_awaited && self.rejects_atomically();
+        let stamp = slot
+            .filter(|_| published.is_fed || is_conditional)
+            .map(|slot| self.stamp_of(now, slot));
         let operation = match publish_operation(&message, publisher, for_state, is_retained, stamp)
         {
-            Operation::PublishStamped(form)
-                if is_told && published.is_awaited && self.rejects_atomically() =>
-            {
-                Operation::PublishIfRetained(form)
-            }
+            Operation::PublishStamped(form) if is_conditional => Operation::PublishIfRetained(form),
             operation => operation,
         };
         // Throttling counts pending and applied messages, so none may be acknowledged in between.

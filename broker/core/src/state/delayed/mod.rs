@@ -31,6 +31,9 @@ const UNJUDGED_BYTES: u64 = 128;
 /// Messages that one batch of an erasure drops.
 const ERASED_AT_ONCE: usize = 2_048;
 
+/// The different seconds that are searched for a postponed message.
+const POSTPONED_SECONDS: usize = 8;
+
 /// A stored will or delayed message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct DelayedEntry {
@@ -38,6 +41,9 @@ pub(super) struct DelayedEntry {
     pub(super) message: Arc<Message>,
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
+    /// While a delayed message awaits validation, the number under which it returns if it is refused.
+    #[serde(skip)]
+    pub(super) delayed_as: Option<u64>,
 }
 
 impl DelayedEntry {
@@ -55,7 +61,8 @@ impl DelayedEntry {
 pub(super) struct Delayed {
     messages: Sorted<(DelayedKey, Arc<DelayedEntry>)>,
     bytes: u64,
-    /// By number. A snapshot holds them as delayed messages that are never due.
+    /// By number. A snapshot holds them as delayed messages that are due at [`Millis::NEVER`], minus
+    /// their [`DelayedEntry::delayed_as`].
     unjudged: Sorted<(u64, Arc<DelayedEntry>)>,
     unjudged_bytes: u64,
     last: u64,
@@ -141,14 +148,30 @@ impl Delayed {
         Some(held)
     }
 
-    /// The messages that a user sent, and those to its topics, which are not due yet.
+    /// The messages that a user sent, and those to its topics, which are not published yet.
     fn keys_of(&self, person: &PersonRequest) -> Vec<DelayedKey> {
-        self.messages.iter().filter(|(_, held)| held.is_of(person)).map(|(key, _)| *key).collect()
+        let may_return =
+            self.unjudged.iter().filter_map(|(_, it)| Some(((Millis(0), it.delayed_as?), it)));
+        let all = self.messages.iter().map(|(key, held)| (*key, held)).chain(may_return);
+        all.filter(|(_, held)| held.is_of(person)).map(|(key, _)| key).collect()
+    }
+
+    /// The current key of a message that has been postponed, to one of the earliest seconds.
+    fn postponed(&self, (due_at, number): DelayedKey) -> Option<DelayedKey> {
+        let second_after = |at: &Millis| {
+            let ((next, _), _) = self.starting_at((at.plus(1), 0), 1).pop()?;
+            Some(Millis(next.0.next_multiple_of(1_000)))
+        };
+        let seconds =
+            std::iter::successors(second_after(&due_at), second_after).take(POSTPONED_SECONDS);
+        seconds.map(|at| (at, number)).find(|key| self.messages.value(key).is_some())
     }
 
     /// The snapshot entries: due time, number and message.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &DelayedEntry)> {
-        let unjudged = self.unjudged.iter().map(|(number, held)| (Millis::NEVER, *number, &**held));
+        let unjudged = self.unjudged.iter().map(|(number, held)| {
+            (Millis(Millis::NEVER.0 - held.delayed_as.unwrap_or(0)), *number, &**held)
+        });
         self.messages.iter().map(|((at, number), held)| (*at, *number, &**held)).chain(unjudged)
     }
 
@@ -161,7 +184,12 @@ impl Delayed {
     pub(super) fn from_parts(last: u64, parts: Vec<(Millis, u64, DelayedEntry)>) -> Self {
         let mut all = Self { last, ..Self::default() };
         for (at, number, held) in parts {
-            all.insert(at, number, Arc::new(held));
+            let delayed_as = Some(Millis::NEVER.since(at)).filter(|it| (1..number).contains(it));
+            all.insert(
+                delayed_as.map_or(at, |_| Millis::NEVER),
+                number,
+                Arc::new(DelayedEntry { delayed_as, ..held }),
+            );
         }
         all
     }
@@ -200,6 +228,11 @@ impl ReplicatedState {
 
 impl Applier<'_> {
     pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
+        let may_have_moved = key.0 <= self.now
+            && self.control.replay.is_none()
+            && self.store.has_feature(Feature::RefusingQueues);
+        let key =
+            may_have_moved.then(|| self.control.delayed.postponed(key)).flatten().unwrap_or(key);
         self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
 
@@ -233,7 +266,12 @@ impl Applier<'_> {
             };
         }
         let client_id = ClientId::new(client_id);
-        let held = Arc::new(DelayedEntry { message, client_id, username: username.map(Arc::from) });
+        let held = Arc::new(DelayedEntry {
+            message,
+            client_id,
+            username: username.map(Arc::from),
+            delayed_as: None,
+        });
         let (at, number) = (self.now.plus_seconds(seconds), self.control.delayed.last + 1);
         self.control.delayed.insert(at, number, held);
         self.remember_inbound(publisher);
@@ -242,7 +280,7 @@ impl Applier<'_> {
 
     /// When to retry a due message that a queue refuses, or that would overtake such a message.
     /// Retries are at whole seconds, so that the waiting messages sort by their numbers.
-    fn postponed_to(&self, (due_at, number): DelayedKey, message: &Message) -> Option<Millis> {
+    fn postponed_to(&mut self, (due_at, number): DelayedKey, message: &Message) -> Option<Millis> {
         let topic = message.topic();
         (message.expires_at() > self.now && self.can_refuse(topic)).then_some(())?;
         let second = Millis(due_at.0.next_multiple_of(1_000));
@@ -268,7 +306,7 @@ impl Applier<'_> {
                 self.control.delayed.insert(at, key.1, held);
                 continue;
             }
-            let DelayedEntry { message, client_id, username } = Arc::unwrap_or_clone(held);
+            let DelayedEntry { message, client_id, username, .. } = Arc::unwrap_or_clone(held);
             if message.expires_at() <= self.now {
                 self.applied.drops.expired += 1;
                 continue;
@@ -279,7 +317,8 @@ impl Applier<'_> {
                 continue;
             }
             let expires_at = message.expires_at();
-            self.publish_due(Due { client_id, username, message, expires_at });
+            let delayed_as = self.store.has_feature(Feature::RefusingQueues).then_some(key.1);
+            self.publish_due(Due { client_id, username, message, expires_at, delayed_as });
         }
         count
     }

@@ -106,9 +106,24 @@ impl Applier<'_> {
             return OperationOutcome::Stale;
         };
         let original = is_passed.then(|| Message::clone(&held.message));
-        for message in original.into_iter().chain(others.iter().map(MessageForm::message)) {
-            let is_own_topic = message.topic() == held.message.topic();
-            self.publish_as(&held.client_id, held.username.as_deref(), message, is_own_topic);
+        let messages =
+            Vec::from_iter(original.into_iter().chain(others.iter().map(MessageForm::message)));
+        if let Some(number) = held.delayed_as
+            && let Some(at) =
+                messages.iter().find_map(|it| self.postponed_to((self.now.plus(1), number), it))
+        {
+            self.control.delayed.insert(at, number, held);
+            return OperationOutcome::Done;
+        }
+        let publish = |this: &mut Self| {
+            for message in messages {
+                let is_own_topic = message.topic() == held.message.topic();
+                this.publish_as(&held.client_id, held.username.as_deref(), message, is_own_topic);
+            }
+        };
+        match held.delayed_as {
+            Some(_) => publish(self),
+            None => self.with_will_limits(publish),
         }
         OperationOutcome::Done
     }

@@ -241,7 +241,7 @@ impl Applier<'_> {
         let incoming = Incoming {
             topic: one.message.topic(),
             publisher: one.publisher.as_ref().map(ClientId::as_str),
-            ..Incoming::addressed(&message, &self.limits, self.context.log_index, self.now)
+            ..Incoming::addressed(&message, &self.batch_limits, self.context.log_index, self.now)
         };
         let mut kept = KeepCount::default();
         for key in keys {

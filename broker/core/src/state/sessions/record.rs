@@ -202,7 +202,7 @@ impl SessionRecord {
 
     /// Drops expired messages that were never sent, and returns their count and bytes. For a
     /// connected client, any message may have been sent.
-    pub(super) fn drop_expired(
+    pub(in crate::state) fn drop_expired(
         &mut self,
         now: Millis,
         limits: &SessionLimits,

@@ -257,7 +257,7 @@ fn keep(
     kept: &mut KeepCount,
     applied: &mut SessionBatchResult,
 ) {
-    // A message that could not be refused, such as a delayed one, exceeds the limit instead.
+    // A message that could not be refused, such as a broadcast, exceeds the limit instead.
     let is_forced = incoming.limits.refuses && entry.share().is_none();
     if !is_forced && !record.has_room(entry.bytes(), incoming.limits) {
         let (messages, bytes) = record.drop_expired(incoming.now, incoming.limits, applied);
