@@ -77,7 +77,7 @@ pub use sessions::batched_fan_out::SESSIONS_AT_ONCE;
 pub(crate) use sessions::inspect::StoredQueue;
 pub use sessions::queue_age::{OldestQueued, QueueAges};
 pub(crate) use sessions::reassignment::BacklogSearch;
-pub use sessions::reassignment::{DeclinedLimit, ReassignForm};
+pub use sessions::reassignment::{DeclinedLimit, ReassignForm, Window};
 pub use sessions::record::Outbound;
 pub(crate) use sessions::rewind::needs_release;
 pub use sessions::subscription_index::{DurableGroup, DurableRoute};

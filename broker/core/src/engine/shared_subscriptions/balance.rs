@@ -9,7 +9,7 @@ use crate::engine::deliver::queue_limits;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::router::{GroupIndex, LocalMember};
 use crate::session::share_tag;
-use crate::state::{BacklogSearch, DeclinedLimit, Operation, ReassignForm, SessionRef};
+use crate::state::{BacklogSearch, DeclinedLimit, Operation, ReassignForm, SessionRef, Window};
 use crate::types::Millis;
 
 /// The interval between checks.
@@ -92,8 +92,8 @@ impl Engine {
         }
         match is_busy {
             false => self.take_backlog(now, member, room),
-            true if self.keeps_order() => None,
             true if is_durable => self.yield_durable(member),
+            true if self.keeps_order() => None,
             true => self.yield_queued(now, member),
         }
     }
@@ -138,33 +138,37 @@ impl Engine {
         Some(())
     }
 
-    /// Proposes reassigning a busy durable member's unsent messages. Sending pauses meanwhile.
+    /// Proposes reassigning a busy durable member's unsent messages, and recording its window.
     fn yield_durable(&mut self, member: &LocalMember) -> Option<()> {
         let (slot, key) = (member.subscriber.session, &*member.key);
         (self.durable.has_work_queues() && self.sessions.has_durable(slot)).then_some(())?;
-        let declined = DeclinedLimit::Rounds(self.rounds_max(key));
+        let (declined, keeps_order) =
+            (DeclinedLimit::Rounds(self.rounds_max(key)), self.keeps_order());
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
-        let (id, has_live) = (self.connections.of(session)?.id, self.router.has_live(key));
+        let (id, max) = self.connections.of(session).map(|it| (it.id, it.send_window))?;
+        let has_live = self.router.has_live(key);
         let (client_id, view) =
             (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
-        let is_useful =
-            (has_live || !stored.knows_window(client_id) || stored.has_free_member(key, client_id))
-                && stored.has_unsent(
-                    client_id,
-                    key,
-                    view.next_seq,
-                    declined,
-                    &mut self.balancer.entries_left,
-                );
+        let is_useful = (stored.window(client_id).is_none_or(|it| it.max != max)
+            || !keeps_order && (has_live || stored.has_free_member(key, client_id)))
+            && stored.has_unsent(
+                client_id,
+                key,
+                view.next_seq,
+                declined,
+                &mut self.balancer.entries_left,
+            );
         is_useful.then_some(())?;
         view.leaving += 1;
+        let busy_at =
+            if keeps_order { u16::MAX } else { session.in_flight.unacknowledged().max(1) as u16 };
         let form = ReassignForm {
             session: SessionRef { client_id: client_id.as_str(), attachment: view.attachment },
             key,
-            busy: Some((view.next_seq, session.in_flight.unacknowledged().max(1) as u16)),
+            busy: Some((view.next_seq, Window { busy_at, max })),
             live_max: if has_live { MOVED_MIN as u32 } else { 0 },
-            keeps_order: false,
+            keeps_order,
             declined,
         };
         let wait = Completion::Leave(slot, session.serial, Box::new(Completion::Yield(id)));
@@ -177,7 +181,8 @@ impl Engine {
         let stored =
             self.durable.session_store().filter(|_| self.durable.has_work_queues())?.sessions();
         let (key, keeps_order) = (&*member.key, self.keeps_order());
-        let claim = Some(self.sessions.get(member.subscriber.session)?.claim);
+        let session = self.sessions.get(member.subscriber.session);
+        let claim = Some(session.filter(|it| stored.is_free(&it.client_id))?.claim);
         let state = self.router.turn(member.group).filter(|it| !it.is_reassigning)?;
         if claim > state.searched_by {
             (state.search, state.searched_by, state.search_at) =

@@ -17,7 +17,8 @@ use crate::session::UserHash;
 use crate::state::apply_cost::{CHANGE, LOOK, copy_of};
 use crate::state::bookkeeping::Bookkeeping;
 use crate::state::{Applier, Ready, ReplicatedState, SHARDS, SessionKey};
-use crate::types::NodeId;
+use crate::topic::is_shared;
+use crate::types::{Millis, NodeId};
 
 /// Maximum pending cleanups. Beyond it, a user change removes its sessions immediately.
 const SWEEPS_MAX: usize = 64;
@@ -217,7 +218,21 @@ impl ReplicatedState {
             };
             for key in gone {
                 let mut control = self.control();
-                let record = self.remove(&mut control, key.as_str());
+                let window = self.sessions.take_send_window(key.as_str());
+                let mut record = self.remove(&mut control, key.as_str());
+                // A group's messages go to its other members.
+                if self.has_feature(Feature::WorkQueues)
+                    && let Some(member) = record.take_if(|it| {
+                        it.messages > 0 && it.subscriptions.iter().any(|it| is_shared(&it.filter))
+                    })
+                {
+                    let mut member = Arc::unwrap_or_clone(member);
+                    if member.holder.is_some() {
+                        member.note_sent(None, window);
+                    }
+                    self.insert(&mut control, member.into_remnant(Millis(0)));
+                    control.wake_keeper();
+                }
                 control.garbage.push(Box::new(record));
                 self.publish_totals(&control);
             }

@@ -13,7 +13,7 @@ use crate::session::{ReaderTag, share_tag};
 use crate::state::apply_cost::{CHANGE, MESSAGE};
 use crate::state::publish::DueWill;
 use crate::state::{
-    Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef, lock,
+    Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
     shard_of,
 };
 use crate::topic::is_shared;
@@ -41,8 +41,9 @@ impl Applier<'_> {
         let (mut is_over, mut will, mut holder) = (false, None, None);
         let mut is_member = false;
         let control = &mut self.control;
+        let window = self.store.sessions.take_send_window(client_id);
         self.store.sessions.shard(client_id).change(client_id, |record| {
-            record.note_sent(sent_to);
+            record.note_sent(sent_to, window);
             holder = record.holder.take();
             if holder.is_some() {
                 control.goes_away(record);
@@ -84,6 +85,7 @@ impl Applier<'_> {
     pub(super) fn take_over(&mut self, client_id: &str) {
         let (mut will, mut holder) = (None, None);
         let control = &mut self.control;
+        let window = self.store.sessions.take_send_window(client_id);
         self.store.sessions.shard(client_id).change(client_id, |record| {
             holder = record.holder.take();
             if holder.is_some() {
@@ -91,7 +93,7 @@ impl Applier<'_> {
             }
             let was_connected = holder.is_some();
             if was_connected {
-                record.note_sent(None);
+                record.note_sent(None, window);
             }
             record.will_at = Millis::NEVER;
             let due = take_will(record);
@@ -113,6 +115,7 @@ impl Applier<'_> {
 
     /// Removes a session, publishes its will and reassigns its shared subscription messages.
     pub(in crate::state) fn end_session(&mut self, client_id: &str) {
+        let window = self.store.sessions.take_send_window(client_id);
         let Some(record) = self.store.remove(&mut self.control, client_id) else { return };
         self.tell_former(client_id, record.holder);
         let mut record = Arc::unwrap_or_clone(record);
@@ -120,7 +123,7 @@ impl Applier<'_> {
             self.publish_will(will);
         }
         if record.holder.is_some() {
-            record.note_sent(None);
+            record.note_sent(None, window);
         }
         self.control.work.total += CHANGE * (1 + record.subscriptions.len() as u64);
         self.dissolve(record);
@@ -212,7 +215,6 @@ impl Applier<'_> {
         if let Some(key) = key
             && !filters.is_empty()
         {
-            lock(&self.store.sessions.windows).take(&key);
             let mut index = self.store.sessions.write_index();
             filters.iter().for_each(|filter| index.set_node(filter, &key, node));
             drop(index);

@@ -73,7 +73,7 @@ pub struct SessionStore {
 }
 
 /// The in-flight windows of group members that have been busy since they connected.
-pub(super) type Windows = crate::sorted_list::Sorted<(super::SessionKey, u16)>;
+pub(super) type Windows = crate::sorted_list::Sorted<(super::SessionKey, reassignment::Window)>;
 
 /// Whether this subscription's QoS 1 and 2 messages are routed through the filter trie.
 pub(super) fn is_indexed(subscription: &SubscriptionState) -> bool {

@@ -31,14 +31,23 @@ pub struct ReassignForm<'a> {
     pub session: SessionRef<'a>,
     /// The group's whole Topic Filter.
     pub key: &'a str,
-    /// For a connected member: its first unsent message, and the number of messages in flight.
-    pub busy: Option<(u64, u16)>,
+    /// For a connected member: its first unsent message, and its in-flight window.
+    pub busy: Option<(u64, Window)>,
     /// Maximum messages for in-memory members, if no durable member is free.
     pub live_max: u32,
-    /// Whether all messages go to one member.
+    /// Whether all messages go to one member. A connected member then keeps them.
     pub keeps_order: bool,
     /// Which declined messages move too.
     pub declined: DeclinedLimit,
+}
+
+/// A connected member's in-flight window.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Window {
+    /// The number of queued messages at which it is busy.
+    pub busy_at: u16,
+    /// The most messages that it can have in flight.
+    pub max: u16,
 }
 
 /// Keeps a message that members have declined from moving endlessly.
@@ -89,13 +98,19 @@ impl SessionRecord {
 
 impl SessionStore {
     /// Whether a connected member has a free in-flight slot, as far as the state knows.
-    pub(in crate::state) fn is_free(&self, client_id: &SessionKey) -> bool {
-        let window = lock(&self.windows).value(client_id).copied();
-        window.is_none_or(|window| self.backlog(client_id.as_str()) < Some(window.into()))
+    pub(crate) fn is_free(&self, client_id: &SessionKey) -> bool {
+        self.window(client_id)
+            .is_none_or(|window| self.backlog(client_id.as_str()) < Some(window.busy_at.into()))
     }
 
-    pub(crate) fn knows_window(&self, client_id: &SessionKey) -> bool {
-        lock(&self.windows).value(client_id).is_some()
+    pub(crate) fn window(&self, client_id: &SessionKey) -> Option<Window> {
+        lock(&self.windows).value(client_id).copied()
+    }
+
+    /// Forgets the window of a connection that has ended, and returns its maximum.
+    pub(super) fn take_send_window(&self, client_id: &str) -> Option<u16> {
+        let mut windows = Some(lock(&self.windows)).filter(|it| !it.is_empty())?;
+        windows.take(&ClientId::new(client_id)).map(|it| it.max)
     }
 
     fn free_members(
@@ -210,7 +225,9 @@ impl Applier<'_> {
                 Some((id, _)) => {
                     // A full member is busy, whatever its window.
                     let backlog = sessions.backlog(id.as_str()).unwrap_or(0);
-                    lock(&sessions.windows).set(id, backlog.clamp(1, u16::MAX.into()) as u16);
+                    let busy_at = backlog.clamp(1, u16::MAX.into()) as u16;
+                    let max = sessions.window(id).map_or(u16::MAX, |it| it.max);
+                    lock(&sessions.windows).set(id, Window { busy_at, max });
                     break;
                 }
                 None => break,
@@ -234,8 +251,8 @@ impl Applier<'_> {
         })?;
         if let Some((_, window)) = form.busy {
             lock(&self.store.sessions.windows).set(&record.client_id, window);
-            count_max =
-                count_max.min(record.messages.saturating_sub(window.into()) as usize / 2 + 1);
+            let half = record.messages.saturating_sub(window.busy_at.into()) as usize / 2 + 1;
+            count_max = if form.keeps_order { 0 } else { count_max.min(half) };
         }
         let entries = record.entries_from(form.busy.map_or(0, |(seq, _)| seq)).take(SEARCHED_MAX);
         let entries =

@@ -170,11 +170,19 @@ impl SessionRecord {
         self.next_seq().min(self.first_seq + SPAN_MAX as u64)
     }
 
-    /// Records the last message that may have been sent. `None` means the whole window.
-    pub(super) fn note_sent(&mut self, sent_to: Option<u64>) {
+    /// Records the last message that may have been sent. Without `sent_to`, that is any which the
+    /// connection's in-flight `window` allowed: a QoS 2 message holds its slot until PUBREC is committed.
+    pub(super) fn note_sent(&mut self, sent_to: Option<u64>, window: Option<u16>) {
         let last = self.window_end().saturating_sub(1);
         let known = self.sent_before_rewind().or(sent_to);
-        self.sent_to = self.sent_to.max(known.unwrap_or(last)).min(last);
+        let within_window = || {
+            let holds_slot = |(_, it): &(u64, &Entry)| {
+                it.qos() == QoS::ExactlyOnce && it.progress() == Progress::Waiting
+            };
+            let window = usize::from(window?);
+            Some(self.entries_from(0).take(SPAN_MAX).filter(holds_slot).nth(window)?.0 - 1)
+        };
+        self.sent_to = self.sent_to.max(known.or_else(within_window).unwrap_or(last)).min(last);
         if let Some(sent_to) = known {
             self.end_rejected_releases(sent_to);
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::record::SessionRecord;
 use crate::cluster_state::Feature;
 use crate::state::apply::Applier;
-use crate::types::ClientId;
+use crate::types::{ClientId, Millis};
 
 /// The start of a remnant's identifier. [MQTT-1.5.4-2]
 const MARK: char = '\0';
@@ -16,6 +16,18 @@ const MARK: char = '\0';
 impl SessionRecord {
     pub(in crate::state) fn is_remnant(&self) -> bool {
         self.client_id.as_str().starts_with(MARK)
+    }
+
+    pub(super) fn into_remnant(self, expires_at: Millis) -> Arc<Self> {
+        Arc::new(Self {
+            client_id: ClientId::new(&format!("{MARK}{}", self.attachment)),
+            username: None,
+            holder: None,
+            will: None,
+            expires_at,
+            subscriptions: Default::default(),
+            ..self
+        })
     }
 }
 
@@ -34,14 +46,6 @@ impl Applier<'_> {
             record.finish(seq);
         }
         record.trim();
-        let remnant = SessionRecord {
-            client_id: ClientId::new(&format!("{MARK}{}", record.attachment)),
-            username: None,
-            holder: None,
-            expires_at: self.now,
-            subscriptions: Default::default(),
-            ..record
-        };
-        self.store.insert(&mut self.control, Arc::new(remnant));
+        self.store.insert(&mut self.control, record.into_remnant(self.now));
     }
 }
