@@ -57,7 +57,7 @@ pub use consumer_groups::{
     ConsumerOperation, GroupStatus, LeaseEnd, MemberId, Position, ReaderState, Report, Scan,
     Selection,
 };
-pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY, ScanRequest};
+pub(crate) use consumer_groups::{Finished, GROUP_LIMITS, Job, SUPPLY, ScanRequest};
 pub use delayed::validation::Unvalidated;
 pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};

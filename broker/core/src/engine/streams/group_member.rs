@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::send::SendResult;
 use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, read, work_of};
@@ -12,8 +13,8 @@ use crate::engine::durable::{CommitLevel, Completion};
 use crate::router::hash_topic;
 use crate::state::streams::{Page, Read};
 use crate::state::{
-    ConsumerOperation, Job, LeaseEnd, MemberId, Operation, ReaderState, Report, SUPPLY, Scan,
-    ScanRequest,
+    ConsumerOperation, Finished, Job, LeaseEnd, MemberId, Operation, ReaderState, Report, SUPPLY,
+    Scan, ScanRequest,
 };
 use crate::topic::matches;
 use crate::types::{Millis, PacketId};
@@ -176,7 +177,7 @@ impl Engine {
             }
             self.acknowledge_late(now, &reader.state, &mut member);
             if may_propose && !reader.is_filling {
-                next = self.send_leased(turn, &mut reader.state, &mut member);
+                next = self.send_leased(turn, &mut reader.state, &mut member, &standing.finished);
             }
             if !turn.batch.is_empty() {
                 self.propose_fill(turn, reader, None);
@@ -219,7 +220,9 @@ impl Engine {
                 lease.step = Step::Ended(LeaseEnd::Done);
             }
         }
-        if self.durable.store().is_some_and(|store| store.has_feature(Feature::GroupBackoff)) {
+        if !offsets.is_empty()
+            && self.durable.store().is_some_and(|store| store.has_feature(Feature::GroupBackoff))
+        {
             let operation = Operation::Reading(ConsumerOperation::AcknowledgeLate(
                 of.selection.clone(),
                 offsets,
@@ -233,6 +236,7 @@ impl Engine {
         turn: &mut Turn<'_>,
         of: &mut ReaderState,
         to: &mut Member,
+        finished: &[Arc<Finished>],
     ) -> WaitFor {
         let mut last: Option<(u64, Page)> = None;
         for lease in to.leases.iter_mut().filter(|lease| lease.step == Step::Unsent) {
@@ -255,6 +259,8 @@ impl Engine {
                 Read::Loading | Read::End | Read::Gone => break,
             };
             let item = page.iter().find(|item| item.offset >= offset);
+            let item =
+                item.filter(|item| !finished.iter().any(|it| it.contains(offset, item.topic())));
             let Some(item) = item.filter(|it| it.offset == offset && it.expires_at > turn.now)
             else {
                 lease.step = Step::Ended(LeaseEnd::Done);

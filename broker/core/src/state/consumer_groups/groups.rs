@@ -62,6 +62,8 @@ pub(crate) struct MemberWork {
     /// When the next message stops backing off.
     pub(crate) retry_at: Option<Millis>,
     pub(crate) scan: Option<ScanRequest>,
+    /// Messages to skip, because they were finished under the group's other filters.
+    pub(crate) finished: Vec<Arc<Finished>>,
 }
 
 /// A scan that a member should run.
@@ -375,6 +377,7 @@ impl ReplicatedState {
             leases: queue.and_then(|queue| queue.leases(id, after)),
             ack_timeout_millis: group.ack_timeout_millis,
             retry_at: queue.and_then(|queue| queue.schedule.retries.first()).map(|(at, _)| *at),
+            finished: queue.map(|queue| queue.schedule.finished.clone()).unwrap_or_default(),
             scan: short.map(|queue| ScanRequest {
                 epoch: queue.epoch,
                 from: queue.next,

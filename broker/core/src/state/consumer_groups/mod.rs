@@ -17,7 +17,7 @@ pub(crate) use groups::{GROUP_LIMITS, ScanRequest};
 pub use operation::{
     ConsumerOperation, LeaseEnd, MemberId, Position, ReaderState, Report, Scan, Selection,
 };
-pub(crate) use work_queue::{Job, SUPPLY};
+pub(crate) use work_queue::{Finished, Job, SUPPLY};
 
 use super::store::lock;
 use crate::message_store::{RangeReader, Sink};

@@ -158,7 +158,10 @@ impl WorkQueue {
         }
         self.schedule.topics.extend(scan.found.iter().map(|it| it.0).zip(topics.iter().copied()));
         self.next.offset = self.next.offset.max(scan.to);
-        self.schedule.finished.retain(|it| it.before > self.next.offset);
+        if !self.schedule.finished.is_empty() {
+            let oldest = self.unfinished().fold(self.next.offset, u64::min);
+            self.schedule.finished.retain(|it| it.before > oldest);
+        }
     }
 
     /// Ends a lease. Returns the message if it has exhausted its attempts.

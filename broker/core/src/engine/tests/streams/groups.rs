@@ -301,6 +301,20 @@ fn a_changed_filter_repeats_nothing_and_skips_nothing() {
 }
 
 #[test]
+fn a_rollback_to_an_earlier_filter_skips_what_the_later_one_completed() {
+    let mut rig = declared(spec());
+    rig.append("t/a", 0..3);
+    rig.append("t/b", 3..4);
+    let hung = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    rig.lose(hung);
+    for (filter, expected) in [("t/a", vec![0, 1, 2]), ("#", vec![3])] {
+        let member = rig.reader(connect("a"), &GROUP.replace('#', filter), AtLeastOnce);
+        assert_eq!(rig.consume(member), expected);
+        rig.lose(member);
+    }
+}
+
+#[test]
 fn a_changed_filter_skips_what_was_completed_behind_a_failing_message() {
     let mut rig = declared(spec());
     rig.append("t/a", 0..1);
