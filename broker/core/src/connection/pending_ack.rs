@@ -97,10 +97,10 @@ impl PendingAcks {
         self.pubacks
     }
 
-    /// The QoS 2 messages that wait for their commit.
-    pub(crate) fn uncommitted_qos2(&self) -> impl Iterator<Item = PacketId> {
-        let waiting = self.queue.iter().filter(|ack| ack.proposal.is_some());
-        waiting.filter(|ack| ack.kind == AckKind::PubRec).map(|ack| ack.packet_id)
+    /// The PUBRECs of messages that are refused, or wait for their commit.
+    pub(crate) fn unstored_qos2(&self) -> impl Iterator<Item = &PendingAck> {
+        let pubrecs = self.queue.iter().filter(|ack| ack.kind == AckKind::PubRec);
+        pubrecs.filter(|ack| ack.proposal.is_some() || ack.reason_code.is_error())
     }
 
     /// Whether the PUBREC for this identifier is still to be sent.

@@ -89,7 +89,7 @@ impl Engine {
         let session = connection.session.take();
         let stage = std::mem::replace(&mut connection.stage, Stage::Closing);
         connection.input = Vec::new();
-        connection.pending_acks = None;
+        let acks = connection.pending_acks.take();
         connection.topic_aliases = None;
         connection.outbound_aliases = None;
         if let Stage::Claiming(pending) = stage {
@@ -104,6 +104,7 @@ impl Engine {
         self.leave_hooks(id);
         self.readers.connection_ended(id);
         if let Some(slot) = session {
+            acks.iter().for_each(|acks| self.drop_acks(slot, acks));
             self.pause_readers(now, slot);
             self.depart(now, id, slot, will);
         }

@@ -236,6 +236,7 @@ impl Engine {
         verdict: ProposalResult,
         why_refused: &str,
     ) {
+        self.settle_closed_qos2(proposal, verdict == ProposalResult::Done);
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
@@ -258,16 +259,6 @@ impl Engine {
             | ProposalResult::Refused
             | ProposalResult::Unavailable
             | ProposalResult::Unknown => {
-                // An in-memory session must not treat the retries as duplicates.
-                if verdict != ProposalResult::Unknown
-                    && let Some(acks) = &connection.pending_acks
-                    && let Some(session) =
-                        connection.session.and_then(|it| self.sessions.get_mut(it))
-                {
-                    for packet_id in acks.uncommitted_qos2() {
-                        session.inbound_qos2.remove(packet_id);
-                    }
-                }
                 return self.close(now, id, None, WillAction::Published);
             }
             ProposalResult::Stale => {

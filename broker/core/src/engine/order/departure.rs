@@ -12,9 +12,9 @@ use crate::engine::close::WillAction;
 use crate::engine::durable::Completion;
 use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::engine::{CommitLevel, Effect, Engine};
-use crate::session::{SessionSlot, SessionState};
+use crate::session::{Session, SessionSlot, SessionState};
 use crate::state::Operation;
-use crate::types::{Claim, ClientId, ConnectionId, Millis};
+use crate::types::{Claim, ClientId, ConnectionId, Millis, PacketId, ProposalId};
 
 /// How long a takeover waits for the old connection's paused input to be handled.
 const INPUT_MILLIS_MAX: u64 = 500;
@@ -30,6 +30,8 @@ pub(in crate::engine) struct Departures {
     timers: BTreeSet<(Millis, ClientId)>,
     /// Connections whose disconnect hook is running.
     pub(in crate::engine) hooks: BTreeMap<ConnectionId, ClientId>,
+    /// Uncommitted QoS 2 messages of offline in-memory sessions, with slot and serial number.
+    pub(in crate::engine) qos2: BTreeMap<ProposalId, (SessionSlot, u32, PacketId)>,
 }
 
 #[derive(Default)]
@@ -206,6 +208,20 @@ impl Engine {
             .is_some_and(|it| it.holds > 0 || it.until > now)
     }
 
+    /// Whether an in-memory session may not know yet which of its QoS 2 messages are stored.
+    fn awaits_qos2_commit(&self, session: &Session) -> bool {
+        let Departures { clients, qos2, .. } = &self.order.departures;
+        session.is_persistent()
+            && session.durable.is_none()
+            && match self.connections.of(session) {
+                Some(it) => it.pending_acks.iter().any(|it| it.unstored_qos2().next().is_some()),
+                None => {
+                    !qos2.is_empty()
+                        && clients.get(&session.client_id).is_some_and(|it| it.holds > 0)
+                }
+            }
+    }
+
     /// Returns when to continue, unless the takeover is complete.
     fn advance_takeover(
         &mut self,
@@ -221,7 +237,8 @@ impl Engine {
             }
             let id = session.and_then(|it| self.connections.of(it)).map(|it| it.id);
             if now < takeover.since.plus(INPUT_MILLIS_MAX)
-                && id.is_some_and(|id| self.has_paused_input(id))
+                && (id.is_some_and(|id| self.has_paused_input(id))
+                    || session.is_some_and(|it| self.awaits_qos2_commit(it)))
             {
                 return Some(now.plus(POLL_MILLIS));
             }
