@@ -43,6 +43,7 @@ impl Engine {
             && self.deliveries().resend_one(now, slot, connection)
         {}
         while self.outputs().has_room(connection) && self.send_queued(now, slot, connection) {}
+        self.deliveries().note_queue_change(slot);
         self.sessions.end_recheck(slot);
         self.send_retained(now, slot);
     }
@@ -210,9 +211,10 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let Some(delivery) = delivery else { return };
+        self.note_queue_change(slot);
         let has_room = self.config.may_queue_in_total(self.counters, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        let limits = queue_limits(self.config);
+        let limits = self.config.drop_limits();
         let bytes = delivery.message.bytes() as u64;
         if has_room && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits) {
             self.counters.queued_messages += 1;
@@ -221,6 +223,12 @@ impl Deliveries<'_> {
         } else {
             self.drop_message(slot, DropReason::QueueFull);
             self.emit_undelivered(now, slot, publish, DropCause::QueueFull);
+        }
+    }
+
+    fn note_queue_change(&mut self, slot: SessionSlot) {
+        if self.config.sessions.refuses() {
+            self.sessions.changed_queues.insert(slot);
         }
     }
 

@@ -137,6 +137,7 @@ pub struct Engine {
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
     newcomers: retained_catch_up::RetainedCatchUp,
+    full_queues: backpressure::FullQueues,
     /// Responses deferred until peers confirm a subscription interest change.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
     waiting_count: u64,
@@ -202,6 +203,7 @@ impl Engine {
             handovers: handover::Handovers::new(&config),
             durable: durable::DurablePart::new(config.uncommitted_bytes_max),
             newcomers: retained_catch_up::RetainedCatchUp::default(),
+            full_queues: backpressure::FullQueues::default(),
             config,
             policy,
             retained,
@@ -252,6 +254,7 @@ impl Engine {
         if !self.connections.declined.is_empty() {
             self.pass_declined();
         }
+        self.mark_changed_queues();
         while let Some((seq, changes)) = self.router.issue_interest() {
             self.effects.push(Effect::Interest { seq, changes });
         }

@@ -32,6 +32,7 @@ impl Engine {
         self.check_conflicts(now);
         self.time_departures(now);
         self.balance_groups(now);
+        self.check_full_queues(now);
         self.publish_delayed(now);
         self.propose_lost(now);
         self.time_readers(now);
@@ -60,6 +61,7 @@ impl Engine {
             self.order.conflicts.next_check,
             self.order.departures.next_timeout(),
             self.next_balance(),
+            self.full_queues.next_check(),
             self.delayed.next().filter(|_| self.takes_due()),
             self.durable.next_lost(),
             self.readers.next_timeout(),

@@ -16,6 +16,8 @@ pub(crate) struct Sessions {
     /// A session never changes its user.
     by_user: ByUser,
     serial: u32,
+    /// With `whenFull: Refuse`, the sessions whose queues may have become full or have room again.
+    pub(crate) changed_queues: BTreeSet<SessionSlot>,
 }
 
 impl Sessions {

@@ -1,9 +1,11 @@
-//! Slows publishers down, instead of rejecting or dropping their messages.
+//! Slows publishers down or refuses their messages, instead of dropping them.
 
+mod full_queues;
 mod keep_alive;
 mod log_backlog;
 mod memory;
 
+pub(super) use full_queues::FullQueues;
 pub(super) use log_backlog::LogBacklog;
 pub(super) use memory::PressureState;
 

@@ -219,7 +219,11 @@ impl Proposals<'_> {
     }
 
     /// Returns a proposal ID that fails with this Reason String at the end of the iteration.
-    pub(super) fn refuse(&mut self, now: Millis, reason: &'static str) -> Option<ProposalId> {
+    pub(in crate::engine) fn refuse(
+        &mut self,
+        now: Millis,
+        reason: &'static str,
+    ) -> Option<ProposalId> {
         let proposal = self.proposal_ids.next();
         self.durable.get_mut()?.turned_down.push((now, proposal, reason));
         Some(proposal)

@@ -81,6 +81,9 @@ impl Engine {
         if self.lacks_disk_space(now, publish) {
             return Err(DropReason::DiskFull);
         }
+        if self.is_refused_in_memory(publish) {
+            return Err(DropReason::QueueFull);
+        }
         let mut proposals = self.proposals();
         let message = if publish.retain {
             let expires_at = proposals.outputs().retained_expiry(now, publish);

@@ -64,7 +64,7 @@ pub(in crate::engine) enum Completion {
 }
 
 /// The Reason String for [`ProposalResult::Refused`].
-pub(super) const REFUSED: &str =
+pub(in crate::engine) const REFUSED: &str =
     "a queue or stream is full, or the broker is overloaded: try again later";
 
 /// The outcome of one operation, or of a whole batch.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::super::durable::{DurableRecipients, Proposed, Published};
+use super::super::durable::{DurableRecipients, Proposed, Published, REFUSED};
 use super::super::outgoing::{HookStage, Outgoing, seconds_left};
 use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
@@ -120,6 +120,11 @@ impl Engine {
         mut route: Box<Route>,
         is_own_topic: bool,
     ) -> Outcome {
+        if self.is_refused_in_memory(publish) {
+            self.router.put_route(route);
+            let proposal = self.proposals().refuse(now, REFUSED);
+            return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
+        }
         self.durable.refresh_durable(&mut route, publish.qos);
         let taken = &*route;
         self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));

@@ -1,0 +1,132 @@
+//! Applies `whenFull: Refuse` to in-memory sessions.
+//!
+//! Other engines acknowledge a message before it reaches the queue. A full queue therefore
+//! advertises its filters, and exceeds its limit by the messages that were already in transit.
+
+use std::collections::BTreeMap;
+
+use crate::codec::packet::Publish;
+use crate::engine::deliver::queue_limits;
+use crate::engine::{Counters, DropReason, Engine, EngineConfig};
+use crate::router::{Subscriber, marker};
+use crate::session::{QueueLimits, Session, SessionSlot, Subscription};
+use crate::topic::TopicFilter;
+use crate::types::{Millis, QoS};
+
+/// The bytes by which a refusing queue may exceed its limit.
+const IN_TRANSIT_BYTES_MAX: usize = 32 << 20;
+/// The interval between checks for expired messages, changed subscriptions and ended sessions.
+const CHECK_MILLIS: u64 = 50;
+/// Maximum sessions and markers per check, give or take one session's.
+const CHECKED_MAX: usize = 1_024;
+
+/// The markers of this engine's full queues.
+#[derive(Default)]
+pub(in crate::engine) struct FullQueues {
+    markers: BTreeMap<SessionSlot, BTreeMap<String, Subscriber>>,
+    next_check: Millis,
+    next_slot: SessionSlot,
+}
+
+impl FullQueues {
+    pub(in crate::engine) fn next_check(&self) -> Option<Millis> {
+        (!self.markers.is_empty()).then_some(self.next_check)
+    }
+}
+
+impl EngineConfig {
+    /// The limits at which a queue drops messages.
+    pub(in crate::engine) fn drop_limits(&self) -> QueueLimits {
+        let limits = queue_limits(self);
+        let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
+        if self.sessions.refuses() {
+            QueueLimits { messages_max: usize::MAX, bytes_max }
+        } else {
+            limits
+        }
+    }
+
+    /// The last quarter of the limits of all queues is left for messages in transit.
+    fn is_refusing(&self, totals: &Counters, session: &Session) -> bool {
+        !session.queue.is_empty()
+            && (session.queue.is_full(queue_limits(self))
+                || totals.queued_bytes + totals.in_flight_bytes >= self.queued_bytes_share / 4 * 3
+                || totals.queued_messages >= self.queued_messages_share / 4 * 3)
+    }
+}
+
+impl Engine {
+    /// Whether a full in-memory queue on any engine refuses a message.
+    #[inline(always)]
+    pub(in crate::engine) fn is_refused_in_memory(&mut self, publish: &Publish<'_>) -> bool {
+        if !self.config.sessions.refuses() || publish.qos == QoS::AtMostOnce {
+            return false;
+        }
+        self.mark_changed_queues();
+        self.router.is_marked_full(publish.topic)
+    }
+
+    #[inline(never)]
+    pub(in crate::engine) fn mark_changed_queues(&mut self) {
+        while let Some(slot) = self.sessions.changed_queues.pop_first() {
+            if self.refusing_session(slot).is_some() != self.full_queues.markers.contains_key(&slot)
+            {
+                self.update_markers(slot);
+            }
+        }
+    }
+
+    pub(in crate::engine) fn check_full_queues(&mut self, now: Millis) {
+        if self.full_queues.next_check().is_none_or(|at| at > now) {
+            return;
+        }
+        self.full_queues.next_check = now.plus(CHECK_MILLIS);
+        let mut work = 0;
+        while work < CHECKED_MAX {
+            let from = std::mem::take(&mut self.full_queues.next_slot);
+            let Some((&slot, markers)) = self.full_queues.markers.range(from..).next() else {
+                return;
+            };
+            (self.full_queues.next_slot, work) = (slot + 1, work + 1 + markers.len());
+            while work < 2 * CHECKED_MAX && self.drop_first_if_expired(now, slot).is_some() {
+                work += 1;
+            }
+            self.update_markers(slot);
+        }
+    }
+
+    fn drop_first_if_expired(&mut self, now: Millis, slot: SessionSlot) -> Option<()> {
+        let session = self.sessions.get_mut(slot).filter(|it| it.handover.is_none())?;
+        session.queue.front().filter(|it| it.message.expires_at() <= now)?;
+        let message = session.queue.pop()?.message;
+        session.drops.expired += 1;
+        self.counters.queued_messages -= 1;
+        self.counters.queued_bytes -= message.bytes() as u64;
+        self.counters.dropped.count(DropReason::Expired);
+        self.deliveries().emit_expired(now, slot, &message);
+        Some(())
+    }
+
+    fn refusing_session(&self, slot: SessionSlot) -> Option<&Session> {
+        self.sessions.get(slot).filter(|it| self.config.is_refusing(&self.counters, it))
+    }
+
+    fn update_markers(&mut self, slot: SessionSlot) {
+        let marker_of = |it: &Subscription| {
+            let filter = TopicFilter::parse(&it.filter, usize::MAX).ok()?.filter();
+            (it.options.qos != QoS::AtMostOnce)
+                .then(|| (marker(filter), Subscriber::new(slot, it.options, None)))
+        };
+        let wanted = self
+            .refusing_session(slot)
+            .map(|it| BTreeMap::from_iter(it.subscriptions.iter().filter_map(marker_of)));
+        let mut earlier = self.full_queues.markers.remove(&slot).unwrap_or_default();
+        for (marker, subscriber) in wanted.iter().flatten() {
+            if earlier.remove(marker).is_none() {
+                self.router.subscribe(marker, *subscriber, true);
+            }
+        }
+        earlier.keys().for_each(|marker| self.router.unsubscribe(marker, slot));
+        self.full_queues.markers.extend(wanted.map(|it| (slot, it)));
+    }
+}
