@@ -17,13 +17,15 @@ use serde_json::{from_value, json};
 
 use crate::brokers::{ANSWERS_WITHIN, Brokers, ClusterSettings, loopback, until};
 use crate::process::{allow_connections, binaries, runtime, usage};
-use crate::target::{Connection, Version};
+use crate::target::{Connection, Target, Version};
 use publishers::{Load, light};
 use report::Report;
 
 const BROKERS: usize = 3;
 /// Messages per broker that measure the idle PUBACK latency.
 const IDLE_MESSAGES: u64 = 7;
+/// The duration of the run that measures the offered load.
+const UNSTORED_MAX: Duration = Duration::from_secs(3);
 /// The interval between samples of resident memory.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -71,6 +73,7 @@ pub struct OverloadArgs {
 impl OverloadArgs {
     fn load(&self, scenario: Scenario) -> Load {
         let small = Load {
+            prefix: "overload",
             publishers: self.publishers.into(),
             payload: vec![b'x'; 256],
             messages: u64::MAX,
@@ -156,8 +159,18 @@ fn measure(brokers: &Brokers, load: &Load, delay: Duration) -> Result<Report> {
         let (heavy, elapsed, last) =
             heavy.join().map_err(|_| anyhow!("a publisher panicked"))??;
         let (elections, entries) = (raft_position(brokers)?.0 - term, last - index);
-        Ok(Report { heavy, light, elapsed, idle, elections, entries, resident: resident? })
+        let offered = offered_rate(load, &targets)?;
+        Ok(Report { offered, heavy, light, elapsed, idle, elections, entries, resident: resident? })
     })
+}
+
+/// The messages per second that the publishers send if no Raft log slows them down.
+fn offered_rate(load: &Load, targets: &[Target]) -> Result<f64> {
+    let duration_max = load.duration_max.min(UNSTORED_MAX);
+    let load = Load { prefix: "unstored", session: Session::Clean, duration_max, ..load.clone() };
+    let started = Instant::now();
+    let accepted: u64 = runtime()?.block_on(load.run(targets)).iter().map(|it| it.accepted).sum();
+    Ok(accepted as f64 / started.elapsed().as_secs_f64())
 }
 
 /// The median PUBACK latency. The clients take turns, so that none waits for another's commit.

@@ -55,7 +55,10 @@ impl Outcome {
 }
 
 /// Publishers that send at QoS 1 as fast as TCP and their windows allow.
+#[derive(Clone)]
 pub(super) struct Load {
+    /// The first level of the topics and the start of the client IDs.
+    pub(super) prefix: &'static str,
     pub(super) publishers: usize,
     pub(super) payload: Vec<u8>,
     /// Messages per publisher.
@@ -79,7 +82,7 @@ impl Load {
     }
 
     async fn publish(&self, target: &Target, n: usize, outcome: &mut Outcome) -> Result<()> {
-        let (id, topic) = (format!("heavy-{n}"), format!("overload/heavy/{n}"));
+        let (id, topic) = (format!("{}-{n}", self.prefix), format!("{}/heavy/{n}", self.prefix));
         let options = Options::new(&id).session(self.session).keep_alive(KEEP_ALIVE_SECONDS);
         let (mut connection, accepted) = target.connect(n, options).await?;
         let (window, mut next_id) = (WINDOW.min(accepted.receive_maximum), PacketId::MIN);

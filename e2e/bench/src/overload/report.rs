@@ -7,6 +7,8 @@ use super::publishers::{Load, Outcome};
 use crate::output::print_head;
 
 pub(super) struct Report {
+    /// The publishers' messages per second on topics that nothing stores.
+    pub(super) offered: f64,
     pub(super) heavy: Vec<Outcome>,
     pub(super) light: Vec<Outcome>,
     pub(super) elapsed: Duration,
@@ -22,7 +24,7 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn print(&self, title: &str, load: &Load) {
-        let Self { heavy, light, elapsed, idle, elections, entries, resident } = self;
+        let Self { offered, heavy, light, elapsed, idle, elections, entries, resident } = self;
         let (count, bytes) = (load.publishers, load.payload.len());
         let title = format!("{title}; publishers: {count}; {bytes} B payloads; {elapsed:.1?}");
         print_head(&title, &["measurement", "result"]);
@@ -31,13 +33,14 @@ impl Report {
         let (rate, unanswered) = (accepted as f64 / elapsed.as_secs_f64(), sum(Outcome::in_flight));
         println!("| messages sent / accepted / unanswered | {sent} / {accepted} / {unanswered} |");
         println!("| accepted rate | {rate:.0}/s, {:.1} MB/s |", rate * bytes as f64 / 1e6);
+        println!("| offered rate | {offered:.0}/s, {:.0} times as much |", offered / rate);
         print_refusals("publishers", heavy);
         print_refusals("light clients", light);
         println!("| leader changes (new Raft terms) | {elections} |");
-        let (last, peak) = (resident.len() - 1, resident.iter().copied().fold(0, u64::max));
-        let memory = [resident[0], resident[last / 4], peak, resident[last]];
-        let memory = memory.map(|bytes| (bytes >> 20).to_string()).join(" / ");
-        println!("| largest resident memory: start / at 25 % / peak / end | {memory} MiB |");
+        let peaks = resident.chunks(resident.len().div_ceil(4)).filter_map(|it| it.iter().max());
+        let memory = Vec::from_iter(peaks.map(|bytes| (bytes >> 20).to_string())).join(" / ");
+        println!("| largest resident memory at the start | {} MiB |", resident[0] >> 20);
+        println!("| … and in each quarter of the run | {memory} MiB |");
         let longest = light.iter().flat_map(|it| &it.waits).max().copied().unwrap_or_default();
         println!("| light clients: longest wait | {} ms |", longest.as_millis());
         let entry = elapsed.div_f64((*entries).max(1) as f64);

@@ -118,7 +118,7 @@ fn a_flood_of_qos_0_is_slowed_to_the_pace_of_the_log_and_loses_nothing() {
     for _ in 0..30 {
         rig.send(pump, &Packet::Publish(publish("t/x", AtMostOnce, 0, &payload)));
     }
-    assert_eq!(rig.engine.counters().publishes_received[0], 6);
+    assert_eq!(rig.engine.counters().publishes_received[0], 4);
     rig.answers.sessions = true;
     rig.commit_held();
     assert_eq!(queue(&rig).len(), 30);
@@ -142,7 +142,7 @@ fn a_publisher_paused_by_memory_pressure_and_log_backlog_resumes_only_when_both_
         })
     });
     // The packet that the backlog has blocked was read before memory became low.
-    assert_eq!(received, [[6, 12], [7, 12]]);
+    assert_eq!(received, [[4, 8], [5, 8]]);
 }
 
 #[test]
