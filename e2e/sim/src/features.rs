@@ -30,6 +30,10 @@ pub(crate) struct Features {
     pub(crate) takeovers: bool,
     /// Clients with clean sessions subscribe and leave all the time.
     pub(crate) visitors: bool,
+    /// Session queues have `whenFull: Refuse`.
+    pub(crate) refusing_queues: bool,
+    /// The consumer group keeps the order of each topic.
+    pub(crate) ordered_group: bool,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -57,6 +61,8 @@ impl Features {
             session_expiry: random.percent(25),
             takeovers: in_memory || random.percent(50),
             visitors: in_memory || random.percent(50),
+            refusing_queues: !in_memory && random.percent(30),
+            ordered_group: random.percent(40),
         }
     }
 }

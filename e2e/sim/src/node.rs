@@ -232,7 +232,7 @@ fn start_workers(
             policy: Arc::clone(&policy),
             retained: meta.retained(),
             sessions: meta.state(),
-            is_in_memory: cluster.features.in_memory,
+            features: cluster.features,
             hub: hub.clone(),
             workers: Arc::clone(&handles),
             inbox,
@@ -258,7 +258,10 @@ fn meta_config(random: &mut Random, features: Features, directory: &DataDirector
         is_standalone: features.standalone,
         health: directory.health.clone(),
         retained_limits: RetainedLimits::default(),
-        session_limits: SessionLimits::default(),
+        session_limits: SessionLimits {
+            refuses: features.refusing_queues,
+            ..SessionLimits::default()
+        },
         cache_bytes_max: 2_000,
         feature_level_max: FEATURE_LEVEL_MAX,
         command_bytes_max: COMMAND_BYTES_MAX,

@@ -51,7 +51,7 @@ pub(crate) async fn declare(cluster: Cluster) {
         start: GroupStart::First,
         ack_timeout_millis: 2_000,
         tries_max: 100,
-        is_ordered: false,
+        is_ordered: cluster.features.ordered_group,
     };
     let spec = |name: &str, bytes_max, groups| StreamSpec {
         name: name.to_owned(),

@@ -64,6 +64,8 @@ fn damage_during_join(cluster: &Cluster, random: &mut Random, place: usize) {
     if liveness::not_serving(cluster).is_none()
         && let Some((leader, _)) = membership::leader(cluster)
         && cluster.place(place, |host| host.id) != leader.id
+        && let applied = leader.meta.status().last_applied_index
+        && cluster.nodes().iter().all(|it| it.meta.status().last_log_index >= applied)
     {
         let mut segments = leader.disk.volume().image();
         segments.retain(|path, _| path.contains("/segments/"));

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_cluster::WallClock;
 use broker_cluster::inter_thread::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
+use broker_config::SessionWhenFull;
 use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, ReadState};
 use broker_core::retained::RetainedSource;
 use broker_core::state::{DelayLimits, ReplicatedState};
@@ -19,6 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::counters::Count;
 use crate::environment::{SimClock, now as instant, sleep, spawn};
+use crate::features::Features;
 use crate::history::History;
 use crate::process_state::ProcessState;
 use crate::random::Random;
@@ -69,8 +71,7 @@ pub(crate) struct WorkerParts {
     pub(crate) policy: Arc<Policy>,
     pub(crate) retained: Arc<dyn RetainedSource>,
     pub(crate) sessions: Arc<ReplicatedState>,
-    /// Whether sessions are in-memory instead of durable.
-    pub(crate) is_in_memory: bool,
+    pub(crate) features: Features,
     pub(crate) hub: mpsc::Sender<ToHub>,
     pub(crate) workers: Arc<[WorkerHandle]>,
     pub(crate) inbox: mpsc::Receiver<ToWorker>,
@@ -105,15 +106,18 @@ struct Worker {
 
 /// Starts a worker.
 pub(crate) fn start(mut parts: WorkerParts) {
-    let config = EngineConfig {
+    let mut config = EngineConfig {
         seed: parts.random.number(),
         node: parts.node,
         worker: parts.worker.destination().get(),
         delayed: DELAYED,
         ..EngineConfig::default()
     };
+    if parts.features.refusing_queues {
+        config.sessions.when_full = SessionWhenFull::Refuse;
+    }
     let engine = Engine::new(config, Arc::clone(&parts.policy), Arc::clone(&parts.retained));
-    let mut engine = match parts.is_in_memory {
+    let mut engine = match parts.features.in_memory {
         false => engine.with_durable_sessions(Arc::clone(&parts.sessions)),
         true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
     };
