@@ -65,7 +65,7 @@ fn calls_wait_side_by_side_and_further_ones_wait_for_an_instance() {
 }
 
 #[test]
-fn connect_and_subscribe_wait_before_the_packets_behind_them_and_nobody_waits_for_disconnect() {
+fn connect_and_subscribe_hooks_block_later_packets_and_a_hung_disconnect_hook_blocks_no_login() {
     let service = Service::start();
     let hooks = ["connect", "subscribe", "unsubscribe", "disconnect"];
     let module = hooks.iter().fold(Module::new(), |module, name| {

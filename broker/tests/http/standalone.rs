@@ -181,3 +181,17 @@ fn a_stream_keeps_a_keyed_message_once_and_one_that_it_refuses_reaches_nobody() 
     check(&curl.key("b").post("/topics/other", "x"), 200, "");
     assert_eq!(device.message().0, "other");
 }
+
+#[test]
+fn a_refusing_session_queue_answers_429_with_and_without_a_key() {
+    let table = "[sessions]\nqueued_messages_max = 1\ninflight_max = 1\nwhen_full = 'refuse'";
+    let Some((broker, curl, _)) = single(table) else { return };
+    let mut slow = broker.client("slow");
+    slow.subscribe("t", 1);
+    crate::support::eventually("the queue is full", || {
+        curl.post("/topics/t?qos=1", "x").status() == 429
+    });
+    crate::support::eventually("a key changes nothing", || {
+        curl.key("a").post("/topics/t?qos=1", "x").status() == 429
+    });
+}

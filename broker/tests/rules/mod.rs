@@ -3,9 +3,11 @@
 mod backfill;
 mod crashes;
 mod databases;
+mod event_order;
 mod faults;
 pub(crate) mod fixture;
 mod poison_message;
+mod refusal;
 mod schemas;
 mod sparkplug;
 mod standalone;

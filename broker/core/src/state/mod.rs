@@ -33,6 +33,8 @@ mod publish;
 mod quota_debts;
 mod reassigned_messages;
 mod refusal;
+#[cfg(test)]
+mod refusal_test;
 mod sessions;
 mod snapshot;
 mod store;

@@ -5,9 +5,13 @@ use std::sync::Arc;
 use broker_config::{SessionWhenFull, WhenFull};
 use broker_policy::Quotas;
 
+use super::bus::Bus;
 use super::rig::*;
+use super::streams::with_window;
 use crate::codec::packet::*;
-use crate::engine::{Effect, EngineConfig, ListenerRates};
+use crate::engine::{
+    CommitLevel, Effect, Engine, EngineConfig, ListenerRates, SharedSubscriptionStrategy,
+};
 use crate::feed::FeedSpec;
 use crate::state::Operation;
 use crate::state::feeds::FeedOperation;
@@ -237,5 +241,125 @@ fn a_member_that_declines_everything_neither_loses_messages_nor_lifts_the_limit(
         let mut received = rig.consume(able);
         received.sort_unstable();
         assert_eq!(received, acknowledged);
+    }
+}
+
+#[test]
+fn a_full_in_memory_queue_refuses_its_topics_on_every_broker_until_it_has_room_or_is_gone() {
+    for (filter, engine) in ["+", "$share/g/t"].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
+        let mut bus = Bus::durable(2, SharedSubscriptionStrategy::RoundRobin);
+        for limits in bus.rigs.iter_mut().map(|it| &mut it.engine.config.sessions) {
+            (limits.queued_messages_max, limits.when_full) = (4, SessionWhenFull::Refuse);
+        }
+        let slow = bus.rigs[0].connect(with_window(connect("slow"), 1));
+        bus.subscribe(0, slow, filter, AtLeastOnce);
+        let device = bus.rigs[engine].client("device");
+        let accepted = |bus: &mut Bus, topic| {
+            let rig = &mut bus.rigs[engine];
+            (1..=9).for_each(|id| {
+                rig.send(device, &Packet::Publish(publish(topic, AtLeastOnce, id, "0")))
+            });
+            bus.carry();
+            bus.rigs[engine].received(device).iter().filter(|it| !it.contains("0x97")).count()
+        };
+        let count = [5, 9][engine];
+        assert_eq!(["t", "t", "t/other"].map(|it| accepted(&mut bus, it)), [count, 0, 9]);
+        assert_eq!(bus.rigs[0].consume(slow).len(), count);
+        bus.carry();
+        assert_eq!(accepted(&mut bus, "t"), count);
+        bus.rigs[0].lose(slow);
+        bus.rigs[0].wait(100);
+        bus.carry();
+        assert_eq!(accepted(&mut bus, "t"), 9);
+    }
+}
+
+#[test]
+fn expired_messages_make_room_in_a_refusing_queue() {
+    for (session, in_flight) in [(returning("s"), 0), (connect("s"), 2)] {
+        let mut rig = with_queues(SessionWhenFull::Refuse);
+        let (subscriber, device) = (rig.connect(session), rig.client("device"));
+        rig.subscribe(subscriber, "t", AtLeastOnce);
+        if in_flight == 0 {
+            rig.lose(subscriber);
+        }
+        let mut brief = publish("t", AtLeastOnce, 1, "0");
+        brief.properties.message_expiry_seconds = Some(1);
+        for accepted in [4 + in_flight, 4] {
+            (0..9).for_each(|_| rig.send(device, &Packet::Publish(brief)));
+            assert_eq!(
+                rig.received(device).iter().filter(|it| *it == "PUBACK #1").count(),
+                accepted
+            );
+            rig.wait(3_000);
+        }
+    }
+}
+
+fn keep_sessions_in_memory(rig: &mut Rig) {
+    let engine =
+        Engine::new(rig.engine.config.clone(), Arc::new(open_policy()), rig.retained.clone());
+    rig.engine = engine.with_feeds_only(Arc::clone(&rig.state.as_ref().unwrap().store));
+}
+
+#[test]
+fn a_qos_2_message_is_stored_once_if_its_in_memory_publisher_closes_before_the_commit() {
+    let mut rig = with_queues(SessionWhenFull::DropNewest);
+    keep_sessions_in_memory(&mut rig);
+    declare_refusing_feed(&mut rig, 2);
+    let device = rig.connect(returning("device"));
+    rig.answers.sessions = false;
+    (1..=5).for_each(|id| rig.put(device, ExactlyOnce, id, "0"));
+    rig.lose(device);
+    rig.resume_log();
+    declare_refusing_feed(&mut rig, 99);
+    let device = rig.connect_returning("device");
+    (1..=5).for_each(|id| rig.put(device, ExactlyOnce, id, "0"));
+    assert_eq!(rig.store().feeds().totals().0, 5);
+}
+
+#[test]
+fn a_refusing_queue_takes_all_retained_messages_of_a_new_subscription() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let (subscriber, device) = (rig.connect(returning("s")), rig.client("device"));
+    for topic in (0..500).map(|it| it.to_string()) {
+        rig.send(
+            device,
+            &Packet::Publish(Publish { retain: true, ..publish(&topic, AtLeastOnce, 1, "0") }),
+        );
+    }
+    rig.send(subscriber, &subscribe(1, "+", AtLeastOnce));
+    assert_eq!(rig.consume(subscriber).len(), 500);
+}
+
+#[test]
+fn a_throttled_publishers_message_counts_as_pending_until_it_is_applied_locally() {
+    let mut rig = with_queues(SessionWhenFull::DropNewest);
+    let subscriber = rig.connect(returning("s"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    let device = rig.connect(Connect { version: V311, ..connect("device") });
+    (1..=3).for_each(|id| rig.put(device, AtLeastOnce, id, "0"));
+    rig.answers.sessions = false;
+    rig.put(device, AtLeastOnce, 4, "0");
+    assert!(matches!(
+        rig.effects.last(),
+        Some(Effect::ProposeSessions { reach: CommitLevel::AppliedHere, .. })
+    ));
+}
+
+#[test]
+fn at_the_retained_message_limit_a_durable_subscriber_gets_what_is_acknowledged() {
+    for (version, expected) in [(V311, 1), (V5, 0)] {
+        let mut rig = Rig::durable();
+        rig.state.as_mut().unwrap().is_retained_full = true;
+        let subscriber = rig.connect(returning("s"));
+        rig.subscribe(subscriber, "t", AtLeastOnce);
+        let device = rig.connect(Connect { version, ..connect("device") });
+        rig.send(
+            device,
+            &Packet::Publish(Publish { retain: true, ..publish("t", AtLeastOnce, 1, "0") }),
+        );
+        let acknowledged = usize::from(rig.received(device) == ["PUBACK #1"]);
+        assert_eq!([acknowledged, rig.consume(subscriber).len()], [expected; 2]);
     }
 }

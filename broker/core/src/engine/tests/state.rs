@@ -22,6 +22,7 @@ pub(super) struct StateRig {
     log: Arc<Mutex<u64>>,
     seq: u64,
     pub(super) policy: Policy,
+    pub(super) is_retained_full: bool,
     /// Pending session notifications for other nodes' workers.
     pub(super) elsewhere: Vec<Ready>,
 }
@@ -62,7 +63,16 @@ impl Rig {
         store.set_feature_level(FEATURE_LEVEL_MAX);
         let limits = SessionLimits::default();
         let (seq, policy, elsewhere) = (0, open_policy(), Vec::new());
-        self.state = Some(StateRig { store, node, limits, log, seq, policy, elsewhere });
+        self.state = Some(StateRig {
+            store,
+            node,
+            limits,
+            log,
+            seq,
+            policy,
+            elsewhere,
+            is_retained_full: false,
+        });
     }
 
     /// Commits operations, then notifies the engine and the sessions with new messages.
@@ -99,8 +109,7 @@ impl Rig {
             SessionBatch { origin, now, limits: state.limits, operations: operations.into() };
         let retained = &self.retained;
         let mut retain = |change: crate::retained::RetainedChange| {
-            retained.commit(change);
-            true
+            (!state.is_retained_full).then(|| retained.commit(change)).is_some()
         };
         let (log_index, policy) = (*log_index, &state.policy);
         let is_retained = |message: &Message| {

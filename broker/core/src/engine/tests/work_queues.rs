@@ -5,7 +5,8 @@ use super::rig::*;
 use super::streams::with_window;
 use crate::codec::packet::Connect;
 use crate::engine::{SessionsOutcome, SharedSubscriptionStrategy as Strategy};
-use crate::types::ConnectionId;
+use crate::state::Operation;
+use crate::types::{ConnectionId, NodeId};
 
 type Session = fn(&str) -> Connect<'_>;
 type Member = (usize, ConnectionId);
@@ -159,5 +160,20 @@ fn a_declined_message_leaves_a_hung_or_offline_member_when_an_able_one_joins() {
             let able = join(&mut bus, engine, second("c"));
             assert_eq!(work(&mut bus, able).len(), 100 - sent, "case {case}, {sent} sent");
         }
+    }
+}
+
+#[test]
+fn after_a_crash_only_the_qos_2_messages_within_a_members_window_stay_with_it() {
+    for strategy in [Strategy::RoundRobin, Strategy::Sticky] {
+        let mut bus = Bus::durable(2, strategy);
+        let hung = bus.rigs[0].connect(with_window(returning("a"), 2));
+        bus.subscribe(0, hung, "$share/g/t", ExactlyOnce);
+        let publisher = bus.rigs[0].client("p");
+        (1..=9).for_each(|id| bus.rigs[0].put(publisher, ExactlyOnce, id, &id.to_string()));
+        bus.rigs[0].wait(100);
+        bus.rigs[1].commit(&Operation::NodeGone { node: NodeId(0), start: 1 });
+        let new = join(&mut bus, 1, returning("b"));
+        assert_eq!(work(&mut bus, new), Vec::from_iter(3..=9));
     }
 }

@@ -42,13 +42,22 @@ fn die(machine: &mut Machine, topic: &str, payload: &str) -> SessionBatchResult 
 }
 
 fn delay(machine: &mut Machine, topic: &str) -> OperationOutcome {
-    let message = message(topic, "delayed", QoS::AtLeastOnce);
+    delay_within(machine, topic, "delayed", 1)
+}
+
+fn delay_within(
+    machine: &mut Machine,
+    topic: &str,
+    payload: &str,
+    messages_max: u64,
+) -> OperationOutcome {
+    let message = message(topic, payload, QoS::AtLeastOnce);
     machine.one(Operation::Delay(DelayForm {
         publisher: None,
         client_id: "device",
         username: None,
         seconds: 1,
-        limits: DelayLimits { messages_max: 1, bytes_max: 9_999 },
+        limits: DelayLimits { messages_max, bytes_max: 9_999 },
         message: MessageForm::of(&message),
     }))
 }
@@ -158,4 +167,56 @@ fn forgetting_a_user_drops_the_messages_that_wait_for_a_verdict() {
     machine.one(Operation::Forget { username: "ann", topics: vec!["checked/ann"] });
     let topics: Vec<_> = waiting(&machine).iter().map(|it| it.message.topic().to_owned()).collect();
     assert_eq!(topics, ["checked/bob"]);
+}
+
+/// An offline subscriber whose queue refuses a third message.
+fn refusing(filter: &str) -> Machine {
+    let mut machine = Machine::fleet(0);
+    put_schema(&mut machine, CHECKED);
+    (machine.limits.messages_max, machine.limits.refuses) = (2, true);
+    let reader = session("reader", machine.attach("reader"));
+    machine.subscribe(reader, filter, QoS::AtLeastOnce);
+    machine.one(detach(reader, 0));
+    machine
+}
+
+fn pass_a_second(machine: &mut Machine) {
+    machine.now = machine.now.plus_seconds(1);
+    machine.settle(|_| 0);
+    machine.restore();
+    machine.run(&Vec::from_iter(waiting(machine).iter().map(|it| passed(it.number))));
+}
+
+fn paths() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ["#", "$share/g/#"].into_iter().flat_map(|it| [(it, "checked/a"), (it, "free/a")])
+}
+
+#[test]
+fn delayed_messages_wait_in_order_for_a_refusing_queue_and_can_be_deleted_meanwhile() {
+    for (filter, topic) in paths() {
+        let mut machine = refusing(filter);
+        let due_at = machine.now.plus_seconds(1);
+        for payload in ["1", "2", "3", "4", "5"] {
+            delay_within(&mut machine, topic, payload, 9);
+        }
+        (0..3).for_each(|_| pass_a_second(&mut machine));
+        assert_eq!(machine.payloads("reader"), ["1", "2"], "{filter} {topic}");
+        assert_eq!(
+            machine.one(Operation::DeleteDelayed { due_at, number: 4 }),
+            OperationOutcome::Done
+        );
+        machine.limits.messages_max = 9;
+        pass_a_second(&mut machine);
+        assert_eq!(machine.payloads("reader"), ["1", "2", "3", "5"]);
+    }
+}
+
+#[test]
+fn wills_fill_a_refusing_queue_to_twice_its_limit() {
+    for (filter, topic) in paths() {
+        let mut machine = refusing(filter);
+        (0..9).for_each(|_| drop(die(&mut machine, topic, "gone")));
+        pass_a_second(&mut machine);
+        assert_eq!(machine.payloads("reader").len(), 4, "{filter} {topic}");
+    }
 }

@@ -97,3 +97,19 @@ fn what_a_member_that_ends_was_sent_with_qos_2_goes_to_nobody_else() {
         assert_eq!(has_it(&machine, other), goes_on, "{qos:?} {was_sent}");
     }
 }
+
+#[test]
+fn the_unsent_messages_of_a_deleted_users_member_go_to_another_member() {
+    let mut machine = Machine::fleet(0);
+    let [deleted, other] = ["a", "b"].map(|id| session(id, machine.attach(id)));
+    machine.subscribe(deleted, "$share/g/t", AtLeastOnce);
+    let job = message("t", "job", AtLeastOnce);
+    let groups = vec![crate::state::apply::next_of("$share/g/t")];
+    machine.one(Operation::PublishAccepted { shards: 0, groups, message: MessageForm::of(&job) });
+    machine.subscribe(other, "$share/g/t", AtLeastOnce);
+    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_, id| id == "a");
+    machine.restore();
+    machine.settle(|_| 0);
+    assert_eq!(machine.payloads("b"), ["job"]);
+    assert_eq!(machine.store.totals().sessions, 1);
+}

@@ -1,0 +1,54 @@
+//! `when_full = "refuse"` across rules, sessions and brokers.
+
+use broker_config::SessionWhenFull;
+
+use super::fixture::Single;
+use super::rule;
+use crate::support::broker::Broker;
+use crate::support::client::Client;
+use crate::support::eventually;
+use crate::support::metrics::number;
+
+/// Publishes until a message is refused, and returns the acknowledged payloads.
+fn fill(publisher: &mut Client) -> Vec<Vec<u8>> {
+    let payloads = (0..5_000).map(|it| it.to_string().into_bytes());
+    let accepted =
+        Vec::from_iter(payloads.take_while(|it| publisher.publish_acknowledged("in", it) == 0));
+    assert!((4..5_000).contains(&accepted.len()), "{}", accepted.len());
+    accepted
+}
+
+#[test]
+fn a_full_session_queue_stops_a_rule_and_then_its_publisher_without_a_loss() {
+    let action = r#"{ republish = { topic = "out", payload = "${payload}", qos = 1 } }"#;
+    let rule = rule("r", r#"SELECT * FROM "in""#, &[action]);
+    let broker = Single::started(&format!(
+        "[sessions]\nqueued_messages_max = 4\ninflight_max = 1\nwhen_full = 'refuse'\n\
+         {rule}queue = {{ messages_max = 10, when_full = 'refuse' }}"
+    ));
+    let mut slow = broker.alone.resume("slow");
+    slow.subscribe("out", 1);
+    let mut missing = fill(&mut broker.client("pump"));
+    let used = || number(broker.alone.metrics, r#"durable_queue_used_percent{limit="session"}"#);
+    eventually("the metric shows a full queue", || used() >= 100);
+    while !missing.is_empty() {
+        let payload = slow.acknowledged_message();
+        missing.retain(|it| *it != payload);
+    }
+    assert!(broker.dead_letters("r").is_empty());
+}
+
+#[test]
+fn a_clean_sessions_full_queue_refuses_a_publisher_on_another_broker() {
+    let brokers = Broker::cluster_with(3, |raw| {
+        let limits = &mut raw.sessions;
+        (limits.queued_messages_max, limits.inflight_max, limits.when_full) =
+            (4, 1, SessionWhenFull::Refuse);
+    });
+    let (mut slow, mut publisher) = (brokers[1].plain("slow"), brokers[2].plain("pump"));
+    slow.subscribe("in", 1);
+    for payload in fill(&mut publisher) {
+        assert_eq!(slow.acknowledged_message(), payload);
+    }
+    eventually("messages are accepted again", || publisher.publish_acknowledged("in", b"x") == 0);
+}
