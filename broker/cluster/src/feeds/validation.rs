@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use broker_core::cluster_state::Feature;
 use broker_core::engine::CommitLevel;
 use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
@@ -42,6 +43,12 @@ impl Validated {
     /// Whether the message itself is published.
     fn is_passed(&self) -> bool {
         self.decision.verdict == MessageAction::Pass
+    }
+
+    /// Whether a hook has refused the message only because it could not run or publish.
+    fn is_transient(&self) -> bool {
+        self.decision.is_refusal()
+            && self.decision.remark.as_ref().is_some_and(|it| it.is_transient)
     }
 
     /// The replacement messages and follow-up messages.
@@ -196,6 +203,12 @@ impl<E: Environment> Feeds<E> {
             let others =
                 evaluated.iter().flat_map(Validated::others).map(MessageForm::of).collect();
             places.push(operations.len());
+            if evaluated.as_ref().is_some_and(Validated::is_transient)
+                && self.store.has_feature(Feature::RefusingQueues)
+            {
+                operations.push(Operation::ValidationFailed { number });
+                continue;
+            }
             operations.push(Operation::Validated { number, is_passed, others });
             operations.extend(evaluated.iter().flat_map(Validated::notes));
         }

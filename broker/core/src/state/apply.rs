@@ -213,6 +213,7 @@ impl<'a> Applier<'a> {
             Operation::Delay(form) => self.delay(form),
             Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
+            Operation::ValidationFailed { number } => self.retry_validation(number),
             Operation::Validated { number, is_passed, others } => {
                 self.evaluated(number, is_passed, &others)
             }

@@ -364,6 +364,12 @@ pub enum Operation<'a> {
         /// When the limit has refilled.
         until: Millis,
     },
+    /// Reports that validation has no verdict for now. A delayed message is retried, and a will is
+    /// dropped. Requires [`Feature::RefusingQueues`].
+    ValidationFailed {
+        /// As in `Validated`.
+        number: u64,
+    },
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

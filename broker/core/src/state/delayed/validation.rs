@@ -17,6 +17,9 @@ use crate::types::Millis;
 /// The longest backlog that is searched for a client. Any client may be in a longer one.
 const SEARCHED_MAX: usize = 1_024;
 
+/// The interval between attempts to validate a delayed message.
+const RETRY_MILLIS: u64 = 5_000;
+
 /// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
 pub struct Unvalidated {
@@ -94,6 +97,20 @@ impl Applier<'_> {
         } else {
             self.count_full(1);
         }
+    }
+
+    pub(in crate::state) fn retry_validation(&mut self, number: u64) -> OperationOutcome {
+        let Some(held) = self.control.delayed.take_unjudged(number) else {
+            return OperationOutcome::Stale;
+        };
+        if let Some(number) = held.delayed_as {
+            self.control.delayed.insert(
+                Millis((self.now.0 + 1).next_multiple_of(RETRY_MILLIS)),
+                number,
+                held,
+            );
+        }
+        OperationOutcome::Done
     }
 
     pub(in crate::state) fn evaluated(

@@ -220,3 +220,15 @@ fn wills_fill_a_refusing_queue_to_twice_its_limit() {
         assert_eq!(machine.payloads("reader").len(), 4, "{filter} {topic}");
     }
 }
+
+#[test]
+fn a_delayed_message_is_validated_again_after_a_failure() {
+    let mut machine = machine(CHECKED);
+    delay(&mut machine, "checked/a");
+    machine.now = machine.now.plus_seconds(1);
+    machine.step();
+    machine.one(Operation::ValidationFailed { number: waiting(&machine)[0].number });
+    assert!(waiting(&machine).is_empty());
+    (0..5).for_each(|_| pass_a_second(&mut machine));
+    assert_eq!(machine.payloads("reader"), ["delayed"]);
+}
