@@ -20,17 +20,21 @@ fn fill(publisher: &mut Client) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_full_session_queue_stops_a_rule_and_then_its_publisher_without_a_loss() {
+    [true, false].into_iter().for_each(check_rule);
+}
+
+fn check_rule(is_durable: bool) {
     let action = r#"{ republish = { topic = "out", payload = "${payload}", qos = 1 } }"#;
     let rule = rule("r", r#"SELECT * FROM "in""#, &[action]);
     let broker = Single::started(&format!(
         "[sessions]\nqueued_messages_max = 4\ninflight_max = 1\nwhen_full = 'refuse'\n\
          {rule}queue = {{ messages_max = 10, when_full = 'refuse' }}"
     ));
-    let mut slow = broker.alone.resume("slow");
+    let mut slow = if is_durable { broker.alone.resume("slow") } else { broker.client("slow") };
     slow.subscribe("out", 1);
     let mut missing = fill(&mut broker.client("pump"));
     let used = || number(broker.alone.metrics, r#"durable_queue_used_percent{limit="session"}"#);
-    eventually("the metric shows a full queue", || used() >= 100);
+    eventually("the metric shows a full queue", || !is_durable || used() >= 100);
     while !missing.is_empty() {
         let payload = slow.acknowledged_message();
         missing.retain(|it| *it != payload);

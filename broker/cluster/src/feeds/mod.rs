@@ -165,7 +165,10 @@ impl<E: Environment> Feeds<E> {
         };
         let (mut operations, mut answers) = (Vec::new(), Vec::new());
         for (publication, evaluated) in publications.clone().zip(&evaluated) {
-            answers.push(PendingResult::prepare(publication, evaluated.as_ref(), &mut operations));
+            answers.push(match self.is_refused_in_memory(publication, evaluated.as_ref()) {
+                true => PendingResult::Given(PublishOutcome::QueueFull),
+                false => PendingResult::prepare(publication, evaluated.as_ref(), &mut operations),
+            });
         }
         let proposed = self.propose_operations(operations, CommitLevel::AppliedHere);
         let is_routed = publications.any(|publication| publication.feed.is_none());

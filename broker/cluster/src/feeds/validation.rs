@@ -12,7 +12,7 @@ use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, Unvalidated};
-use broker_core::types::Millis;
+use broker_core::types::{Millis, QoS};
 use broker_core::validation::{Decision, FAILURE_TOPIC, MessageAction, Purpose, ValidationInput};
 use openraft::AsyncRuntime;
 
@@ -122,6 +122,23 @@ impl<E: Environment> Feeds<E> {
     pub fn with_gates(mut self, gates: ValidatorFactory) -> Self {
         self.gates = Some(gates);
         self
+    }
+
+    /// Whether a full in-memory queue refuses a message, or one that its validation produced.
+    pub(super) fn is_refused_in_memory(
+        &self,
+        publication: &Publication,
+        evaluated: Option<&Validated>,
+    ) -> bool {
+        let is_passed = publication.feed.is_none() && evaluated.is_none_or(Validated::is_passed);
+        let mut messages = evaluated
+            .into_iter()
+            .flat_map(Validated::others)
+            .chain(is_passed.then_some(&publication.message));
+        self.meta.session_limits().refuses
+            && messages.any(|it| {
+                it.qos() != QoS::AtMostOnce && self.store.is_refused_in_memory(it.topic())
+            })
     }
 
     /// Returns one result per message; `None` if it is accepted unchanged or exempt.

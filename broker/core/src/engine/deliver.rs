@@ -212,7 +212,8 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         self.note_queue_change(slot);
-        let has_room = self.config.may_queue_in_total(self.counters, delivery.message.bytes());
+        let has_room = self.config.may_queue_in_total(self.counters, delivery.message.bytes())
+            || self.config.has_reserve(self.counters, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits();
         let bytes = delivery.message.bytes() as u64;

@@ -268,6 +268,9 @@ impl Engine {
     /// and must be the same in every call.
     pub fn set_remote_interest(&mut self, table: &Arc<FilterTable>, changes: &[RemoteInterest]) {
         self.router.set_table(table);
+        if let Some(store) = self.durable.store() {
+            store.markers.peers.get_or_init(|| Arc::clone(table));
+        }
         for change in changes {
             self.router.set_remote(change.clone());
         }

@@ -6,7 +6,6 @@
 mod cache_invalidation;
 mod early_ack_rules;
 mod entry;
-mod full_queues;
 mod message;
 mod recipients;
 mod route_cache;
@@ -24,7 +23,6 @@ use std::sync::Arc;
 pub(crate) use early_ack_rules::DurabilityRules;
 pub use early_ack_rules::{AcknowledgeWhen, DurabilityRule};
 pub(crate) use entry::Subscriber;
-pub(crate) use full_queues::marker;
 pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
 pub(crate) use recipients::{OwnMessages, Route, RouteChecks, Target, merge};
@@ -282,7 +280,8 @@ impl Router {
     fn look_up(&self, topic: &str) -> (Interested, bool) {
         let Some(table) = &self.table else { return (Interested::default(), true) };
         let Interested { all, above_qos0 } = table.wanting(self.here.worker, topic);
-        let own = self.own_bit(table);
+        let own = Destination::new(self.here.worker).filter(|_| table.holds_workers());
+        let own = own.map_or(0, Destination::bit);
         // Once all changes are confirmed, the table has the local filters too: one lookup suffices.
         let Interest { changes, issued, confirmed, .. } = &self.interest;
         let is_in_table = own != 0 && changes.is_empty() && issued == confirmed;
@@ -291,12 +290,6 @@ impl Router {
             Interested { all: others(all), above_qos0: others(above_qos0) },
             !is_in_table || all & own != 0,
         )
-    }
-
-    fn own_bit(&self, table: &FilterTable) -> u64 {
-        Destination::new(self.here.worker)
-            .filter(|_| table.holds_workers())
-            .map_or(0, Destination::bit)
     }
 
     /// Takes a topic's route from the cache. Return it with [`Self::put_route`].

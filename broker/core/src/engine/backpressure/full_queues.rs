@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
 use crate::engine::{Counters, DropReason, Engine, EngineConfig};
-use crate::router::{Subscriber, marker};
+use crate::router::Subscriber;
 use crate::session::{QueueLimits, Session, SessionSlot, Subscription};
+use crate::state::marker;
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
 
-/// The bytes by which a refusing queue may exceed its limit.
+/// The bytes by which a refusing queue, and all queues of an engine, may exceed their limit.
 const IN_TRANSIT_BYTES_MAX: usize = 32 << 20;
 /// The interval between checks for expired messages, changed subscriptions and ended sessions.
 const CHECK_MILLIS: u64 = 50;
@@ -46,12 +47,11 @@ impl EngineConfig {
         }
     }
 
-    /// The last quarter of the limits of all queues is left for messages in transit.
-    fn is_refusing(&self, totals: &Counters, session: &Session) -> bool {
-        !session.queue.is_empty()
-            && (session.queue.is_full(queue_limits(self))
-                || totals.queued_bytes + totals.in_flight_bytes >= self.queued_bytes_share / 4 * 3
-                || totals.queued_messages >= self.queued_messages_share / 4 * 3)
+    /// Whether all queues together may exceed their limits by this message.
+    pub(in crate::engine) fn has_reserve(&self, totals: &Counters, bytes: usize) -> bool {
+        let held = totals.queued_bytes + totals.in_flight_bytes + bytes as u64;
+        self.sessions.refuses()
+            && held.saturating_sub(self.queued_bytes_share) <= IN_TRANSIT_BYTES_MAX as u64
     }
 }
 
@@ -63,7 +63,7 @@ impl Engine {
             return false;
         }
         self.mark_changed_queues();
-        self.router.is_marked_full(publish.topic)
+        self.durable.store().is_some_and(|it| it.is_refused_in_memory(publish.topic))
     }
 
     #[inline(never)]
@@ -108,25 +108,50 @@ impl Engine {
     }
 
     fn refusing_session(&self, slot: SessionSlot) -> Option<&Session> {
-        self.sessions.get(slot).filter(|it| self.config.is_refusing(&self.counters, it))
+        let is_all_full = !self.config.may_queue_in_total(&self.counters, 1);
+        self.sessions.get(slot).filter(|it| {
+            !it.queue.is_empty() && (is_all_full || it.queue.is_full(queue_limits(&self.config)))
+        })
+    }
+
+    fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
+        // Each empty queue takes one more message, so many of them could exhaust the reserve.
+        let refuses_all = !self.config.has_reserve(&self.counters, IN_TRANSIT_BYTES_MAX / 2);
+        let marker_of = |it: &Subscription| {
+            let filter = match TopicFilter::parse(&it.filter, usize::MAX).ok()? {
+                _ if refuses_all => "#",
+                parsed
+                    if parsed.share_name().is_some()
+                        && self.has_other_free_member(&it.filter, session) =>
+                {
+                    return None;
+                }
+                parsed => parsed.filter(),
+            };
+            Some((marker(filter), Subscriber::new(slot, it.options, None)))
+        };
+        session
+            .subscriptions
+            .iter()
+            .filter(|it| it.options.qos != QoS::AtMostOnce)
+            .filter_map(marker_of)
+            .collect()
     }
 
     fn update_markers(&mut self, slot: SessionSlot) {
-        let marker_of = |it: &Subscription| {
-            let filter = TopicFilter::parse(&it.filter, usize::MAX).ok()?.filter();
-            (it.options.qos != QoS::AtMostOnce)
-                .then(|| (marker(filter), Subscriber::new(slot, it.options, None)))
-        };
-        let wanted = self
-            .refusing_session(slot)
-            .map(|it| BTreeMap::from_iter(it.subscriptions.iter().filter_map(marker_of)));
+        let Some(store) = self.durable.store() else { return };
+        let wanted = self.refusing_session(slot).map(|it| self.markers_of(slot, it));
         let mut earlier = self.full_queues.markers.remove(&slot).unwrap_or_default();
         for (marker, subscriber) in wanted.iter().flatten() {
             if earlier.remove(marker).is_none() {
                 self.router.subscribe(marker, *subscriber, true);
+                store.markers.set(marker, true);
             }
         }
-        earlier.keys().for_each(|marker| self.router.unsubscribe(marker, slot));
+        for marker in earlier.keys() {
+            self.router.unsubscribe(marker, slot);
+            store.markers.set(marker, false);
+        }
         self.full_queues.markers.extend(wanted.map(|it| (slot, it)));
     }
 }

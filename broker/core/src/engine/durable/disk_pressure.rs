@@ -26,7 +26,7 @@ pub(super) struct DiskAdmission {
     /// Whether the message being routed is rejected, if it has had its own check.
     is_rejected: Option<bool>,
     /// Whether that message is a will, whose space was reserved at CONNECT.
-    is_will: bool,
+    pub(super) is_will: bool,
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,

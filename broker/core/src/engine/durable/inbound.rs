@@ -276,6 +276,9 @@ impl DurablePart {
         let (shards, groups, mut encoded) = (for_state.shards, for_state.group_forms(), Vec::new());
         let operation = match self.has_work_queues() {
             true => {
+                // Only a reassigned message, which has no shards, may exceed every limit.
+                let shards =
+                    if self.get().is_some_and(|it| it.disk.is_will) { ALL_SHARDS } else { shards };
                 Operation::PublishAccepted { shards, groups, message: MessageForm::of(message) }
             }
             false => publish_operation(message, None, for_state, false, None),

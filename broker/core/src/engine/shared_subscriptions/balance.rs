@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
 use crate::engine::durable::{CommitLevel, Completion};
 use crate::router::{GroupIndex, LocalMember};
-use crate::session::share_tag;
+use crate::session::{Session, share_tag};
 use crate::state::{BacklogSearch, DeclinedLimit, Operation, ReassignForm, SessionRef, Window};
 use crate::types::Millis;
 
@@ -63,6 +63,19 @@ impl Engine {
         self.config.wanted_readiness() != Readiness::Takes
     }
 
+    /// Whether a busy in-memory member can pass its messages on.
+    pub(in crate::engine) fn has_other_free_member(&self, key: &str, session: &Session) -> bool {
+        !self.keeps_order()
+            && (self.router.has_live(key) && self.router.in_memory_members(key) > 1
+                || self.has_free_durable(key, session))
+    }
+
+    fn has_free_durable(&self, key: &str, except: &Session) -> bool {
+        self.durable
+            .session_store()
+            .is_some_and(|it| it.sessions().has_free_member(key, &except.client_id))
+    }
+
     /// How often busy members may pass on a declined message: twice for each other member, because
     /// one that joins shifts the positions.
     fn rounds_max(&self, key: &str) -> u8 {
@@ -102,13 +115,10 @@ impl Engine {
     fn yield_queued(&mut self, now: Millis, member: &LocalMember) -> Option<()> {
         let session =
             self.sessions.get(member.subscriber.session).filter(|it| !it.queue.is_empty())?;
-        let has_free_durable = || {
-            self.durable
-                .session_store()
-                .is_some_and(|it| it.sessions().has_free_member(&member.key, &session.client_id))
-        };
         let can_propose = !self.durable.backlog.is_full() && self.durable.next_lost().is_none();
-        (self.router.has_live(&member.key) || can_propose && has_free_durable()).then_some(())?;
+        (self.router.has_live(&member.key)
+            || can_propose && self.has_free_durable(&member.key, session))
+        .then_some(())?;
         // Only a part, so that the receiver's queue does not overflow before it is marked as busy.
         let (limits, length) = (queue_limits(&self.config), session.queue.len());
         let part = length.div_ceil(2).min(MOVED_MAX).min(limits.messages_max.div_ceil(4));

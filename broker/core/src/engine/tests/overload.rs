@@ -245,7 +245,7 @@ fn a_member_that_declines_everything_neither_loses_messages_nor_lifts_the_limit(
 }
 
 #[test]
-fn a_full_in_memory_queue_refuses_its_topics_on_every_broker_until_it_has_room_or_is_gone() {
+fn a_full_in_memory_queue_refuses_its_topics_on_every_worker_until_it_has_room_or_is_gone() {
     for (filter, engine) in ["+", "$share/g/t"].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut bus = Bus::durable(2, SharedSubscriptionStrategy::RoundRobin);
         for limits in bus.rigs.iter_mut().map(|it| &mut it.engine.config.sessions) {
@@ -362,4 +362,33 @@ fn at_the_retained_message_limit_a_durable_subscriber_gets_what_is_acknowledged(
         let acknowledged = usize::from(rig.received(device) == ["PUBACK #1"]);
         assert_eq!([acknowledged, rig.consume(subscriber).len()], [expected; 2]);
     }
+}
+
+#[test]
+fn at_the_total_limit_in_memory_queues_keep_every_acknowledged_message() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    rig.engine.config.queued_messages_share = 2;
+    let device = rig.client("device");
+    let slow = ["a", "b", "c"].map(|name| {
+        let slow = rig.connect(with_window(connect(name), 1));
+        rig.subscribe(slow, name, AtLeastOnce);
+        (0..9).for_each(|_| rig.send(device, &Packet::Publish(publish(name, AtLeastOnce, 1, "0"))));
+        (slow, rig.received(device).iter().filter(|it| *it == "PUBACK #1").count())
+    });
+    assert_eq!(
+        slow.map(|(at, accepted)| (accepted, rig.consume(at).len())),
+        [(3, 3), (2, 2), (2, 2)]
+    );
+}
+
+#[test]
+fn a_full_in_memory_member_does_not_refuse_for_a_free_one() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let [full, free, device] = ["full", "free", "device"].map(|it| rig.client(it));
+    for (at, filter) in [(full, "t"), (full, "$share/g/jobs"), (free, "$share/g/jobs")] {
+        rig.subscribe(at, filter, AtLeastOnce);
+    }
+    (1..=9).for_each(|id| rig.put(device, AtLeastOnce, id, "0"));
+    rig.send(device, &Packet::Publish(publish("jobs", AtLeastOnce, 1, "7")));
+    assert_eq!(rig.consume(free), [7]);
 }

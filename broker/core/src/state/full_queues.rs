@@ -1,0 +1,44 @@
+//! The topics that full in-memory queues refuse. Local to one broker, and not replicated.
+//!
+//! A *marker* is a full queue's filter under a prefix that no client can use. It reaches the peers
+//! like a subscription, and so disappears with its broker.
+
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use super::{ReplicatedState, lock};
+use crate::interest::{Destination, FilterTable};
+use crate::topic::FilterTrie;
+
+/// Wildcards must not match the first level of a `$` topic, so those have their own prefix.
+pub(crate) fn marker(text: &str) -> String {
+    [if text.starts_with('$') { "$\0$/" } else { "$\0/" }, text].concat()
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Markers {
+    /// One entry per marker and session of this broker.
+    own: Mutex<FilterTrie<()>>,
+    pub(crate) peers: OnceLock<Arc<FilterTable>>,
+}
+
+impl Markers {
+    pub(crate) fn set(&self, marker: &str, is_full: bool) {
+        match is_full {
+            true => lock(&self.own).insert(marker, ()),
+            false => _ = lock(&self.own).remove(marker, |()| true),
+        }
+    }
+}
+
+impl ReplicatedState {
+    /// Whether a full in-memory queue on any broker refuses a topic's QoS 1 and 2 messages.
+    #[must_use]
+    #[inline(never)]
+    pub fn is_refused_in_memory(&self, topic: &str) -> bool {
+        let (Markers { own, peers }, topic) = (&self.markers, marker(topic));
+        // The lower half of the destinations are this broker's workers.
+        peers.get().is_some_and(|it| it.wanting(0, &topic).all >> (Destination::COUNT / 2) != 0)
+            || lock(own).try_for_each_match(&topic, ControlFlow::Break).is_break()
+    }
+}
