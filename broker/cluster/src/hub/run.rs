@@ -70,6 +70,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         core,
         clock: parts.clock,
         meta: Arc::new(parts.meta),
+        last_change: None,
         has_cluster: parts.has_cluster,
         queue: parts.queue,
         gate: parts.gate,
@@ -94,6 +95,8 @@ struct HubTask<E: Environment> {
     clock: E::Clock,
     /// In an `Arc`, because each proposal needs it and the handle has dozens of fields.
     meta: Arc<RaftGroup<E>>,
+    /// Closes when the latest batch of subscription changes has its outcome.
+    last_change: Option<oneshot::Receiver<()>>,
     has_cluster: bool,
     queue: mpsc::Receiver<ToHub>,
     gate: GateHandle,
@@ -175,7 +178,7 @@ impl<E: Environment> HubTask<E> {
         self.take_in(batch.drain(..));
     }
 
-    fn take_in(&self, batch: impl Iterator<Item = ToHub>) {
+    fn take_in(&mut self, batch: impl Iterator<Item = ToHub>) {
         let core = &self.core;
         let rest = batch.filter_map(|message| match message {
             ToHub::Propose { worker, proposal, change } => {
@@ -198,12 +201,20 @@ impl<E: Environment> HubTask<E> {
                     self.meta.note_retained();
                 }
                 let (core, meta) = (Arc::downgrade(core), Arc::clone(&self.meta));
+                // Engines must change their subscriptions in the order of the log.
+                let (done, next) =
+                    (reach == CommitLevel::AppliedEverywhere).then(oneshot::channel).unzip();
+                let previous = next.and_then(|it| self.last_change.replace(it));
                 spawn::<E>(async move {
                     let outcome = sessions::outcome(&meta, reach, proposed).await;
+                    if let Some(previous) = previous {
+                        let _ = previous.await;
+                    }
                     if let Some(core) = core.upgrade() {
                         let message = ToWorker::SessionsCommitted { proposal, outcome };
                         answer(&core, worker, message);
                     }
+                    drop(done);
                 });
                 None
             }

@@ -11,7 +11,7 @@ pub(crate) struct Flow {
     pub(crate) forwarded: u64,
     /// The same for QoS 0 only.
     pub(crate) forwarded_qos0: u64,
-    /// Whether its next PUBLISH could overtake a retained copy in its own queue, or its earlier will.
+    /// Whether its next packet could overtake a retained copy in its own queue, or its earlier will.
     pub(crate) needs_barrier: bool,
     /// SUBSCRIBE packets without a response.
     pub(crate) subscribes: u16,

@@ -115,7 +115,7 @@ impl Broker {
         self
     }
 
-    fn close(mut self, step: usize, client: usize, precedes: Precedes<'_>) -> Vec<Self> {
+    pub(super) fn close(mut self, step: usize, client: usize, precedes: Precedes<'_>) -> Vec<Self> {
         self.connections[client] = None;
         if client == self.observer {
             if self.session.lookups.drain(..).any(|it| precedes(it.step, usize::MAX)) {

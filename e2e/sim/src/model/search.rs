@@ -149,6 +149,15 @@ impl Round<'_> {
             {
                 return;
             }
+            // A takeover closes the old connection first. Spec: MQTT 5.0 section 3.1.4.
+            if client == self.observer {
+                state
+                    .broker
+                    .clone()
+                    .close(index, client, &precedes)
+                    .into_iter()
+                    .for_each(|it| push(it, 0));
+            }
             // Mosquitto drops the will in some takeovers.
             if self.is_mosquitto {
                 push(state.broker.clone().without_will(client), 0);

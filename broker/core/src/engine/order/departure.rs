@@ -20,6 +20,8 @@ use crate::types::{Claim, ClientId, ConnectionId, Millis, PacketId, ProposalId};
 const INPUT_MILLIS_MAX: u64 = 500;
 /// The interval between checks of that input.
 const POLL_MILLIS: u64 = 5;
+/// How far the replica of a healthy broker can lag.
+const LAG_MILLIS_MAX: u64 = 1_000;
 /// How long a takeover waits in total. The requesting broker waits three seconds.
 const TAKEOVER_MILLIS_MAX: u64 = 2_500;
 
@@ -98,11 +100,13 @@ impl Engine {
             session.will.is_some() || session.durable.as_ref().is_some_and(|it| it.has_will);
         let is_will_due = has_will && will == WillAction::Published;
         let is_in_transit = forwarded.max(proposed) > order.outbound.passed;
+        // A broker that does not know the session yet would not discard it for a Clean Start.
+        let is_recent = order.is_clustered && now.since(connection.connected_at) < LAG_MILLIS_MAX;
         let needs_barrier = is_in_transit
             || has_debt
             || is_will_due
             || has_will && order.is_clustered
-            || session.durable.is_some() && session.expiry_seconds == 0
+            || session.durable.is_some() && (session.expiry_seconds == 0 || is_recent)
             || self.durable.wants_client_events();
         if !needs_barrier || client_id.is_http() || self.durable.store().is_none() {
             return self.detach(now, slot, will);

@@ -33,7 +33,7 @@ impl Engine {
         id: ConnectionId,
         packet: &Packet<'_>,
     ) -> Handled {
-        let flow = self.connections.get(id).and_then(|it| it.flow.as_ref());
+        let flow = self.connections.get_mut(id).and_then(|it| it.flow.as_mut());
         let Some(flow) = flow.filter(|_| !self.gating.has_waited) else { return Ok(()) };
         let is_full = flow.subscribes + flow.unsubscribes >= CHANGES_MAX;
         let is_pipelined = match packet {
@@ -44,7 +44,7 @@ impl Engine {
         if !is_pipelined {
             return self.await_subscriptions(id);
         }
-        if flow.proposed > self.order.outbound.passed {
+        if std::mem::take(&mut flow.needs_barrier) || flow.proposed > self.order.outbound.passed {
             return Err(self.await_outbound(id));
         }
         Ok(())

@@ -148,3 +148,15 @@ fn leaving_a_group_does_not_hold_back_the_messages_of_other_subscriptions() {
     rig.put(publisher, AtMostOnce, 0, "2");
     assert_eq!(rig.numbers(subscriber), [1, 2]);
 }
+
+#[test]
+fn a_new_durable_session_reaches_every_broker_before_the_clients_next_connection() {
+    for (millis, is_immediate) in [(0, false), (1_000, true)] {
+        let mut rig = Rig::durable();
+        rig.store().wills().set_keeping(crate::state::WillStorage::Replicated);
+        rig.connect(returning("device"));
+        rig.wait(millis);
+        rig.answers.barriers = false;
+        assert_eq!(rig.request_takeover("device").try_recv().is_ok(), is_immediate);
+    }
+}
