@@ -212,12 +212,12 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         self.note_queue_change(slot);
-        let has_room = self.config.may_queue_in_total(self.counters, delivery.message.bytes())
-            || self.config.has_reserve(self.counters, delivery.message.bytes());
+        let limits = self.config.drop_limits(self.counters, publish.qos, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        let limits = self.config.drop_limits();
         let bytes = delivery.message.bytes() as u64;
-        if has_room && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits) {
+        if let Some(limits) = limits
+            && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits)
+        {
             self.counters.queued_messages += 1;
             self.counters.queued_bytes += bytes;
             self.outputs().tap(move |tap| tap.queued(slot, publish));

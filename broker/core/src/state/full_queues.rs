@@ -10,6 +10,9 @@ use super::{ReplicatedState, lock};
 use crate::interest::{Destination, FilterTable};
 use crate::topic::FilterTrie;
 
+/// Together, these markers refuse every topic.
+pub(crate) const ALL_MARKERS: [&str; 2] = ["$\0/#", "$\0$/#"];
+
 /// Wildcards must not match the first level of a `$` topic, so those have their own prefix.
 pub(crate) fn marker(text: &str) -> String {
     [if text.starts_with('$') { "$\0$/" } else { "$\0/" }, text].concat()

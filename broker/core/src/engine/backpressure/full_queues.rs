@@ -10,7 +10,7 @@ use crate::engine::deliver::queue_limits;
 use crate::engine::{Counters, DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
 use crate::session::{QueueLimits, Session, SessionSlot, Subscription};
-use crate::state::marker;
+use crate::state::{ALL_MARKERS, marker};
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
 
@@ -36,22 +36,26 @@ impl FullQueues {
 }
 
 impl EngineConfig {
-    /// The limits at which a queue drops messages.
-    pub(in crate::engine) fn drop_limits(&self) -> QueueLimits {
+    /// The limits at which a queue drops this message; `None` if all queues together have no room.
+    pub(in crate::engine) fn drop_limits(
+        &self,
+        totals: &Counters,
+        published: QoS,
+        bytes: usize,
+    ) -> Option<QueueLimits> {
         let limits = queue_limits(self);
-        let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
-        if self.sessions.refuses() {
-            QueueLimits { messages_max: usize::MAX, bytes_max }
-        } else {
-            limits
+        if !self.sessions.refuses() || published == QoS::AtMostOnce {
+            return self.may_queue_in_total(totals, bytes).then_some(limits);
         }
+        let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
+        self.has_reserve(totals, bytes)
+            .then_some(QueueLimits { messages_max: usize::MAX, bytes_max })
     }
 
     /// Whether all queues together may exceed their limits by this message.
-    pub(in crate::engine) fn has_reserve(&self, totals: &Counters, bytes: usize) -> bool {
+    const fn has_reserve(&self, totals: &Counters, bytes: usize) -> bool {
         let held = totals.queued_bytes + totals.in_flight_bytes + bytes as u64;
-        self.sessions.refuses()
-            && held.saturating_sub(self.queued_bytes_share) <= IN_TRANSIT_BYTES_MAX as u64
+        held.saturating_sub(self.queued_bytes_share) <= IN_TRANSIT_BYTES_MAX as u64
     }
 }
 
@@ -69,7 +73,9 @@ impl Engine {
     #[inline(never)]
     pub(in crate::engine) fn mark_changed_queues(&mut self) {
         while let Some(slot) = self.sessions.changed_queues.pop_first() {
-            if self.refusing_session(slot).is_some() != self.full_queues.markers.contains_key(&slot)
+            let session = self.refusing_session(slot);
+            if session.is_some() != self.full_queues.markers.contains_key(&slot)
+                || session.is_some_and(|it| self.is_overfull(it))
             {
                 self.update_markers(slot);
             }
@@ -114,28 +120,33 @@ impl Engine {
         })
     }
 
+    /// Whether a queue has kept growing beyond its limit, as when other members decline its messages.
+    fn is_overfull(&self, session: &Session) -> bool {
+        let QueueLimits { messages_max, bytes_max } = queue_limits(&self.config);
+        session.queue.len() / 2 >= messages_max
+            || session.queue.bytes().saturating_sub(bytes_max) >= IN_TRANSIT_BYTES_MAX / 4
+    }
+
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
         // Each empty queue takes one more message, so many of them could exhaust the reserve.
         let refuses_all = !self.config.has_reserve(&self.counters, IN_TRANSIT_BYTES_MAX / 2);
-        let marker_of = |it: &Subscription| {
-            let filter = match TopicFilter::parse(&it.filter, usize::MAX).ok()? {
-                _ if refuses_all => "#",
-                parsed
-                    if parsed.share_name().is_some()
-                        && self.has_other_free_member(&it.filter, session) =>
-                {
-                    return None;
-                }
-                parsed => parsed.filter(),
-            };
-            Some((marker(filter), Subscriber::new(slot, it.options, None)))
-        };
-        session
-            .subscriptions
-            .iter()
-            .filter(|it| it.options.qos != QoS::AtMostOnce)
-            .filter_map(marker_of)
-            .collect()
+        let mut markers = BTreeMap::new();
+        for Subscription { filter, options, .. } in
+            session.subscriptions.iter().filter(|it| it.options.qos != QoS::AtMostOnce)
+        {
+            let subscriber = Subscriber::new(slot, *options, None);
+            if refuses_all {
+                return ALL_MARKERS.map(|it| (it.to_owned(), subscriber)).into();
+            }
+            if let Ok(parsed) = TopicFilter::parse(filter, usize::MAX)
+                && (parsed.share_name().is_none()
+                    || self.is_overfull(session)
+                    || !self.has_other_free_member(filter, session))
+            {
+                markers.insert(marker(parsed.filter()), subscriber);
+            }
+        }
+        markers
     }
 
     fn update_markers(&mut self, slot: SessionSlot) {

@@ -20,6 +20,7 @@ mod enhanced_auth;
 mod events;
 mod external_acl;
 mod feeds;
+mod full_queues;
 mod handover;
 mod hooks;
 mod inspect;

@@ -5,13 +5,9 @@ use std::sync::Arc;
 use broker_config::{SessionWhenFull, WhenFull};
 use broker_policy::Quotas;
 
-use super::bus::Bus;
 use super::rig::*;
-use super::streams::with_window;
 use crate::codec::packet::*;
-use crate::engine::{
-    CommitLevel, Effect, Engine, EngineConfig, ListenerRates, SharedSubscriptionStrategy,
-};
+use crate::engine::{CommitLevel, Effect, Engine, EngineConfig, ListenerRates};
 use crate::feed::FeedSpec;
 use crate::state::Operation;
 use crate::state::feeds::FeedOperation;
@@ -97,7 +93,7 @@ fn a_reconnect_gains_no_quota() {
     assert_eq!(response.try_recv(), Ok(()));
 }
 
-fn with_queues(when_full: SessionWhenFull) -> Rig {
+pub(super) fn with_queues(when_full: SessionWhenFull) -> Rig {
     let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
         (it.sessions.queued_messages_max, it.sessions.inflight_max, it.sessions.when_full) =
             (4, 2, when_full);
@@ -245,36 +241,6 @@ fn a_member_that_declines_everything_neither_loses_messages_nor_lifts_the_limit(
 }
 
 #[test]
-fn a_full_in_memory_queue_refuses_its_topics_on_every_worker_until_it_has_room_or_is_gone() {
-    for (filter, engine) in ["+", "$share/g/t"].into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
-        let mut bus = Bus::durable(2, SharedSubscriptionStrategy::RoundRobin);
-        for limits in bus.rigs.iter_mut().map(|it| &mut it.engine.config.sessions) {
-            (limits.queued_messages_max, limits.when_full) = (4, SessionWhenFull::Refuse);
-        }
-        let slow = bus.rigs[0].connect(with_window(connect("slow"), 1));
-        bus.subscribe(0, slow, filter, AtLeastOnce);
-        let device = bus.rigs[engine].client("device");
-        let accepted = |bus: &mut Bus, topic| {
-            let rig = &mut bus.rigs[engine];
-            (1..=9).for_each(|id| {
-                rig.send(device, &Packet::Publish(publish(topic, AtLeastOnce, id, "0")))
-            });
-            bus.carry();
-            bus.rigs[engine].received(device).iter().filter(|it| !it.contains("0x97")).count()
-        };
-        let count = [5, 9][engine];
-        assert_eq!(["t", "t", "t/other"].map(|it| accepted(&mut bus, it)), [count, 0, 9]);
-        assert_eq!(bus.rigs[0].consume(slow).len(), count);
-        bus.carry();
-        assert_eq!(accepted(&mut bus, "t"), count);
-        bus.rigs[0].lose(slow);
-        bus.rigs[0].wait(100);
-        bus.carry();
-        assert_eq!(accepted(&mut bus, "t"), 9);
-    }
-}
-
-#[test]
 fn expired_messages_make_room_in_a_refusing_queue() {
     for (session, in_flight) in [(returning("s"), 0), (connect("s"), 2)] {
         let mut rig = with_queues(SessionWhenFull::Refuse);
@@ -362,33 +328,4 @@ fn at_the_retained_message_limit_a_durable_subscriber_gets_what_is_acknowledged(
         let acknowledged = usize::from(rig.received(device) == ["PUBACK #1"]);
         assert_eq!([acknowledged, rig.consume(subscriber).len()], [expected; 2]);
     }
-}
-
-#[test]
-fn at_the_total_limit_in_memory_queues_keep_every_acknowledged_message() {
-    let mut rig = with_queues(SessionWhenFull::Refuse);
-    rig.engine.config.queued_messages_share = 2;
-    let device = rig.client("device");
-    let slow = ["a", "b", "c"].map(|name| {
-        let slow = rig.connect(with_window(connect(name), 1));
-        rig.subscribe(slow, name, AtLeastOnce);
-        (0..9).for_each(|_| rig.send(device, &Packet::Publish(publish(name, AtLeastOnce, 1, "0"))));
-        (slow, rig.received(device).iter().filter(|it| *it == "PUBACK #1").count())
-    });
-    assert_eq!(
-        slow.map(|(at, accepted)| (accepted, rig.consume(at).len())),
-        [(3, 3), (2, 2), (2, 2)]
-    );
-}
-
-#[test]
-fn a_full_in_memory_member_does_not_refuse_for_a_free_one() {
-    let mut rig = with_queues(SessionWhenFull::Refuse);
-    let [full, free, device] = ["full", "free", "device"].map(|it| rig.client(it));
-    for (at, filter) in [(full, "t"), (full, "$share/g/jobs"), (free, "$share/g/jobs")] {
-        rig.subscribe(at, filter, AtLeastOnce);
-    }
-    (1..=9).for_each(|id| rig.put(device, AtLeastOnce, id, "0"));
-    rig.send(device, &Packet::Publish(publish("jobs", AtLeastOnce, 1, "7")));
-    assert_eq!(rig.consume(free), [7]);
 }
