@@ -42,7 +42,7 @@ impl Queue {
         self.deliveries.into_iter()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Delivery> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Delivery> {
         self.deliveries.iter()
     }
 

@@ -76,7 +76,11 @@ impl Applier<'_> {
         let (Some(topic), limits) = (form.topic(), self.limits) else {
             return OperationOutcome::Malformed;
         };
-        self.limits = SessionLimits { refuses: limits.refuses && shards == 0, ..limits.times(2) };
+        self.limits = match limits.refuses && shards == 0 {
+            // The in-memory queue that it leaves was limited too.
+            true => SessionLimits { refuses: true, bytes_total_max: u64::MAX, ..limits.times(2) },
+            false => limits.times(2),
+        };
         self.keep(&Arc::new(form.message()), topic, None, shards, groups);
         self.limits = limits;
         OperationOutcome::Done

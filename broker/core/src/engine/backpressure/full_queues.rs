@@ -9,7 +9,7 @@ use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
 use crate::engine::{Counters, DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
-use crate::session::{QueueLimits, Session, SessionSlot, Subscription};
+use crate::session::{QueueLimits, Session, SessionSlot, Subscription, share_tag};
 use crate::state::{ALL_MARKERS, marker};
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
@@ -20,6 +20,8 @@ const IN_TRANSIT_BYTES_MAX: usize = 32 << 20;
 const CHECK_MILLIS: u64 = 50;
 /// Maximum sessions and markers per check, give or take one session's.
 const CHECKED_MAX: usize = 1_024;
+/// The newest messages of a queue that are searched for those of a group.
+const NEWEST_MAX: usize = 64;
 
 /// The markers of this engine's full queues.
 #[derive(Default)]
@@ -130,6 +132,10 @@ impl Engine {
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
         // Each empty queue takes one more message, so many of them could exhaust the reserve.
         let refuses_all = !self.config.has_reserve(&self.counters, IN_TRANSIT_BYTES_MAX / 2);
+        let grows_by = |key: &str| {
+            let mut newest = session.queue.iter().rev().take(NEWEST_MAX);
+            newest.any(|it| it.share.as_deref().map(share_tag::group) == Some(key))
+        };
         let mut markers = BTreeMap::new();
         for Subscription { filter, options, .. } in
             session.subscriptions.iter().filter(|it| it.options.qos != QoS::AtMostOnce)
@@ -140,7 +146,7 @@ impl Engine {
             }
             if let Ok(parsed) = TopicFilter::parse(filter, usize::MAX)
                 && (parsed.share_name().is_none()
-                    || self.is_overfull(session)
+                    || self.is_overfull(session) && grows_by(filter)
                     || !self.has_other_free_member(filter, session))
             {
                 markers.insert(marker(parsed.filter()), subscriber);

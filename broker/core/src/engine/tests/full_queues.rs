@@ -98,3 +98,20 @@ fn all_topics_are_refused_once_half_of_the_reserve_is_used() {
     });
     assert_eq!(refused, [false, false, true, true]);
 }
+
+#[test]
+fn a_departing_members_messages_may_exceed_the_total_limit_of_durable_queues() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    rig.state.as_mut().unwrap().limits.bytes_total_max = 300;
+    let members = [returning("offline"), connect("hung")].map(|it| rig.connect(it));
+    for at in members {
+        rig.subscribe(at, "$share/g/t", AtLeastOnce);
+    }
+    rig.lose(members[0]);
+    let device = rig.client("device");
+    (0..6).for_each(|number| rig.put(device, AtLeastOnce, 1, &format!("{number:0200}")));
+    assert_eq!(rig.received(device), ["PUBACK #1"; 6]);
+    rig.lose(members[1]);
+    let back = rig.connect_returning("offline");
+    assert_eq!(rig.consume(back), Vec::from_iter(0..6));
+}
