@@ -19,6 +19,7 @@ mod apply_result;
 mod batch;
 mod bookkeeping;
 mod consumer_groups;
+mod deferred_publish;
 mod delayed;
 mod disk_allowance;
 mod dropped_deliveries;

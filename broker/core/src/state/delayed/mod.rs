@@ -10,7 +10,7 @@ use std::sync::Arc;
 use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
-use super::publish::Due;
+use super::deferred_publish::Due;
 use super::{
     Applier, DelayForm, DelayLimits, MessageForm, Operation, OperationOutcome, ReplicatedState,
 };

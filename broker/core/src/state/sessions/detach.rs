@@ -11,7 +11,7 @@ use super::shared_subscription::Group;
 use super::subscription_index::Place;
 use crate::session::{ReaderTag, share_tag};
 use crate::state::apply_cost::{CHANGE, MESSAGE};
-use crate::state::publish::DueWill;
+use crate::state::deferred_publish::DueWill;
 use crate::state::{
     Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
     shard_of,

@@ -14,7 +14,7 @@ use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
 use super::apply_cost::CHANGE;
-use super::publish::DueWill;
+use super::deferred_publish::DueWill;
 use super::sessions::record::StoredWill;
 use super::{
     Applier, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,

@@ -1,0 +1,172 @@
+//! Publishes messages that no engine has routed: wills, delayed messages, and those of rules and bridges.
+
+use std::sync::Arc;
+
+use broker_policy::Action;
+
+use super::apply::{Applier, next_of};
+use super::delayed::DelayedEntry;
+use super::sessions::record::StoredWill;
+use super::{
+    BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm, OperationOutcome,
+};
+use crate::cluster_state::Feature;
+use crate::feed::{EVENTS_PREFIX, Stamp};
+use crate::router::{Author, Message};
+use crate::topic::SYS_PREFIX;
+use crate::types::{ClientId, Millis, QoS};
+
+/// A due will and its publisher.
+pub(super) struct DueWill {
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
+    pub(super) will: StoredWill,
+}
+
+/// A due message and its publisher.
+pub(super) struct Due {
+    pub(super) client_id: ClientId,
+    pub(super) username: Option<Arc<str>>,
+    pub(super) message: Arc<Message>,
+    pub(super) expires_at: Millis,
+    /// See [`DelayedEntry::delayed_as`].
+    pub(super) delayed_as: Option<u64>,
+}
+
+impl Applier<'_> {
+    pub(super) fn publish_will(&mut self, due: DueWill) {
+        let DueWill { client_id, username, will } = due;
+        let expires_at = match will.message_expiry_seconds {
+            Some(seconds) => self.now.plus_seconds(seconds),
+            None => Millis::NEVER,
+        };
+        let earlier = self.applied.live.len();
+        let due = Due { client_id, username, message: will.message, expires_at, delayed_as: None };
+        self.with_will_limits(|it| it.publish_due(due));
+        self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
+    }
+
+    /// A will cannot be refused. But each refusal disconnects an MQTT 3 client, so wills need a limit.
+    pub(super) fn with_will_limits(&mut self, publish: impl FnOnce(&mut Self)) {
+        let limits = self.limits;
+        self.limits = limits.times(1 + u64::from(limits.refuses));
+        publish(self);
+        self.limits = limits;
+    }
+
+    /// Whether the topic is reserved for broker commands, regardless of ACLs.
+    fn is_reserved(&self, topic: &str) -> bool {
+        let is_below_sys =
+            !self.store.has_feature(Feature::BridgeStateWills) && topic.starts_with(SYS_PREFIX);
+        is_below_sys || topic.starts_with(CONTROL_PREFIX)
+    }
+
+    /// Publishes a message if its user is authorised: directly to durable sessions, and through the
+    /// proposing node to all others.
+    pub(super) fn publish_due(&mut self, due: Due) {
+        let Due { client_id, username, message, expires_at, delayed_as } = due;
+        let Some(publish) = message.publish() else { return };
+        let mut authorizer =
+            self.context.policy.authorizer(username.as_deref(), client_id.as_str());
+        if !self.store.has_feature(Feature::LoginAcls) {
+            authorizer.act_as_below_level_9();
+        }
+        if self.is_reserved(publish.topic)
+            || !authorizer.allows(Action::Publish, publish.topic)
+            || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
+        {
+            self.applied.drops.publish_denied += 1;
+            return;
+        }
+        let Ok(message) = Message::new(&publish, expires_at) else { return };
+        if self.needs_verdict(publish.topic) {
+            return self.await_verdict(DelayedEntry {
+                message: Arc::new(message),
+                client_id,
+                username,
+                delayed_as,
+            });
+        }
+        self.publish_as(&client_id, username.as_deref(), message, true);
+    }
+
+    /// Publishes a due message that has passed all checks. With `is_own_topic`, the client chose
+    /// the topic, so a retained message depends on that client's ACLs.
+    pub(super) fn publish_as(
+        &mut self,
+        client_id: &ClientId,
+        username: Option<&str>,
+        message: Message,
+        is_own_topic: bool,
+    ) {
+        let Some(publish) = message.publish() else { return };
+        // The state machine cannot know whether a broker will need the publisher.
+        let is_named = publish.retain
+            && is_own_topic
+            && !publish.payload.is_empty()
+            && self.store.has_feature(Feature::RetainedAuthors);
+        let author = Author { client_id: client_id.as_str(), username };
+        let message = message.by(is_named.then_some(author));
+        let topic = message.topic();
+        if !topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(topic) {
+            let stamp = Stamp::of(self.now, client_id.as_str(), username);
+            self.offer(topic, MessageForm::of(&message), stamp);
+        }
+        let earlier = self.applied.live.len();
+        self.distribute(client_id.clone(), &Arc::new(message));
+        if self.store.has_feature(Feature::LocalWills)
+            && let Some(live) = self.applied.live[earlier..].last_mut()
+        {
+            let BatchOrigin { node, seq, .. } = self.origin;
+            live.local_number = Some(node.0 ^ (seq << 24) ^ earlier as u64);
+        }
+    }
+
+    /// Publishes the message of a rule or a bridge.
+    pub(super) fn publish_for_member(
+        &mut self,
+        form: MessageForm<'_>,
+        stamp: Stamp,
+    ) -> OperationOutcome {
+        let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
+        let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
+        if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
+            return OperationOutcome::Refused;
+        }
+        if self.is_refused_by_any_queue(topic, form, &stamp) {
+            return OperationOutcome::QueueFull;
+        }
+        // No client ID contains U+0000, so No Local never suppresses this message.
+        let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
+        self.offer(topic, form, stamp);
+        self.distribute(client_id, &Arc::new(form.message()))
+    }
+
+    /// Retains the message if RETAIN is set, and delivers it to all subscribers.
+    fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
+        let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
+        let mut is_full = publish.retain && !self.retain(message);
+        let mut served = Vec::new();
+        if publish.qos != QoS::AtMostOnce {
+            let mut route = DurableRoute::default();
+            self.store.sessions().route(publish.topic, &mut route);
+            // A group without connected durable members may have a connected non-durable one.
+            // A refusing group must count the message at once, and reassigns it later.
+            let groups =
+                route.groups.iter().filter(|it| it.connected() > 0 || self.batch_limits.refuses);
+            served = groups.map(|group| Arc::clone(&group.key)).collect();
+            let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
+            let from = Some(client_id.as_str());
+            if route.shards != 0 || !groups.is_empty() {
+                let kept = self.keep(message, publish.topic, from, route.shards, &groups);
+                is_full |= kept.sessions == 0 && kept.full > 0;
+            }
+        }
+        let message = LiveBody::New(Arc::clone(message));
+        self.send_live(LiveAudience::Others { client_id, served }, message);
+        if is_full { OperationOutcome::Full } else { OperationOutcome::Done }
+    }
+}
+
+/// The prefix of broker command topics, which are never routed.
+const CONTROL_PREFIX: &str = "$CONTROL";
