@@ -91,6 +91,10 @@ async fn step(
         Err(MembershipError::Unsettled | MembershipError::NotCaughtUp { .. }) => {
             Err(anyhow::anyhow!("{:?}", leader.meta.status()))
         }
+        // On a busy machine, a leader briefly loses its lease.
+        Err(MembershipError::NotLeader { leader: Some(it) }) if it.node == leader.id => {
+            Err(anyhow::anyhow!("the leader has no lease"))
+        }
         outcome => Ok(outcome.unwrap()),
     });
     taken.await.unwrap()
