@@ -114,3 +114,9 @@ fn a_cluster_without_faults_agrees_with_the_model_of_one_broker() {
             .unwrap_or_else(|error| panic!("script {seed}: {error}"));
     }
 }
+
+/// A broker applies two wills of one client after a partition, while that client connects to it.
+#[test]
+fn a_superseded_will_is_not_delivered_late() {
+    assert_eq!(run(5282).violation.map(|it| it.to_string()), None);
+}

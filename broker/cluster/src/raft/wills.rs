@@ -70,6 +70,10 @@ impl WillsInTransit {
         let mut unrouted = lock(&self.unrouted);
         unrouted.get(client_id) == Some(&at) && unrouted.remove(client_id).is_some()
     }
+
+    fn is_superseded(&self, will: &LiveMessage) -> bool {
+        client_of(will).is_some_and(|it| lock(&self.unrouted).get(it) > will.will_at.as_ref())
+    }
 }
 
 fn client_of(live: &LiveMessage) -> Option<&str> {
@@ -141,16 +145,17 @@ impl<E: Environment> RaftGroup<E> {
     /// Defers wills that a partition, freeze or full disk made so late that other nodes may have
     /// stopped waiting. They are routed after catching up, unless their clients have reconnected.
     pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
+        let events = self.session_events();
         let is_late = |live: &mut LiveMessage| {
             // No node waits for one without a read lease.
             live.will_at.is_some_and(|at| {
                 self.now().since(at) >= VIEW_MILLIS_MAX
                     || !self.state().is_confirmed_at(self.now())
                     || at < *lock(&self.views.held_since)
-            }) && self.node_of_client(live) != Some(self.node_id())
+            }) && (self.node_of_client(live) != Some(self.node_id())
+                || events.transit.is_superseded(live))
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
-        let events = self.session_events();
         for will in live.iter() {
             events.transit.take(will);
         }
