@@ -147,13 +147,9 @@ impl<E: Environment> RaftGroup<E> {
     pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
         let events = self.session_events();
         let is_late = |live: &mut LiveMessage| {
-            // No node waits for one without a read lease.
-            live.will_at.is_some_and(|at| {
-                self.now().since(at) >= VIEW_MILLIS_MAX
-                    || !self.state().is_confirmed_at(self.now())
-                    || at < *lock(&self.views.held_since)
-            }) && (self.node_of_client(live) != Some(self.node_id())
-                || events.transit.is_superseded(live))
+            live.will_at.is_some_and(|at| self.may_have_been_overtaken(at))
+                && (self.node_of_client(live) != Some(self.node_id())
+                    || events.transit.is_superseded(live))
         };
         let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
         for will in live.iter() {
@@ -173,6 +169,15 @@ impl<E: Environment> RaftGroup<E> {
             events.echo().await;
             drop(waiting);
         });
+    }
+
+    /// Whether peers may have stopped waiting for a will of this time. They wait only briefly, and
+    /// not at all for a node without a read lease.
+    fn may_have_been_overtaken(&self, at: Millis) -> bool {
+        let now = self.now();
+        now.since(at) >= VIEW_MILLIS_MAX
+            || !self.state().is_confirmed_at(now)
+            || at < *lock(&self.views.held_since)
     }
 
     /// The node that a will's client is connected to, according to the replicated state.
