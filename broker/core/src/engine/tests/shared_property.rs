@@ -127,6 +127,8 @@ impl World {
 
     fn lose(&mut self, engine: usize, number: usize) {
         if let Some(at) = self.members[engine][number].connection.take() {
+            // Like a worker, handle the received packets first. A PUBACK may wait behind an UNSUBSCRIBE.
+            while self.bus.rigs[engine].engine.has_paused_input(at) && self.bus.carry_interest() {}
             self.bus.rigs[engine].lose(at);
         }
     }
@@ -203,6 +205,22 @@ impl World {
             }
         }
     }
+}
+
+#[test]
+fn a_puback_behind_a_pending_unsubscribe_counts() {
+    let mut world = World::new(Choice::RoundRobin);
+    world.lose(0, 0);
+    world.connect(1, 1, true);
+    world.publish(1, AtLeastOnce);
+    world.bus.carry_interest();
+    world.lose(1, 1);
+    world.connect(1, 1, true);
+    world.unsubscribe(1, 1);
+    world.listen(1, 1, 1);
+    world.lose(1, 1);
+    world.settle();
+    assert_eq!(world.fates[0].acknowledged, 1);
 }
 
 proptest! {
