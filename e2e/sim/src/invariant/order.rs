@@ -4,7 +4,7 @@
 //!
 //! A retransmission counts as a new message if the original may have been rejected and the
 //! rejection lost with the connection: the publisher's permission keeps changing, or it received
-//! another rejection meanwhile. A later message may have been accepted between the two. A
+//! another rejection just before or meanwhile. A later message may have been accepted between the two. A
 //! retransmission also counts as new for a session whose SUBACK arrived while the original was in
 //! flight, because nothing is guaranteed before SUBACK.
 
@@ -27,6 +27,8 @@ pub(super) struct Order {
     seen: BTreeMap<(Client, Arc<str>), Seen>,
     /// Each client's unacknowledged messages; true if the client has since seen a rejection.
     open: BTreeMap<Client, BTreeMap<MessageId, bool>>,
+    /// Clients whose latest response was a rejection.
+    refused: BTreeSet<Client>,
     /// Retransmitted messages whose first copy may have been rejected.
     perhaps_refused: BTreeSet<MessageId>,
     /// Messages that were unacknowledged when a session received its SUBACK.
@@ -40,12 +42,17 @@ impl Order {
     fn note_answers(&mut self, event: &Event) {
         match event {
             Event::Sent { client, message, .. } => {
-                self.open.entry(client.clone()).or_default().insert(message.clone(), false);
+                self.open
+                    .entry(client.clone())
+                    .or_default()
+                    .insert(message.clone(), self.refused.contains(client));
             }
             Event::Acknowledged { client, message } => {
+                self.refused.remove(client);
                 self.open.entry(client.clone()).or_default().remove(message);
             }
             Event::Refused { client, message, .. } => {
+                self.refused.insert(client.clone());
                 let open = self.open.entry(client.clone()).or_default();
                 open.remove(message);
                 open.values_mut().for_each(|is_doubtful| *is_doubtful = true);
