@@ -3,6 +3,7 @@
 //! This crate validates a module, links its imports, and enforces its fuel and memory limits. Hooks
 //! and services are implemented in `broker-extension`.
 
+mod complexity;
 mod imports;
 mod instance;
 mod limits;
@@ -61,6 +62,7 @@ fn compile(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
             );
         }
     }
+    complexity::check(bytes)?;
     let mut config = Config::default();
     config.consume_fuel(true).compilation_mode(CompilationMode::Eager).ignore_custom_sections(true);
     // A start function cannot be suspended, however long it runs.
