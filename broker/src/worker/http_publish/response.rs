@@ -114,8 +114,13 @@ impl IntoResponse for HttpOutcome {
 
 /// One line for each message of a batch, with the number of its line in the request.
 pub(super) fn of_batch(lines: &[usize], answers: &[HttpOutcome]) -> Response {
-    let is_whole = answers.iter().all(|answer| answer.status.is_success());
-    let status = if is_whole { StatusCode::OK } else { StatusCode::MULTI_STATUS };
+    let failures = answers.iter().filter(|answer| !answer.status.is_success());
+    // If nothing is published, prefer a status that makes the client retry.
+    let status = match failures.clone().min_by_key(|answer| answer.retry_after.is_none()) {
+        None => StatusCode::OK,
+        Some(failure) if failures.count() == answers.len() => failure.status,
+        Some(_) => StatusCode::MULTI_STATUS,
+    };
     let retry = answers.iter().filter_map(|answer| answer.retry_after).max();
     let retry = retry.map(|seconds| [(RETRY_AFTER, seconds)]);
     let lines = lines.iter().zip(answers).map(|(line, answer)| {
