@@ -247,7 +247,7 @@ spec:
                       minLength: 1
                       type: "string"
                     pullSecrets:
-                      description: "`kubernetes.io/dockerconfigjson` Secrets. The first credentials for the registry are used."
+                      description: "`kubernetes.io/dockerconfigjson` Secrets. Matching credentials are tried as by the kubelet."
                       items:
                         description: "The name of a Secret in the same namespace."
                         properties:
@@ -304,6 +304,9 @@ spec:
                   maximum: 2147483647.0
                   minimum: -2147483648.0
                   type: "integer"
+                required:
+                  description: "Whether its topics are closed until it first becomes active, even on a running cluster."
+                  type: "boolean"
                 secretRef:
                   description: "A Secret with up to 64 entries, which the module can read by their keys."
                   properties:

@@ -104,6 +104,22 @@ spec:
                     - "ForwardTransitive"
                     - "FullTransitive"
                   type: "string"
+                json:
+                  description: "Settings for the versions that are JSON Schemas."
+                  properties:
+                    encoding:
+                      default: "Json"
+                      description: "The payload encoding."
+                      enum:
+                        - "Json"
+                        - "Cbor"
+                        - "Text"
+                      type: "string"
+                    ignoreFormats:
+                      default: false
+                      description: "Whether the `format` keyword is only an annotation."
+                      type: "boolean"
+                  type: "object"
                 onFailure:
                   default:
                     action: "Refuse"
@@ -135,6 +151,9 @@ spec:
                     -
                       message: "the action Divert needs a topic, and the other actions take none"
                       rule: "has(self.topic) == (self.action == 'Divert')"
+                required:
+                  description: "Whether its topics are closed until it first becomes active, even on a running cluster."
+                  type: "boolean"
                 topics:
                   description: "The topic filters to validate. If empty, only rules use the schema."
                   items:

@@ -15,6 +15,11 @@ use crate::types::{Millis, NodeId};
 /// The prefix of event topics. Feeds accept only broker-generated messages under it.
 pub const EVENTS_PREFIX: &str = "$events/";
 
+/// The name prefix of the feed for an extension's dead letters.
+pub const EXTENSION_DEAD_PREFIX: &str = "dead/extension/";
+/// The feed that keeps recent Sparkplug births for rules.
+pub const BIRTHS_FEED: &str = "schema/$sparkplug";
+
 /// A feed's filters and limits. Persisted in the Raft log and snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedSpec {
@@ -123,10 +128,25 @@ pub enum PublishOutcome {
     Full,
     /// A full queue has refused it, and nothing has stored it. Try again later.
     QueueFull,
+    /// A schema or an extension has no verdict for this reason. Try again later.
+    Retry(Sensitive),
     /// The named feed does not exist.
     NoFeed,
     /// It can never be published: it is too large, or its topic is invalid or reserved.
     Invalid,
+}
+
+impl PublishOutcome {
+    /// Why nothing was published, if the publisher should try again.
+    #[must_use]
+    pub const fn temporary_error(&self) -> Option<FeedError> {
+        match self {
+            Self::QueueFull => Some(FeedError::QueueFull),
+            Self::Retry(_) => Some(FeedError::NoVerdict),
+            Self::NoFeed => Some(FeedError::Lost),
+            Self::Yes | Self::Marked(_) | Self::Refused(_) | Self::Full | Self::Invalid => None,
+        }
+    }
 }
 
 /// A feed's cluster-wide backlog.
@@ -157,6 +177,9 @@ pub enum FeedError {
     /// See [`PublishOutcome::QueueFull`].
     #[error("a queue with whenFull: Refuse is full")]
     QueueFull,
+    /// See [`PublishOutcome::Retry`].
+    #[error("a schema or an extension is failing: see its status")]
+    NoVerdict,
     /// The feed was removed, or this member was evicted and must rejoin.
     #[error("the queue was removed, or has moved to another broker")]
     Lost,

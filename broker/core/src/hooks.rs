@@ -112,7 +112,7 @@ pub enum Ticket {
     Connect(ConnectionId),
     /// The first packet of a connection's input.
     Packet(ConnectionId),
-    /// The first message that is held for a connection.
+    /// A message that is held for a connection.
     Delivery(ConnectionId),
     /// A will or a delayed message, by its number.
     Due(u64),
@@ -133,13 +133,15 @@ pub enum HookResult {
     Filter(Box<str>, QoS),
     /// Reject the operation.
     Refused(Box<HookReason>),
+    /// There is no verdict, because a hook has failed or could not run. A retry may succeed.
+    Failed(Box<HookReason>),
 }
 
 impl HookResult {
-    /// The code and the text of a refusal.
+    /// The code and the text for a client whose request was rejected or has failed.
     #[must_use]
     pub fn refusal(&self) -> Option<(ReasonCode, &Sensitive)> {
-        let Self::Refused(remark) = self else { return None };
+        let (Self::Refused(remark) | Self::Failed(remark)) = self else { return None };
         Some((remark.code, &remark.text))
     }
 }

@@ -13,6 +13,7 @@ pub mod connection_history;
 pub mod engine;
 pub mod feed;
 pub mod forward_batch_format;
+pub mod hook_retry;
 pub mod hooks;
 pub mod incremental_scan;
 pub mod interest;

@@ -8,13 +8,14 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use broker_admin_api::SchemaOutcome;
+use broker_policy::realm::name_of;
 use broker_redact::Sensitive;
 
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
 use crate::hooks::HookResult;
-use crate::router::Message;
+use crate::router::{Author, Message};
 use crate::types::{Millis, QoS};
 
 /// The topic of validation failure events.
@@ -46,6 +47,15 @@ pub trait Gate: fmt::Debug + Send {
     /// Counts and returns the validation failures caused by a connection closing.
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure>;
 
+    /// Forgets a connection's last message, which its publisher has been told to send again.
+    fn retract(&mut self, _memory: &mut Memory) {}
+
+    /// Validates a message that a hook has moved from the topic `from`. It is not transformed or
+    /// moved again. Returns `None` if it passes unchanged.
+    fn check_moved(&mut self, arrival: &ValidationInput<'_>, _from: &str) -> Option<Box<Decision>> {
+        self.decide(arrival)
+    }
+
     /// Validates a message without a connection. Returns `None` if it passes unchanged.
     fn decide(&mut self, arrival: &ValidationInput<'_>) -> Option<Box<Decision>> {
         let checks = self.checks(arrival.publish.topic)?;
@@ -72,11 +82,26 @@ pub struct ValidationInput<'a> {
     pub purpose: Purpose,
 }
 
+impl<'a> ValidationInput<'a> {
+    /// The input for a message that is published now, from an unknown address.
+    pub(crate) fn of(
+        now: Millis,
+        date: Millis,
+        author: Author<'a>,
+        publish: &'a Publish<'a>,
+    ) -> Self {
+        let (client_id, username) = (author.client_id, name_of(author.username));
+        Self { publish, client_id, username, address: None, now, date, purpose: Purpose::Publish }
+    }
+}
+
 /// Why a message is validated, which determines the counters to update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
     /// It is published now. All counters are updated.
     Publish,
+    /// As `Publish`, for a will or delayed message. No publisher can retry it.
+    Due,
     /// It is delayed, and is validated again when due. Only a rejection is counted.
     Delay,
     /// A dry run. No counters are updated.
@@ -101,7 +126,7 @@ pub struct Decision {
     pub failures: Vec<Failure>,
     /// Further messages to publish, such as the retained copy of a Sparkplug birth.
     pub also: Vec<Message>,
-    /// The extension's reason, if an extension made the final decision.
+    /// The reason, if an extension made the final decision or there is no verdict.
     pub remark: Option<HookReason>,
 }
 
@@ -112,8 +137,6 @@ pub struct HookReason {
     pub text: Sensitive,
     /// The reason code for the client. `Success` hides the rejection.
     pub code: ReasonCode,
-    /// Whether the extension was temporarily unavailable, so that a retry may succeed.
-    pub is_transient: bool,
 }
 
 /// The action to take on a validated message.
@@ -128,6 +151,8 @@ pub enum MessageAction {
     Refuse,
     /// Reject it and disconnect the publisher.
     Disconnect,
+    /// There is no verdict yet. Do not acknowledge it, or try again if it is already acknowledged.
+    Retry,
 }
 
 /// One failed check.
@@ -190,29 +215,76 @@ impl Decision {
         match decision.map(|decision| &decision.verdict) {
             None | Some(MessageAction::Pass) => Some(look(publish)),
             Some(MessageAction::Changed(made)) => Some(look(&made.publish_at(now)?)),
-            Some(MessageAction::Refuse | MessageAction::Disconnect) => None,
+            Some(MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry) => None,
         }
     }
 
-    /// Combines the schema decision with the hook result.
+    /// Combines the schemas' decision on a message with the result of its hooks.
     #[must_use]
-    #[inline]
-    pub fn ruled(decision: Option<Box<Self>>, hook_result: HookResult) -> Option<Box<Self>> {
-        let (verdict, remark) = match hook_result {
+    pub fn ruled(
+        decision: Option<Box<Self>>,
+        hook_result: HookResult,
+        original: &ValidationInput<'_>,
+        gate: Option<&mut Box<dyn Gate>>,
+    ) -> Option<Box<Self>> {
+        let (verdict, failures, remark) = match hook_result {
             HookResult::Pass | HookResult::Filter(..) => return decision,
             HookResult::Message(made) => {
-                let (code, is_transient) = (ReasonCode::Success, false);
-                (
-                    MessageAction::Changed(made.0),
-                    HookReason { text: made.1.into(), code, is_transient },
-                )
+                let mut decision = decision.unwrap_or_default();
+                decision.remark =
+                    Some(HookReason { text: made.1.into(), code: ReasonCode::Success });
+                decision.replace(made.0, original, gate);
+                return Some(decision);
             }
-            HookResult::Refused(remark) => (MessageAction::Refuse, *remark),
+            HookResult::Refused(remark) => {
+                (MessageAction::Refuse, decision.map(|it| it.failures), remark)
+            }
+            // The attempt that has a verdict reports the schema failures.
+            HookResult::Failed(remark) => (MessageAction::Retry, None, remark),
         };
-        let mut decision = decision.unwrap_or_default();
-        decision.also.retain(|_| verdict != MessageAction::Refuse);
-        (decision.verdict, decision.remark) = (verdict, Some(remark));
-        Some(decision)
+        Some(Box::new(Self {
+            verdict,
+            failures: failures.unwrap_or_default(),
+            also: Vec::new(),
+            remark: Some(*remark),
+        }))
+    }
+
+    /// Publishes a hook's output instead, also in the copies, if the schemas of its topic accept it.
+    fn replace(
+        &mut self,
+        made: Message,
+        original: &ValidationInput<'_>,
+        gate: Option<&mut Box<dyn Gate>>,
+    ) {
+        let now = original.now;
+        let before = std::mem::replace(&mut self.verdict, MessageAction::Refuse);
+        let input = match &before {
+            MessageAction::Changed(input) => input.publish_at(now),
+            _ => Some(*original.publish),
+        };
+        let Some((input, output)) = input.zip(made.publish_at(now)) else {
+            return self.also.clear();
+        };
+        let rewrite = |copy: &Message| {
+            let Publish { topic, retain, payload, .. } = copy.publish()?;
+            let payload = if output.payload == input.payload { payload } else { output.payload };
+            Message::new(&Publish { topic, retain, payload, ..output }, made.expires_at()).ok()
+        };
+        self.also = self.also.iter().filter_map(rewrite).collect();
+        let moved = gate.filter(|_| output.topic != input.topic).and_then(|gate| {
+            gate.check_moved(&ValidationInput { publish: &output, ..*original }, input.topic)
+        });
+        self.verdict = MessageAction::Changed(made);
+        let Some(moved) = moved else { return };
+        let is_stopped = moved.is_refusal() || moved.verdict == MessageAction::Retry;
+        if is_stopped || !moved.also.is_empty() {
+            self.also = moved.also;
+        }
+        if moved.verdict != MessageAction::Pass {
+            (self.verdict, self.remark) = (moved.verdict, moved.remark);
+        }
+        self.failures.splice(..0, moved.failures);
     }
 
     /// The deciding hook reason or failure, as a Reason String; empty if there is none.

@@ -1,6 +1,7 @@
 //! Runs the resources that users declare: integrations, schemas, extensions and streams.
 //!
-//! `table` uses all other modules, and `integrations` uses `schemas`. `cargo xtask tidy` rejects cycles.
+//! `registry` uses all other modules, and `integrations` uses `schemas` and `extensions`.
+//! `cargo xtask tidy` rejects cycles.
 
 pub mod extensions;
 pub mod integrations;
@@ -44,6 +45,8 @@ impl Kinds {
                 data_dir: site.config.data_dir.clone(),
                 orphan_retention_seconds: site.config.limits.orphan_retention(),
                 readings: Default::default(),
+                rule_memory: integrations::RuleMemory::new(site.budget),
+                extensions: extensions.clone(),
                 schemas: schemas.clone(),
                 records_in: registry::records_in,
                 plan: registry::plan,

@@ -94,7 +94,7 @@ impl Worker {
         }
         let (event, conclusion) = self.shared.extensions.ask(Some(&user.extension), event).await;
         let is_allowed = match conclusion.map(|(_, outcome)| outcome) {
-            Some(Outcome::Failed | Outcome::Unavailable) => return None,
+            Some(Outcome::Failed(_) | Outcome::Poison | Outcome::Unavailable) => return None,
             outcome => outcome == Some(Outcome::Answered(HookOutput::Allow)),
         };
         let seconds =

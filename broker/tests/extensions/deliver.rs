@@ -114,12 +114,11 @@ fn a_delivery_that_waits_for_http_keeps_its_order_and_holds_back_only_its_receiv
 }
 
 #[test]
-fn a_message_of_qos_1_outlasts_the_pause_of_its_extension() {
+fn a_message_of_qos_1_outlasts_a_series_of_poison_messages() {
     let rig = Rig::started(&[("post", &postman(), "")]);
     let (mut reader, mut pump) = (rig.reader("reader", "t"), rig.peer("pump"));
     (0..5).for_each(|_| pump.send("t", "bug", 1));
     pump.send("t", "x", 1);
     assert_eq!(reader.message(), "t x for reader");
-    rig.until_logged("post", "is paused");
-    assert_eq!(rig.status("post").tally.failures, 5);
+    rig.until_logged("post", "became a dead letter");
 }

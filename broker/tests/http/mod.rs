@@ -4,6 +4,7 @@ mod bad_input;
 mod cluster;
 mod logins;
 mod standalone;
+mod statuses;
 
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};

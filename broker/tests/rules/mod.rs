@@ -11,6 +11,7 @@ mod refusal;
 mod schemas;
 mod sparkplug;
 mod standalone;
+mod time_series;
 mod validation;
 
 use test_servers::{DATABASE, PASSWORD, Server, USER};

@@ -304,6 +304,7 @@ pub(crate) fn listener(options: &Options, name: &str, protocol: Protocol) -> Lis
         certificate_identity: None,
         tls_record_bytes_max: None,
         tls_session_tickets: true,
+        http: Default::default(),
         tls: None,
         policy: None,
         mqtt: Default::default(),

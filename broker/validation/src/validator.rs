@@ -4,9 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use broker_admin_api::SchemaOutcome;
+use broker_core::codec::ReasonCode;
+use broker_core::codec::packet::Publish;
 use broker_core::types::Millis;
 use broker_core::validation::{
-    Checks, Decision, Failure, Gate, Memory, MessageAction, Purpose, ValidationInput,
+    Checks, Decision, Failure, Gate, HookReason, Memory, MessageAction, Purpose, ValidationInput,
     ValidationResult,
 };
 use broker_schema::{
@@ -82,6 +84,18 @@ impl Gate for SchemaValidator {
         ValidationResult { steps: examination.steps() as u64, decision: None }
     }
 
+    fn retract(&mut self, memory: &mut Memory) {
+        memory.iter_mut().filter_map(|it| it.downcast_mut()).for_each(PublishHistory::retract);
+    }
+
+    fn check_moved(&mut self, arrival: &ValidationInput<'_>, from: &str) -> Option<Box<Decision>> {
+        let Publish { topic, payload, retain, .. } = *arrival.publish;
+        let mut checks = self.schemas.for_topic(topic)?;
+        let examination =
+            checks.examine_moved(CheckInput { topic, payload, retain, has_marks: false }, from);
+        self.conclude(examination, arrival).decision
+    }
+
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure> {
         let habits = memory.and_then(|memory| memory.downcast::<PublishHistory>().ok());
         let failures = habits.map(|habits| habits.at_end(&self.schemas)).unwrap_or_default();
@@ -101,7 +115,7 @@ impl SchemaValidator {
 
     #[inline]
     fn count_passed(&mut self, passed: &[Passed], arrival: &ValidationInput<'_>) {
-        if arrival.purpose != Purpose::Publish {
+        if !matches!(arrival.purpose, Purpose::Publish | Purpose::Due) {
             return;
         }
         for &Passed { schema, version } in passed {
@@ -126,6 +140,17 @@ impl SchemaValidator {
         };
         let SchemaReport { verdict, mut passed, mut failures, also, steps, .. } =
             examination.conclude(&for_sql(arrival, &user, &self.site), &context);
+        if let Some(broken) =
+            failures.iter().find(|it| self.schemas.all()[it.schema].problem().is_some())
+        {
+            let remark = Some(HookReason {
+                text: broken.reveal().into(),
+                code: ReasonCode::ImplementationSpecificError,
+            });
+            let decision =
+                Decision { verdict: MessageAction::Retry, remark, ..Decision::default() };
+            return ValidationResult { steps: steps as u64, decision: Some(decision.into()) };
+        }
         let reason = reason_of(&verdict);
         failures.sort_by_cached_key(|failure| Some(&*failure.reveal()) != reason);
         let mut decision = Decision {
@@ -146,7 +171,7 @@ impl SchemaValidator {
         }
         self.count_passed(&passed, arrival);
         let is_counted = match arrival.purpose {
-            Purpose::Publish => true,
+            Purpose::Publish | Purpose::Due => true,
             Purpose::Delay => decision.is_refusal(),
             Purpose::DryRun => false,
         };

@@ -1866,6 +1866,14 @@ spec:
                           - "optional"
                           - "required"
                         type: "string"
+                      "httpAlways200":
+                        description: "For HTTP publishing: whether a message without subscribers gets 200 instead of 202."
+                        type: "boolean"
+                      httpIdleTimeoutSeconds:
+                        description: "For HTTP publishing: seconds until an idle connection is closed; default: 75."
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: "integer"
                       limits:
                         description: "Per-broker connection limits."
                         properties:
@@ -2389,7 +2397,7 @@ spec:
                       minimum: 1.0
                       type: "integer"
                     whenFull:
-                      description: "How a durable session's full queue handles a new message."
+                      description: "How a session's full queue handles a new message."
                       enum:
                         - "DropNewest"
                         - "Refuse"

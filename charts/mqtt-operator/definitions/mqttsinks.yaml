@@ -182,6 +182,12 @@ spec:
                       default: false
                       description: "Whether to batch bodies into one request, as a JSON array."
                       type: "boolean"
+                    lines:
+                      description: "The format of the lines in a batched HTTP request."
+                      enum:
+                        - "Json"
+                        - "Influx"
+                      type: "string"
                     "tls":
                       default:
                         mode: "VerifyFull"

@@ -4,6 +4,7 @@
 //! Every function blocks, and panics if its server fails.
 
 mod databases;
+mod http_servers;
 mod kafka;
 mod minio;
 mod objects;
@@ -21,6 +22,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use ring::{hmac, pbkdf2};
 
 pub use databases::{MariaDb, Postgres};
+pub use http_servers::HttpServer;
 pub use kafka::{Kafka, KafkaAdmin};
 pub use minio::Minio;
 pub use objects::summary;

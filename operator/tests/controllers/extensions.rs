@@ -244,3 +244,59 @@ async fn the_status_adds_up_the_brokers_and_quotes_a_paused_module() {
     assert_eq!(json!(shown), json!(["abc", ["publish"], 15, "1970-01-01T00:00:01Z: no such unit"]));
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_real_registry_serves_a_plain_tar_layer_with_a_whiteout() {
+    let Some(registry) = test_servers::HttpServer::registry() else { return };
+    let (wasm, mut archive) = (module("first"), tar::Builder::new(Vec::new()));
+    for (name, content) in [(".wh.old.wasm", &[][..]), ("plugin.wasm", &wasm)] {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, name, content).unwrap();
+    }
+    let blob = |kind: &str, content: &[u8]| {
+        let (digest, file) =
+            (format!("sha256:{}", Digest::of(content)), tempfile::NamedTempFile::new().unwrap());
+        std::fs::write(&file, content).unwrap();
+        let location = registry.ask("/v2/iot/blobs/uploads/", "-X POST -w %header{location}", "");
+        let path = format!("{}&digest={digest}", &location[location.find("/v2/").unwrap()..]);
+        registry.ask(&path, &format!("-T {}", file.path().display()), "");
+        json!({"mediaType": format!("application/vnd.oci.image.{kind}"), "digest": digest, "size": content.len()})
+    };
+    let (config, layer) =
+        (blob("config.v1+json", b"{}"), blob("layer.v1.tar", &archive.into_inner().unwrap()));
+    let manifest = json!({"schemaVersion": 2, "config": config, "layers": [layer]}).to_string();
+    let options = "-X PUT -H content-type:application/vnd.oci.image.manifest.v1+json -d @-";
+    registry.ask("/v2/iot/manifests/1", options, &manifest);
+    let (world, running) = start();
+    apply(&world, KEY, &format!("module: {{image: '{}/iot:1'}}", registry.address()));
+    runs(&world, &wasm).await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn on_a_running_cluster_only_a_required_extension_closes_its_topics_until_it_loads() {
+    let (server, wasm, (world, running)) =
+        (Server::start(|_, _| None).await, module("first"), start());
+    let source = |wasm: &[u8]| {
+        format!("module: {{url: 'http://{}/m', sha256: '{}'}}", server.host, Digest::of(wasm))
+    };
+    let (other, fields) = (&format!("{KEY}-optional"), source(&wasm) + ", required: true");
+    apply(&world, KEY, &(source(&wasm) + ", onFailure: Continue"));
+    until(&world, KEY, "Ready", "FetchFailed").await;
+    apply(&world, other, &source(b"typo"));
+    until(&world, other, "Ready", "FetchFailed").await;
+    assert!(record(&world, KEY).is_null());
+    apply(&world, KEY, &fields);
+    world.until("its topics are closed", |world| record(world, KEY)["module"]["bytes"] == 0).await;
+    assert!(record(&world, other).is_null());
+    server.offer("/m", &wasm);
+    runs(&world, &wasm).await;
+    running.stop().await;
+    // A restarted operator must not replace the running version.
+    apply(&world, KEY, &(source(b"typo") + ", required: true"));
+    let running = world.start();
+    until(&world, KEY, "Ready", "DigestMismatch").await;
+    assert_eq!(record(&world, KEY)["module"]["bytes"], wasm.len());
+    running.stop().await;
+}

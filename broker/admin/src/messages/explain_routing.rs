@@ -151,7 +151,7 @@ async fn at_gate(
         match decision.map(|it| (it.words(publish.topic).reveal().to_owned(), it.verdict)) {
             None | Some((_, MessageAction::Pass)) => (Some("it passes".to_owned()), Some(message)),
             Some((words, MessageAction::Changed(made))) => (Some(words), Some(made)),
-            Some((words, MessageAction::Refuse)) => (Some(words), None),
+            Some((words, MessageAction::Refuse | MessageAction::Retry)) => (Some(words), None),
             Some((words, MessageAction::Disconnect)) => {
                 (Some(words + "; the connection closes"), None)
             }

@@ -44,6 +44,10 @@ pub(super) async fn publish(
                 durable sessions are full";
             Ok(Json(PublishAnswer { warning: Some(warning.to_owned()) }))
         }
+        [PublishOutcome::Retry(reason)] => {
+            Err(ApiError::new(Reason::Unavailable, format!("{reason}: try again")))
+        }
+        [PublishOutcome::QueueFull] => Err(refusal(FeedError::QueueFull)),
         _ => Err(ApiError::new(Reason::PayloadTooLarge, "the message is too large: send less")),
     }
 }

@@ -1,6 +1,7 @@
 //! Integration queues (feeds) for rule and bridge threads: reads the local replica and proposes
 //! changes. IO. See ADR 14.
 
+mod due;
 mod member;
 mod retained;
 mod validation;
@@ -12,7 +13,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use broker_core::cluster_state::Feature;
 use broker_core::engine::CommitLevel;
 use broker_core::feed::{
-    FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp, WhenFull,
+    BIRTHS_FEED, EXTENSION_DEAD_PREFIX, FeedError, FeedLag, FeedSpec, Publication, PublishOutcome,
+    Publishing, Queued, Stamp, WhenFull,
 };
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
@@ -91,6 +93,14 @@ impl<E: Environment> Feeds<E> {
     /// `TooOld`, `Unavailable`, `TooLarge`.
     pub async fn declare(&self, serial: u64, mut feeds: Vec<FeedSpec>) -> Result<(), FeedError> {
         feeds.sort_by(|a, b| a.name.cmp(&b.name));
+        // An older broker would declare the feeds again without these.
+        feeds.retain(|feed| match &*feed.name {
+            BIRTHS_FEED => self.store.has_feature(Feature::BirthHistory),
+            name => {
+                !name.starts_with(EXTENSION_DEAD_PREFIX)
+                    || self.store.has_feature(Feature::HookRetries)
+            }
+        });
         if !self.store.has_feature(Feature::RefusingQueues) {
             let refusing = feeds.iter_mut().filter(|it| it.when_full == WhenFull::Refuse);
             refusing.for_each(|it| it.when_full = WhenFull::DropNewest);

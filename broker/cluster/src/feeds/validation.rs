@@ -1,29 +1,22 @@
 //! Validates messages that bypass the workers: those from rules, bridges and administrators, and
 //! wills and delayed messages from the replicated state.
 
-use std::future::poll_fn;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::Duration;
 
-use broker_core::cluster_state::Feature;
-use broker_core::engine::CommitLevel;
 use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
-use broker_core::state::{MessageForm, Operation, OperationOutcome, Unvalidated};
-use broker_core::types::{Millis, QoS};
+use broker_core::state::{MessageForm, Operation, OperationOutcome};
+use broker_core::types::QoS;
 use broker_core::validation::{Decision, FAILURE_TOPIC, MessageAction, Purpose, ValidationInput};
-use openraft::AsyncRuntime;
 
-use super::{BATCH_BYTES, Feeds, accepted, published};
+use super::{Feeds, accepted, published};
 use crate::Environment;
 
-/// Batch size for validating and proposing wills and delayed messages.
-const DUE_AT_ONCE: usize = 1_024;
-
-/// Retry delay after a failed batch.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// After this many failures and this much time, only the last message of a batch is still tried.
+const FAILURES_MAX: usize = 3;
+const FAILING_MILLIS_MAX: u64 = 1_000;
 
 /// Validates a message; `None` means accepted unchanged. May wait for an extension.
 pub type Validator = Box<dyn FnMut(&ValidationInput<'_>, &Stamp) -> Option<Box<Decision>>>;
@@ -41,26 +34,28 @@ pub(super) struct Validated {
 
 impl Validated {
     /// Whether the message itself is published.
-    fn is_passed(&self) -> bool {
+    pub(super) fn is_passed(&self) -> bool {
         self.decision.verdict == MessageAction::Pass
     }
 
-    /// Whether a hook has refused the message only because it could not run or publish.
-    fn is_transient(&self) -> bool {
-        self.decision.is_refusal()
-            && self.decision.remark.as_ref().is_some_and(|it| it.is_transient)
+    /// Whether there is no verdict.
+    pub(super) fn must_retry(&self) -> bool {
+        self.decision.verdict == MessageAction::Retry
     }
 
     /// The replacement messages and follow-up messages.
-    fn others(&self) -> impl Iterator<Item = &Message> {
+    pub(super) fn others(&self) -> impl Iterator<Item = &Message> {
         let changed = match &self.decision.verdict {
             MessageAction::Changed(message) => Some(message),
-            MessageAction::Pass | MessageAction::Refuse | MessageAction::Disconnect => None,
+            MessageAction::Pass
+            | MessageAction::Refuse
+            | MessageAction::Disconnect
+            | MessageAction::Retry => None,
         };
         changed.into_iter().chain(&self.decision.also)
     }
 
-    fn notes(&self) -> impl Iterator<Item = Operation<'_>> {
+    pub(super) fn notes(&self) -> impl Iterator<Item = Operation<'_>> {
         self.notes.iter().map(|Publication { feed, stamp, message }| match feed {
             Some(feed) => published(Some(feed), stamp, message),
             None => {
@@ -93,15 +88,19 @@ impl PendingResult {
         let Some(evaluated) = evaluated else { return Self::At(place, None) };
         operations.extend(evaluated.others().map(|other| published(None, stamp, other)));
         operations.extend(evaluated.notes());
-        match &evaluated.decision {
-            decision if decision.is_refusal() => Self::Given(match decision.code().is_error() {
-                true => PublishOutcome::Refused(decision.reason()),
-                false => PublishOutcome::Yes,
-            }),
-            decision => Self::At(
+        let decision = &evaluated.decision;
+        match decision.verdict {
+            MessageAction::Pass | MessageAction::Changed(_) => Self::At(
                 place,
                 decision.failures.first().map(|it| PublishOutcome::Marked(it.text())),
             ),
+            MessageAction::Refuse | MessageAction::Disconnect => {
+                Self::Given(match decision.code().is_error() {
+                    true => PublishOutcome::Refused(decision.reason()),
+                    false => PublishOutcome::Yes,
+                })
+            }
+            MessageAction::Retry => Self::Given(PublishOutcome::Retry(decision.reason())),
         }
     }
 
@@ -141,23 +140,47 @@ impl<E: Environment> Feeds<E> {
             })
     }
 
-    /// Returns one result per message; `None` if it is accepted unchanged or exempt.
+    /// Returns one result per message; `None` if it is accepted unchanged or exempt. A message
+    /// without a verdict also holds back the later ones on its topic, which only probe the hooks.
     pub(super) fn evaluate<'a>(
         &self,
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
     ) -> Result<Vec<Option<Validated>>, FeedError> {
         let gates = self.gates.as_ref().filter(|_| messages.clone().any(|it| it.is_some()));
-        let (mut gate, now) = (gates.map_or(Ok(None), |gates| gates())?, self.meta.now());
-        let evaluate = |message: Option<_>| self.evaluate_one(gate.as_mut()?, now, message?);
-        Ok(messages.map(evaluate).collect())
+        let Some(mut gate) = gates.map_or(Ok(None), |gates| gates())? else {
+            return Ok(messages.map(|_| None).collect());
+        };
+        let (now, last) = (self.meta.now(), messages.clone().count() - 1);
+        // Each held topic, and whether a probe has passed.
+        let (mut held, mut failures, mut retry) = (BTreeMap::new(), 0, None);
+        let evaluate = |(index, message): (usize, Option<(&'a Stamp, &'a Message)>)| {
+            let topic = message?.1.topic();
+            let is_slow =
+                failures >= FAILURES_MAX && self.meta.now().since(now) > FAILING_MILLIS_MAX;
+            let mut has_passed = held.get(topic) == Some(&true);
+            if !has_passed && (!is_slow || index == last) {
+                match self.evaluate_one(&mut gate, Purpose::Publish, message?) {
+                    Some(failed) if failed.must_retry() => {
+                        (failures, retry) = (failures + 1, Some(failed.decision))
+                    }
+                    Some(rejected) if rejected.decision.is_refusal() => return Some(rejected),
+                    _ if held.contains_key(topic) => has_passed = true,
+                    accepted => return accepted,
+                }
+            }
+            held.insert(topic, has_passed);
+            retry.clone().map(|decision| Validated { decision, notes: Vec::new() })
+        };
+        Ok(messages.enumerate().map(evaluate).collect())
     }
 
-    fn evaluate_one(
+    pub(super) fn evaluate_one(
         &self,
         gate: &mut Validator,
-        now: Millis,
+        purpose: Purpose,
         (stamp, message): (&Stamp, &Message),
     ) -> Option<Validated> {
+        let now = self.meta.now();
         let publish = message.publish_at(now)?;
         let arrival = ValidationInput {
             publish: &publish,
@@ -166,7 +189,7 @@ impl<E: Environment> Feeds<E> {
             address: stamp.address,
             now,
             date: self.store.time().date(now),
-            purpose: Purpose::Publish,
+            purpose,
         };
         let decision = gate(&arrival, stamp)?;
         let mut notes = Vec::new();
@@ -182,61 +205,5 @@ impl<E: Environment> Feeds<E> {
             }
         }
         Some(Validated { decision, notes })
-    }
-
-    /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
-    pub async fn evaluate_due(self) {
-        while self.meta.time_known().await.is_err() {}
-        let mut leadership = self.meta.leadership();
-        loop {
-            let due = poll_fn(|context| self.poll_due(context)).await;
-            if leadership.borrow_and_update().leader != Some(self.meta.node_id()) {
-                drop(due);
-                if leadership.changed().await.is_err() {
-                    // The task that monitors the Raft group reports its shutdown.
-                    return std::future::pending().await;
-                }
-            } else if let Err(error) = self.settle(due).await {
-                tracing::debug!(%error, "cannot validate wills and delayed messages yet");
-                E::Runtime::sleep(RETRY_PAUSE).await;
-            }
-        }
-    }
-
-    fn poll_due(&self, context: &Context<'_>) -> Poll<Vec<Unvalidated>> {
-        let limits = (DUE_AT_ONCE, BATCH_BYTES);
-        let due = self.store.unjudged(self.meta.now(), limits, context.waker());
-        if due.is_empty() { Poll::Pending } else { Poll::Ready(due) }
-    }
-
-    async fn settle(&self, due: Vec<Unvalidated>) -> Result<(), FeedError> {
-        let (feeds, numbers) = (self.clone(), due.iter().map(|it| it.number).collect::<Vec<_>>());
-        let evaluate =
-            move || Ok(feeds.evaluate(due.iter().map(|it| Some((&it.stamp, &*it.message)))));
-        let evaluated = E::blocking(evaluate).await.map_err(|_| FeedError::Unavailable)??;
-        let (mut operations, mut places) = (Vec::new(), Vec::new());
-        for (&number, evaluated) in numbers.iter().zip(&evaluated) {
-            let is_passed = evaluated.as_ref().is_none_or(Validated::is_passed);
-            let others =
-                evaluated.iter().flat_map(Validated::others).map(MessageForm::of).collect();
-            places.push(operations.len());
-            if evaluated.as_ref().is_some_and(Validated::is_transient)
-                && self.store.has_feature(Feature::RefusingQueues)
-            {
-                operations.push(Operation::ValidationFailed { number });
-                continue;
-            }
-            operations.push(Operation::Validated { number, is_passed, others });
-            operations.extend(evaluated.iter().flat_map(Validated::notes));
-        }
-        let outcomes = self.propose_operations(operations, CommitLevel::AppliedHere).await?;
-        for (number, place) in numbers.into_iter().zip(places) {
-            if outcomes.get(place) == Some(&OperationOutcome::Malformed) {
-                tracing::warn!("dropped a will or delayed message: too large after transformation");
-                let dropped = Operation::Validated { number, is_passed: false, others: Vec::new() };
-                self.propose_operations(vec![dropped], CommitLevel::AppliedHere).await?;
-            }
-        }
-        Ok(())
     }
 }

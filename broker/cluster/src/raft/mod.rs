@@ -46,6 +46,7 @@ mod vote_eligibility;
 mod wills;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_core::cluster_state::{Command, RetainedLimits, RetainedStore, SharedSecret};
@@ -124,6 +125,8 @@ pub struct RaftGroup<E: Environment = Process> {
     time: clock_sync::NodeTime<E>,
     directory: crate::storage::DataDirectory,
     voting: watch::Sender<vote_eligibility::Voting>,
+    /// The last will or delayed message that [`Self::verdicts_applied`] has waited for in vain.
+    overdue_verdict: Arc<AtomicU64>,
     /// Why this node must restart, once it is ready to.
     stopped: watch::Sender<Option<String>>,
 }
@@ -217,10 +220,17 @@ impl<E: Environment> RaftGroup<E> {
     /// Waits up to three seconds for pending wills and delayed messages to be validated.
     pub async fn verdicts_applied(&self) {
         let state = self.state();
-        let Some((_, last)) = state.unjudged_numbers() else { return };
+        // While a hook is failing, only the engines wait, and only for a client's own will.
+        let is_new =
+            |(first, _): &(u64, u64)| *first > self.overdue_verdict.load(Ordering::Relaxed);
+        let Some((_, last)) = state.unjudged_numbers().filter(is_new) else { return };
         let are_evaluated = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
-        let _ =
-            E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_evaluated)).await;
+        if E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_evaluated))
+            .await
+            .is_err()
+        {
+            self.overdue_verdict.store(last, Ordering::Relaxed);
+        }
     }
 
     /// This node's record of damage, repairs and its clock offset.

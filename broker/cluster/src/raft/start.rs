@@ -107,6 +107,7 @@ impl<E: Environment> RaftGroup<E> {
             enforced: Arc::default(),
             directory: directory.share(),
             voting: watch::Sender::new(voting),
+            overdue_verdict: Arc::default(),
             stopped: watch::Sender::default(),
             health: config.health.clone(),
             peer_disks,

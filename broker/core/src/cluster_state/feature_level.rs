@@ -97,6 +97,12 @@ pub enum Feature {
     RefusingQueues,
     /// A client that disconnects far over its rate limit stays limited on every broker.
     QuotaDebts,
+    /// Extensions have dead letters, and engines can store a will until it has a verdict.
+    HookRetries,
+    /// Rules read the Sparkplug birth that was current when a message arrived.
+    BirthHistory,
+    /// An HTTP response can wait for the commit of a QoS 0 message.
+    ConfirmedPublishes,
 }
 
 impl Feature {
@@ -128,7 +134,10 @@ impl Feature {
             | Self::WorkQueues
             | Self::GroupBackoff
             | Self::RefusingQueues
-            | Self::QuotaDebts => 9,
+            | Self::QuotaDebts
+            | Self::HookRetries
+            | Self::BirthHistory
+            | Self::ConfirmedPublishes => 9,
         }
     }
 

@@ -25,6 +25,8 @@ pub(crate) struct Flow {
     pub(crate) admit_at: Millis,
     /// The number of the client's earlier will, while that awaits validation.
     pub(crate) earlier_will: Option<u64>,
+    /// Whether a message was refused for a temporary reason since the last behaviour check.
+    pub(crate) expects_retry: bool,
     /// While input is throttled: when it was last searched for pings, and the last PINGRESP.
     pub(crate) throttled: Option<(Millis, Millis)>,
 }

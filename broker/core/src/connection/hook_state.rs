@@ -1,10 +1,11 @@
 //! Per-connection state of packets and deliveries that await extension hooks. Pure.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::{ConnectionSlot, Connections};
-use crate::codec::PublishHeader;
+use crate::codec::{PublishHeader, ReasonCode};
+use crate::hook_retry::{Attempt, Retry};
 use crate::hooks::{EnabledHooks, HookResult};
 use crate::router::Message;
 use crate::types::{ConnectionId, Millis, PacketId, SubscriptionId};
@@ -19,8 +20,10 @@ const SHOWN_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct HookState {
     pub(crate) interest: EnabledHooks,
     pub(crate) clients: HashMap<ConnectionSlot, ClientHooks>,
-    /// Connections whose first held message has not been passed to the hooks, without duplicates.
+    /// Connections with held messages that await neither a hook nor a retry, without duplicates.
     pub(crate) ready: VecDeque<ConnectionId>,
+    /// Connections whose held messages all await a retry, by its time.
+    pub(crate) retries: BTreeSet<(Millis, ConnectionId)>,
     /// The held messages of all connections.
     pub(crate) held: usize,
     /// Bytes of held messages that were copied for pending hook calls.
@@ -39,6 +42,8 @@ pub(crate) struct ClientHooks {
     pub(crate) decision: Option<Box<Decision>>,
     /// Outgoing messages, in order. They already occupy the client's in-flight window.
     pub(crate) held: VecDeque<HeldDelivery>,
+    /// The current or next hook call for a held message.
+    pub(crate) attempt: Attempt,
     /// Its share of [`HookState::shown_bytes`].
     pub(crate) shown_bytes: usize,
     /// Reason Strings for responses, by Packet Identifier (`None` for CONNACK and DISCONNECT).
@@ -54,6 +59,7 @@ pub(crate) struct HeldDelivery {
     pub(crate) share: Option<Arc<str>>,
     /// Whether a hook applies. Otherwise the message is held only to preserve order.
     pub(crate) is_hooked: bool,
+    pub(crate) retry: Retry,
 }
 
 impl HookState {
@@ -62,7 +68,7 @@ impl HookState {
         !self.ready.is_empty() && self.shown_bytes < SHOWN_BYTES_MAX
     }
 
-    /// Records the size of the hooks' copy of a connection's first held message.
+    /// Records the size of the hooks' copy of a connection's held message.
     pub(crate) fn set_shown(&mut self, slot: ConnectionSlot, bytes: usize) {
         if let Some(client) = self.clients.get_mut(&slot) {
             self.shown_bytes += bytes;
@@ -92,6 +98,15 @@ impl Connections {
     #[inline]
     pub(crate) fn wants(&self, hook: fn(&EnabledHooks) -> bool) -> bool {
         self.hooked.as_ref().is_some_and(|hooked| hook(&hooked.interest))
+    }
+
+    /// Records the reason code of a refused PUBLISH, so that its retry is not taken for a repeat.
+    pub(crate) fn note_refusal(&mut self, slot: ConnectionSlot, code: ReasonCode) {
+        if matches!(code, ReasonCode::QuotaExceeded | ReasonCode::ImplementationSpecificError)
+            && let Some(flow) = self.at(slot).map(|it| it.id).and_then(|id| self.flow(id))
+        {
+            flow.expects_retry = true;
+        }
     }
 
     /// Sets the Reason String of the response with this Packet Identifier.

@@ -153,72 +153,72 @@ impl<'a> Applier<'a> {
     }
 
     pub(super) fn carry_out(&mut self, operation: Operation<'_>) -> OperationOutcome {
+        use Operation as Op;
         match operation {
-            Operation::Attach(asked) => self.attach(asked, None),
-            Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
-            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
+            Op::Attach(asked) => self.attach(asked, None),
+            Op::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
+            Op::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
                 let options = DisconnectOptions { is_will_dropped, expiry_seconds };
                 self.detach(session, sent_to, options, &[])
             }
-            Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
+            Op::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
                 let options = DisconnectOptions { is_will_dropped, expiry_seconds };
                 self.detach(session, sent_to, options, &live)
             }
-            Operation::Discard { client_id } => self.discard(client_id, None),
-            Operation::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
-            Operation::Subscribe { session, subscriptions } => {
-                self.subscribe(session, subscriptions)
-            }
-            Operation::Unsubscribe { session, filters } => {
-                self.unsubscribe(session, &filters, None)
-            }
-            Operation::Leave { session, filters, sent_to, live } => {
+            Op::Discard { client_id } => self.discard(client_id, None),
+            Op::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
+            Op::Subscribe { session, subscriptions } => self.subscribe(session, subscriptions),
+            Op::Unsubscribe { session, filters } => self.unsubscribe(session, &filters, None),
+            Op::Leave { session, filters, sent_to, live } => {
                 self.unsubscribe(session, &filters, Some((sent_to, &live)))
             }
-            Operation::Publish { publisher, shards, groups, is_retained, message } => {
+            Op::Publish { publisher, shards, groups, is_retained, message } => {
                 let groups = groups.into_iter().map(next_of).collect();
                 let receivers = Receivers { shards, groups, served: None };
                 self.publish(publisher, receivers, is_retained, message, None)
             }
-            Operation::PublishShared { publisher, shards, groups, is_retained, message } => {
+            Op::PublishShared { publisher, shards, groups, is_retained, message } => {
                 let receivers = Receivers { shards, groups, served: None };
                 self.publish(publisher, receivers, is_retained, message, None)
             }
-            Operation::PublishStamped(form) => self.publish_stamped(form),
-            Operation::PublishIfRetained(form) => self.publish_if_retained(form),
-            Operation::PublishKeyed(form) => self.publish_keyed(&form),
-            Operation::Feed(operation) => self.change_feeds(operation),
-            Operation::Stream(operation) => self.change_streams(operation),
-            Operation::PublishAnywhere { publisher, served, groups, is_retained, message } => {
+            Op::PublishStamped(form) => self.publish_stamped(form),
+            Op::PublishIfRetained(form) => self.publish_if_retained(form),
+            Op::PublishKeyed(form) => self.publish_keyed(&form),
+            Op::Feed(operation) => self.change_feeds(operation),
+            Op::Stream(operation) => self.change_streams(operation),
+            Op::PublishAnywhere { publisher, served, groups, is_retained, message } => {
                 let receivers = Receivers { shards: ALL_SHARDS, groups, served: Some(&served) };
                 self.publish(publisher, receivers, is_retained, message, None)
             }
-            Operation::PublishAccepted { shards, groups, message } => {
+            Op::PublishAccepted { shards, groups, message } => {
                 self.publish_accepted(shards, &groups, message)
             }
-            Operation::Acknowledge { session, seqs } => self.acknowledge(session, &seqs),
-            Operation::Receive { session, seqs } => self.receive(session, &seqs),
-            Operation::Release { session, packet_ids } => self.release(session, &packet_ids),
-            Operation::Deliver { session, qos, retain, subscription_id, message } => {
+            Op::Acknowledge { session, seqs } => self.acknowledge(session, &seqs),
+            Op::Receive { session, seqs } => self.receive(session, &seqs),
+            Op::Release { session, packet_ids } => self.release(session, &packet_ids),
+            Op::Deliver { session, qos, retain, subscription_id, message } => {
                 self.deliver(session, qos, retain, subscription_id, message)
             }
-            Operation::Forget { username, topics } => self.forget(username, &topics),
-            Operation::Withdraw { session, seqs } => self.withdraw(session, &seqs),
-            Operation::Will(operation) => self.change_wills(operation),
-            Operation::Reading(operation) => self.change_reading(operation),
-            Operation::Orphan(operation) => self.change_orphans(operation),
-            Operation::DropExpired { client_id } => self.drop_expired(client_id),
-            Operation::Reassign(form) => self.reassign_unsent(&form),
-            Operation::QuotaDebt { client_id, until } => self.add_quota_debt(client_id, until),
-            Operation::Delay(form) => self.delay(form),
-            Operation::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
-            Operation::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
-            Operation::ValidationFailed { number } => self.retry_validation(number),
-            Operation::Validated { number, is_passed, others } => {
+            Op::Forget { username, topics } => self.forget(username, &topics),
+            Op::Withdraw { session, seqs } => self.withdraw(session, &seqs),
+            Op::Will(operation) => self.change_wills(operation),
+            Op::Reading(operation) => self.change_reading(operation),
+            Op::Orphan(operation) => self.change_orphans(operation),
+            Op::DropExpired { client_id } => self.drop_expired(client_id),
+            Op::Reassign(form) => self.reassign_unsent(&form),
+            Op::QuotaDebt { client_id, until } => self.add_quota_debt(client_id, until),
+            Op::Delay(form) => self.delay(form),
+            Op::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
+            Op::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
+            Op::ValidationFailed { number } => self.retry_validation(number),
+            Op::PublishDue { client_id: id, username, message } => {
+                self.adopt(id, username, message)
+            }
+            Op::Validated { number, is_passed, others } => {
                 self.evaluated(number, is_passed, &others)
             }
-            Operation::Expire { sessions_max } => self.expire(sessions_max),
-            Operation::NodeGone { node, start } => {
+            Op::Expire { sessions_max } => self.expire(sessions_max),
+            Op::NodeGone { node, start } => {
                 self.process_gone(node, start);
                 OperationOutcome::Done
             }

@@ -46,6 +46,26 @@ impl Applier<'_> {
         self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
     }
 
+    /// Takes over an engine's will or delayed message.
+    pub(super) fn adopt(
+        &mut self,
+        client_id: &str,
+        username: Option<&str>,
+        form: MessageForm<'_>,
+    ) -> OperationOutcome {
+        let (client_id, username, message) =
+            (ClientId::new(client_id), username.map(Arc::from), Arc::new(form.message()));
+        let due = Due {
+            client_id,
+            username,
+            expires_at: message.expires_at(),
+            message,
+            delayed_as: None,
+        };
+        self.with_will_limits(|it| it.publish_due(due));
+        OperationOutcome::Done
+    }
+
     /// A will cannot be refused. But each refusal disconnects an MQTT 3 client, so wills need a limit.
     pub(super) fn with_will_limits(&mut self, publish: impl FnOnce(&mut Self)) {
         let limits = self.limits;

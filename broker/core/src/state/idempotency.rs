@@ -36,6 +36,11 @@ pub struct IdempotencyKey {
     pub message: u64,
 }
 
+impl IdempotencyKey {
+    /// Commits a message without deduplication. Requires `Feature::ConfirmedPublishes`.
+    pub(crate) const NONE: Self = Self { user: 0, id: [0; 2], message: 0 };
+}
+
 /// An undelivered message with its idempotency key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct KeyedForm<'a> {
@@ -138,12 +143,15 @@ impl Applier<'_> {
     /// Atomically publishes the message and stores its key.
     pub(super) fn publish_keyed(&mut self, form: &KeyedForm<'_>) -> OperationOutcome {
         self.control.keys.expire(self.now, REMOVED_BY_KEY);
-        if let Some(obstacle) = self.control.keys.obstacle(self.now, form.key) {
+        let has_key = form.key != IdempotencyKey::NONE;
+        if has_key && let Some(obstacle) = self.control.keys.obstacle(self.now, form.key) {
             return OperationOutcome::Key(obstacle);
         }
         let outcome = self.publish_to_all(form.message, &form.stamp, &form.live);
         if outcome == OperationOutcome::Done {
-            self.control.keys.insert(self.now, form.key, form.is_wanted);
+            if has_key {
+                self.control.keys.insert(self.now, form.key, form.is_wanted);
+            }
             for other in &form.others {
                 self.publish_to_all(*other, &form.stamp, &[]);
             }

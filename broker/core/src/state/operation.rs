@@ -364,11 +364,19 @@ pub enum Operation<'a> {
         /// When the limit has refilled.
         until: Millis,
     },
-    /// Reports that validation has no verdict for now. A delayed message is retried, and a will is
-    /// dropped. Requires [`Feature::RefusingQueues`].
+    /// Postpones a delayed message whose validation has no verdict. Requires [`Feature::RefusingQueues`].
     ValidationFailed {
         /// As in `Validated`.
         number: u64,
+    },
+    /// Publishes an engine's will or delayed message once it is validated. Requires [`Feature::HookRetries`].
+    PublishDue {
+        /// The publisher's client ID.
+        client_id: &'a str,
+        /// The user of that client.
+        username: Option<&'a str>,
+        /// The message.
+        message: MessageForm<'a>,
     },
 }
 

@@ -33,6 +33,8 @@ macro_rules! requests {
 }
 
 mod bisect;
+#[cfg(feature = "webhook")]
+mod http_lines;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod outcome;
@@ -91,7 +93,9 @@ impl Sink {
             #[cfg(feature = "redis")]
             Some(SinkTarget::Redis(config)) => Box::new(redis::Redis::new(config, spec)),
             #[cfg(feature = "kafka")]
-            Some(SinkTarget::Kafka(config)) => Box::new(kafka::Kafka::new(config, timeout(spec))),
+            Some(SinkTarget::Kafka(config)) => {
+                Box::new(kafka::Kafka::new(config, timeout(spec), spec.connections_max))
+            }
             #[cfg(feature = "webhook")]
             Some(SinkTarget::Http(config)) => Box::new(webhook::Webhook::new(config, spec)?),
             _ => return Err(no_driver(spec.kind())),

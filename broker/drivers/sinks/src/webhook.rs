@@ -44,6 +44,10 @@ impl Webhook {
         })
     }
 
+    const fn is_batched(&self) -> bool {
+        self.config.json_array || self.config.lines.is_some()
+    }
+
     /// Builds the sink's headers from the current contents of their files.
     async fn headers(&self) -> Result<HeaderMap> {
         let HttpSink { username, password, bearer_token, .. } = &self.config;
@@ -73,8 +77,7 @@ impl Webhook {
         headers: &HeaderMap,
     ) -> Vec<Outcome> {
         let runs = bisect::runs(calls, |a, b| {
-            self.config.json_array
-                && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
+            self.is_batched() && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
         });
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
@@ -109,6 +112,9 @@ impl Webhook {
         let first = calls[0];
         let (body, content_type) = if self.config.json_array {
             (json_array(calls)?, "application/json")
+        } else if let Some(format) = self.config.lines {
+            let bodies = calls.iter().map(|call| &call.body[..]);
+            crate::http_lines::encode(format, bodies).map_err(|why| Failure::User(why.into()))?
         } else {
             (first.body.clone(), first.content_type)
         };
@@ -146,8 +152,7 @@ impl Driver for Webhook {
         Box::pin(async move {
             let calls = requests!(items, Http);
             let headers = self.headers().await?;
-            let connections =
-                if ordered || self.config.json_array { 1 } else { self.connections_max };
+            let connections = if ordered || self.is_batched() { 1 } else { self.connections_max };
             let share = items.len().div_ceil(connections);
             let mut shares = Vec::new();
             for (items, calls) in items.chunks(share).zip(calls.chunks(share)) {

@@ -3,9 +3,14 @@
 
 use std::sync::Arc;
 
+use broker_core::hook_retry::FailureKind;
+use broker_core::hooks::HookResult;
+use broker_core::types::Millis;
 use broker_extension::{CallOutcome, Event, Hook, Step};
+use tokio::task::unconstrained;
 
 use super::extension::{DeferredMessages, Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
+use super::hook_result::{hook_result, stopped};
 use super::shared_runtime::Platform;
 
 /// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
@@ -26,8 +31,33 @@ pub(super) struct Chain {
 pub(super) struct Job {
     chain: Chain,
     event: Box<Event>,
-    at: usize,
-    begun: Option<StartedCall>,
+    cursor: Cursor,
+    /// The extension whose call has been admitted.
+    begun: Option<(usize, StartedCall)>,
+}
+
+/// A position in a chain. Each extension runs at most once.
+#[derive(Default)]
+pub(super) struct Cursor {
+    next: usize,
+    /// Earlier extensions that did not match. They still run if the message moves to their topics.
+    skipped: Vec<usize>,
+}
+
+impl Cursor {
+    #[inline]
+    pub(super) fn advance(&mut self, chain: &Chain, event: &Event) -> Option<usize> {
+        let takes = |at: &usize| chain.extensions[*at].takes(event);
+        if event.editor.is_some()
+            && let Some(found) = self.skipped.iter().position(takes)
+        {
+            return Some(self.skipped.remove(found));
+        }
+        let found = (self.next..chain.extensions.len()).find(takes)?;
+        self.skipped.extend(self.next..found);
+        self.next = found + 1;
+        Some(found)
+    }
 }
 
 /// Runs a chain on one thread. It caches an instance per extension, so short calls take no lock.
@@ -35,6 +65,7 @@ pub(super) struct Runner {
     pub(super) chain: Chain,
     pub(super) event: Box<Event>,
     leases: Vec<Option<Lease>>,
+    cursor: Cursor,
     /// This thread's index in the striped counters.
     stripe: usize,
 }
@@ -54,8 +85,9 @@ impl Chain {
     pub(super) async fn ask(self, event: Box<Event>) -> (Box<Event>, Conclusion) {
         let (threads, hook) = (self.platform.threads.clone(), event.hook());
         let first = self.extensions.first().cloned();
-        let asked =
-            threads.spawn(Job { chain: self, event, at: 0, begun: None }.finish(None)).await;
+        let asked = threads
+            .spawn(Job { chain: self, event, cursor: Cursor::default(), begun: None }.finish(None))
+            .await;
         asked.unwrap_or_else(|_| (Event::new(hook), first.zip(Some(Outcome::Unavailable))))
     }
 }
@@ -66,14 +98,13 @@ impl Job {
         self,
         mut deferred: Option<&mut DeferredMessages>,
     ) -> (Box<Event>, Conclusion) {
-        let Self { chain, mut event, at, mut begun } = self;
-        for extension in &chain.extensions[at..] {
-            if begun.is_some() || extension.takes(&event) {
-                let outcome =
-                    extension.call(&mut event, begun.take(), deferred.as_deref_mut()).await;
-                if !extension.lets_pass(&outcome) {
-                    return (event, Some((Arc::clone(extension), outcome)));
-                }
+        let Self { chain, mut event, mut cursor, begun } = self;
+        let (mut first, mut begun) = begun.unzip();
+        while let Some(at) = first.take().or_else(|| cursor.advance(&chain, &event)) {
+            let extension = &chain.extensions[at];
+            let outcome = extension.call(&mut event, begun.take(), deferred.as_deref_mut()).await;
+            if !extension.lets_pass(&outcome) {
+                return (event, Some((Arc::clone(extension), outcome)));
             }
         }
         (event, None)
@@ -83,12 +114,22 @@ impl Job {
 impl Runner {
     pub(super) fn new(chain: Chain, stripe: usize) -> Self {
         let leases = chain.extensions.iter().map(|_| None).collect();
-        Self { chain, event: Event::new(Hook::Publish), leases, stripe }
+        Self { chain, event: Event::new(Hook::Publish), leases, cursor: Cursor::default(), stripe }
     }
 
-    /// Returns the cached instances to their pools.
-    pub(super) fn release(&mut self) {
+    /// Runs the chain for a thread other than a worker. A short call is ready immediately.
+    pub(super) async fn run(&mut self, now: Millis) -> HookResult {
+        let (hook, begun) = (self.event.hook(), self.begin(false, &mut 0));
+        // Any number of threads run this, so cached instances could make them block each other.
         self.leases.fill_with(|| None);
+        let finished = match begun {
+            Ok(conclusion) => return hook_result(&self.event, conclusion, now),
+            Err(job) => unconstrained(self.chain.platform.threads.spawn(job.finish(None))).await,
+        };
+        match finished {
+            Ok((event, conclusion)) => hook_result(&event, conclusion, now),
+            Err(_) => stopped("", hook, Outcome::Unavailable),
+        }
     }
 
     /// Runs short calls inline, and adds their work to `steps`. Runs none if the validation budget
@@ -102,15 +143,18 @@ impl Runner {
         is_over_budget: bool,
         steps: &mut u64,
     ) -> Result<Conclusion, Box<Job>> {
-        for (at, extension) in self.chain.extensions.iter().enumerate() {
-            if !extension.takes(&self.event) {
-                continue;
-            }
+        self.cursor.next = 0;
+        self.cursor.skipped.clear();
+        while let Some(at) = self.cursor.advance(&self.chain, &self.event) {
+            let extension = &self.chain.extensions[at];
             *steps += CALL_STEPS;
             let outcome = match extension.admit(&self.event) {
                 None => Outcome::Unavailable,
                 Some(mut begun) => {
                     let kept = &mut self.leases[at];
+                    // A client with recent failures waits for its share of the instances.
+                    let is_over_budget =
+                        is_over_budget || extension.setup.journal.has_failed(&self.event);
                     if kept.is_none() && !is_over_budget {
                         *kept = extension.try_lease();
                     }
@@ -119,18 +163,26 @@ impl Runner {
                     *steps += run.as_ref().map_or(0, |(_, fuel)| *fuel);
                     match run {
                         Some((Step::Ended(CallOutcome { answer, deeds }), fuel))
-                            if deeds.is_empty() =>
+                            if deeds.is_empty()
+                                && (answer.is_ok() || !extension.retries(&self.event)) =>
                         {
-                            kept.take_if(|lease| !lease.is_ready());
-                            extension.count(self.stripe, &self.event, (begun.at, fuel), answer)
+                            kept.take_if(|lease| !lease.is_reusable());
+                            extension.count(
+                                self.stripe,
+                                &self.event,
+                                (&begun, fuel),
+                                answer,
+                                Some(FailureKind::Module),
+                            )
                         }
                         run => {
                             begun.running = run.and_then(|(step, _)| Some((kept.take()?, step)));
                             *steps += LEAVING_STEPS;
                             let event =
                                 std::mem::replace(&mut self.event, Event::new(Hook::Publish));
-                            let (chain, begun) = (self.chain.clone(), Some(begun));
-                            return Err(Box::new(Job { chain, event, at, begun }));
+                            let (chain, begun) = (self.chain.clone(), Some((at, begun)));
+                            let cursor = std::mem::take(&mut self.cursor);
+                            return Err(Box::new(Job { chain, event, cursor, begun }));
                         }
                     }
                 }

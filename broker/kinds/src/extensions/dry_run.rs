@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use broker_core::hook_retry::FailureKind;
 use broker_core::router::Message;
 use broker_extension::{DryRun, Event, Field, Hook, HookOutput, Setup, SideEffect, StubEnv};
 use broker_policy::realm::name_of;
 use broker_redact::Sensitive;
 
 use super::ActiveExtensions;
+use super::chain::Cursor;
 use super::extension::{Extension, Outcome};
 use super::hook_result::message_of;
 
@@ -28,10 +30,9 @@ impl ActiveExtensions {
         event.set(Field::ClientId, Some(client_id));
         event.set(Field::Username, name_of(username));
         event.attributes = Some(Arc::default());
-        for extension in chain.extensions.iter() {
-            if !extension.takes(&event) {
-                continue;
-            }
+        let mut cursor = Cursor::default();
+        while let Some(at) = cursor.advance(&chain, &event) {
+            let extension = &chain.extensions[at];
             let name = extension.name().to_owned();
             if !has_payload {
                 said.push((name, "the topic matches: provide a payload to test it".to_owned()));
@@ -80,7 +81,7 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
             let words = format!("it calls {server}, which a dry run skips");
             return (words, Outcome::Answered(HookOutput::Pass));
         }
-        (None, Err(why)) => return (shown(&why), Outcome::Failed),
+        (None, Err(why)) => return (shown(&why), Outcome::Failed(FailureKind::Module)),
         (None, Ok(ending)) => ending,
     };
     let (topic, after) =

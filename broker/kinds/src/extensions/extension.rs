@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use broker_config::OnHookFailure;
 use broker_core::feed::{Publication, Stamp};
+use broker_core::hook_retry::FailureKind;
 use broker_core::types::Millis;
 use broker_extension::{
-    CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, Setup, SideEffect, Step,
+    CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, RetriedBy, Setup,
+    SideEffect, Step,
 };
 use broker_process::critical_tasks::panic_message;
 use broker_process::poison_free_lock::lock;
@@ -16,8 +18,10 @@ use broker_redact::Sensitive;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
+use super::dead_letters::Suspects;
 use super::hook_result::message_of;
 use super::http_client::HttpClient;
+use super::memory_budget::CacheCharge;
 use super::publisher::PublishError;
 use super::shared_runtime::Platform;
 use crate::queue_consumer::loop_guard;
@@ -37,10 +41,12 @@ pub(super) type DeferredMessages = Vec<(Arc<Extension>, Vec<Publication>)>;
 pub enum Outcome {
     /// The hook returned a result.
     Answered(HookOutput),
-    /// The hook failed on this particular event.
-    Failed,
-    /// The extension is paused, not loaded, timed out or partitioned. A retry may succeed.
+    /// The call failed. A retry may succeed.
+    Failed(FailureKind),
+    /// The extension is paused, not loaded, busy or partitioned. A retry may succeed.
     Unavailable,
+    /// The hook keeps failing on this message, which ends as a dead letter.
+    Poison,
 }
 
 pub struct Extension {
@@ -52,26 +58,38 @@ pub struct Extension {
     /// One permit per allowed instance.
     slots: Arc<Semaphore>,
     waiting: Semaphore,
-    idle: Mutex<Vec<Guest>>,
+    /// The half of the instances that clients with recent failures may use.
+    failing_slots: Semaphore,
+    idle: Mutex<Vec<(Guest, CacheCharge)>>,
+    pub(super) suspects: [Suspects; Hook::ALL.len()],
     web: HttpClient,
 }
 
 /// A borrowed instance. Dropping it returns it to the pool, unless it is unusable.
 pub(super) struct Lease {
     guest: Option<Guest>,
+    charge: CacheCharge,
+    /// Whether a web service has failed during the current call.
+    has_service_failed: bool,
     extension: Arc<Extension>,
     _slot: OwnedSemaphorePermit,
 }
 
 /// An admitted call and its progress.
 pub(super) struct StartedCall {
-    pub(super) at: Instant,
+    at: Instant,
+    /// The keys under which earlier failures of the client and of the message are recorded.
+    keys: [Option<u64>; 2],
     pub(super) running: Option<(Lease, Step)>,
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        lock(&self.extension.idle).extend(self.guest.take().filter(Guest::is_ready));
+        if self.is_reusable() {
+            let charge =
+                std::mem::replace(&mut self.charge, self.extension.platform.memory.new_charge());
+            lock(&self.extension.idle).extend(self.guest.take().map(|guest| (guest, charge)));
+        }
     }
 }
 
@@ -94,8 +112,13 @@ impl Lease {
         Step::Ended(CallOutcome { answer: Err(why.into()), deeds: Vec::new() })
     }
 
-    pub(super) fn is_ready(&self) -> bool {
-        self.guest.as_ref().is_some_and(Guest::is_ready)
+    /// Whether the instance can run another call, and fits in the memory budget meanwhile.
+    #[inline]
+    pub(super) fn is_reusable(&mut self) -> bool {
+        let memory = &self.extension.platform.memory;
+        self.guest
+            .as_ref()
+            .is_some_and(|it| it.is_ready() && memory.charge(&mut self.charge, it.memory_bytes()))
     }
 
     pub(super) fn fuel(&self) -> u64 {
@@ -118,7 +141,11 @@ impl Extension {
             platform: Arc::clone(platform),
             slots: Arc::new(Semaphore::new(instances)),
             waiting: Semaphore::new(WAITING_MAX),
+            failing_slots: Semaphore::new(
+                (instances.saturating_sub(platform.site.workers) / 2).max(1),
+            ),
             idle: Mutex::default(),
+            suspects: Default::default(),
             web: HttpClient::default(),
         })
     }
@@ -163,24 +190,74 @@ impl Extension {
             journal.skip();
             return None;
         }
+        let keys = [journal.cause(event), self.suspects[event.hook() as usize].key(event)];
         let is_paused =
-            journal.is_failing(event.hook()) && !journal.admit(self.setup.now_ms(), event);
-        (!is_paused).then(|| StartedCall { at: Instant::now(), running: None })
+            keys[0].is_some() && !self.retries(event) && !journal.admit(self.setup.now_ms(), event);
+        (!is_paused).then(|| StartedCall { at: Instant::now(), keys, running: None })
+    }
+
+    /// Whether the broker repeats a failed call with a backoff, which replaces the circuit breaker.
+    pub(super) fn retries(&self, event: &Event) -> bool {
+        event.retried_by != RetriedBy::Client && self.setup.spec.on_failure == OnHookFailure::Refuse
+    }
+
+    /// Forgets old failures, and drops an idle instance if memory is short.
+    pub(super) fn tidy(&self) {
+        self.setup.journal.forgive(self.setup.now_ms());
+        self.suspects.iter().for_each(|it| it.expire(self.platform.site.meta.now()));
+        if self.platform.memory.is_short()
+            && let Some(idle) = lock(&self.idle).pop()
+        {
+            // The allocator reuses memory sooner if the allocating thread frees it.
+            self.platform.threads.spawn(async { drop(idle) });
+        }
     }
 
     /// Borrows a running instance, if one is idle and no other call is waiting.
     pub(super) fn try_lease(self: &Arc<Self>) -> Option<Lease> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
-        let guest = Some(lock(&self.idle).pop()?);
-        Some(Lease { guest, extension: Arc::clone(self), _slot: slot })
+        Some(self.lease(slot)).filter(|lease| lease.guest.is_some())
     }
 
-    /// Waits for an instance permit within the time limit. The lease may have no instance yet.
-    async fn lease(self: &Arc<Self>) -> Option<Lease> {
+    /// The lease may have no instance yet.
+    fn lease(self: &Arc<Self>, slot: OwnedSemaphorePermit) -> Lease {
+        let (guest, charge) = lock(&self.idle).pop().unzip();
+        let charge = charge.unwrap_or_else(|| self.platform.memory.new_charge());
+        Lease { guest, charge, has_service_failed: false, extension: Arc::clone(self), _slot: slot }
+    }
+
+    /// Waits within the time limit for memory, and for an instance unless the call is `running`.
+    async fn acquire(
+        self: &Arc<Self>,
+        running: Option<(Lease, Step)>,
+        is_failing: bool,
+    ) -> Option<(Lease, Step, impl Sized)> {
         let _place = self.waiting.try_acquire().ok()?;
-        let slot =
-            timeout(self.timeout(), Arc::clone(&self.slots).acquire_owned()).await.ok()?.ok()?;
-        Some(Lease { guest: lock(&self.idle).pop(), extension: Arc::clone(self), _slot: slot })
+        let acquire = async {
+            let is_failing = is_failing && running.is_none();
+            let share = match is_failing {
+                true => self.failing_slots.acquire().await.ok(),
+                false => None,
+            };
+            let (lease, step) = match running {
+                Some(running) => running,
+                None => (
+                    self.lease(Arc::clone(&self.slots).acquire_owned().await.ok()?),
+                    Step::Needs(0),
+                ),
+            };
+            let memory = match step {
+                Step::Ended(_) => None,
+                _ => Some(
+                    self.platform
+                        .memory
+                        .reserve(self.setup.spec.limits.memory_bytes, is_failing)
+                        .await,
+                ),
+            };
+            Some((lease, step, (share, memory)))
+        };
+        timeout(self.timeout(), acquire).await.ok()?
     }
 
     /// Starts an instance, unless the lease has one.
@@ -194,7 +271,9 @@ impl Extension {
 
     /// Starts the first instance.
     pub(super) async fn start(self: Arc<Self>) -> Result<Arc<Self>, String> {
-        let mut lease = self.lease().await.ok_or("no instance is available")?;
+        // Versions start one at a time, and must not wait for the calls of a hung predecessor.
+        let slot = Arc::clone(&self.slots).try_acquire_owned();
+        let mut lease = self.lease(slot.map_err(|_| "no instance is available")?);
         let started = timeout(self.timeout(), self.fill(&mut lease)).await;
         let Err(why) = started.unwrap_or_else(|_| Err(self.late(Hook::Start))) else {
             return Ok(self);
@@ -226,6 +305,9 @@ impl Extension {
                 }
                 Step::Requests(request) => {
                     let response = self.web.fetch(&self.setup.spec, &request).await;
+                    lease.has_service_failed |= !response
+                        .as_ref()
+                        .is_ok_and(|it| matches!(it.status.as_u16(), 200..=400 | 413 | 422));
                     if let Some(guest) = &mut lease.guest {
                         guest.respond(*request, response);
                     }
@@ -243,13 +325,13 @@ impl Extension {
         begun: Option<StartedCall>,
         deferred: Option<&mut DeferredMessages>,
     ) -> Outcome {
-        let Some(StartedCall { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
+        let Some(mut begun) = begun.or_else(|| self.admit(event)) else {
             return Outcome::Unavailable;
         };
-        if running.is_none() {
-            (running, at) = (self.lease().await.map(|it| (it, Step::Needs(0))), Instant::now());
-        }
-        let Some((mut lease, step)) = running else {
+        let (is_new, is_failing) = (begun.running.is_none(), self.setup.journal.has_failed(event));
+        let Some((mut lease, step, permits)) = self.acquire(begun.running.take(), is_failing).await
+        else {
+            event.undo();
             // Contention is not this call's fault, so it does not count towards a pause.
             self.setup.journal.skip();
             self.setup.hint(
@@ -258,6 +340,9 @@ impl Extension {
             );
             return Outcome::Unavailable;
         };
+        if is_new {
+            begun.at = Instant::now();
+        }
         let run = async {
             self.fill(&mut lease).await?;
             Ok(self.drive(&mut lease, event, step).await)
@@ -265,26 +350,33 @@ impl Extension {
         let ending =
             timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
         // Release the instance before waiting, as its messages may pass through other extensions.
-        let fuel = lease.fuel();
-        drop(lease);
-        let (answer, is_transient) = match ending {
+        let (fuel, is_external) = (lease.fuel(), lease.has_service_failed || ending.is_err());
+        drop((lease, permits));
+        let mut kind = Some(if is_external { FailureKind::External } else { FailureKind::Module });
+        let answer = match ending {
             Ok(CallOutcome { answer, deeds }) => {
-                match timeout(self.timeout(), self.act(event, deeds, deferred)).await {
-                    Ok(Ok(())) => (answer, false),
-                    Ok(Err(PublishError { why, is_transient })) => (Err(why), is_transient),
-                    Err(_) => (Err(self.late(event.hook())), true),
-                }
+                let late =
+                    |_| Err(PublishError { why: self.late(event.hook()), is_transient: true });
+                let acted = timeout(self.timeout(), self.act(event, deeds, deferred))
+                    .await
+                    .unwrap_or_else(late);
+                // Backpressure says nothing about the message.
+                kind.take_if(|_| acted.as_ref().is_err_and(|it| it.is_transient));
+                acted.map_err(|it| it.why).and(answer)
             }
-            Err(why) => (Err(why), true),
+            Err(why) => Err(why),
         };
         if answer.is_ok() {
             event.keep()
         } else {
             event.undo()
         }
-        match self.count(0, event, (at, fuel), answer) {
-            Outcome::Failed if is_transient => Outcome::Unavailable,
-            outcome => outcome,
+        let why = answer.as_ref().err().filter(|_| self.retries(event)).cloned();
+        match (self.count(0, event, (&begun, fuel), answer, kind), why) {
+            (Outcome::Failed(kind), Some(why)) => {
+                self.retry_or_dead_letter(event, kind, &why).await
+            }
+            (outcome, _) => outcome,
         }
     }
 
@@ -296,26 +388,35 @@ impl Extension {
         .into()
     }
 
-    /// Records a call's duration and fuel use.
+    /// Records a call's duration, fuel use and result. A failure without a `kind` is the broker's own.
     #[inline]
     pub(super) fn count(
         &self,
         stripe: usize,
         event: &Event,
-        (at, fuel): (Instant, u64),
+        (call, fuel): (&StartedCall, u64),
         answer: Result<HookOutput, Sensitive>,
+        kind: Option<FailureKind>,
     ) -> Outcome {
         let (journal, is_refusal) =
             (&self.setup.journal, matches!(answer, Ok(HookOutput::Refuse(..))));
-        journal.count(stripe, at.elapsed().as_nanos() as u64, fuel, is_refusal);
+        journal.count(stripe, call.at.elapsed().as_nanos() as u64, fuel, is_refusal);
         match answer {
             Ok(answer) => {
-                journal.recover(event.hook());
+                if let Some(cause) = call.keys[0] {
+                    journal.succeed(event.hook(), cause);
+                }
+                self.suspects[event.hook() as usize].pass(call.keys[1]);
                 Outcome::Answered(answer)
             }
             Err(why) => {
-                self.setup.fail(event, &why);
-                Outcome::Failed
+                // Bad payloads must not pause a topic that the messages of other devices share.
+                let is_shared =
+                    event.hook() == Hook::Deliver || event.retried_by != RetriedBy::Client;
+                let is_exempt =
+                    self.retries(event) || is_shared && kind == Some(FailureKind::Module);
+                self.setup.fail(event, &why, !is_exempt);
+                kind.map_or(Outcome::Unavailable, Outcome::Failed)
             }
         }
     }

@@ -15,9 +15,7 @@ pub(super) fn hook_result(event: &Event, conclusion: Conclusion, now: Millis) ->
     match (conclusion, &event.editor) {
         (None, None) => HookResult::Pass,
         (None, Some(editor)) => changed(event, editor, now),
-        (Some((extension, outcome)), _) => {
-            HookResult::Refused(Box::new(refusal(extension.name(), event.hook(), outcome)))
-        }
+        (Some((extension, outcome)), _) => stopped(extension.name(), event.hook(), outcome),
     }
 }
 
@@ -31,9 +29,16 @@ fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
             HookResult::Filter(filter.into(), event.qos().unwrap_or(QoS::AtMostOnce))
         }),
     };
-    hook_result.unwrap_or_else(|| {
-        HookResult::Refused(Box::new(refusal(editor, event.hook(), Outcome::Failed)))
-    })
+    hook_result.unwrap_or_else(|| stopped(editor, event.hook(), Outcome::Unavailable))
+}
+
+/// The result of a chain that the named extension has stopped.
+pub(super) fn stopped(name: &str, hook: Hook, outcome: Outcome) -> HookResult {
+    let result = match outcome {
+        Outcome::Answered(_) | Outcome::Poison => HookResult::Refused,
+        Outcome::Failed(_) | Outcome::Unavailable => HookResult::Failed,
+    };
+    result(Box::new(refusal(name, hook, outcome)))
 }
 
 /// The rejection sent to the client. Failure details are shown only to the extension's owner.
@@ -43,7 +48,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
         Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
         _ => ReasonCode::ImplementationSpecificError,
     };
-    let is_transient = outcome == Outcome::Unavailable;
+
     let (code, text) = match outcome {
         Outcome::Answered(HookOutput::Refuse(code, reason)) => {
             (code, reason.at(format_args!("extension {name}")))
@@ -53,7 +58,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
         }
         _ => (failure, format!("extension {name} has failed").into()),
     };
-    HookReason { text, code, is_transient }
+    HookReason { text, code }
 }
 
 /// The event's message. Its Message Expiry Interval counts from `now`.

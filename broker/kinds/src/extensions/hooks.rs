@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::mpsc::sync_channel;
-use std::time::Duration;
 
 use broker_cluster::feeds::Validator;
 use broker_core::codec::packet::Publish;
@@ -11,17 +9,15 @@ use broker_core::hooks::{
     ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket,
 };
 use broker_core::types::{ClientId, ConnectionId, QoS};
-use broker_core::validation::{Decision, Memory};
-use broker_extension::{Attributes, Event, Field, Hook, Number};
+use broker_core::validation::{Decision, Gate, Memory, Purpose};
+use broker_extension::{Attributes, Event, Field, Hook, Number, RetriedBy};
+use futures::executor::block_on;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Loaded;
 use super::chain::{Chain, Runner};
 use super::extension::{DeferredMessages, Outcome, PREFIX};
-use super::hook_result::{hook_result, refusal};
-
-/// The delay before a delivery is retried on an unavailable extension.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+use super::hook_result::{hook_result, stopped};
 
 /// The channel that returns deferred hook results to a worker.
 type HookResultSender = mpsc::Sender<(Ticket, HookResult)>;
@@ -84,7 +80,7 @@ fn describe(
 }
 
 #[inline]
-fn fill(event: &mut Event, subject: HookEvent<'_>) {
+pub(super) fn fill(event: &mut Event, subject: HookEvent<'_>) {
     match subject {
         HookEvent::Publish(publish) => {
             event.reset(Hook::Publish);
@@ -93,6 +89,9 @@ fn fill(event: &mut Event, subject: HookEvent<'_>) {
         HookEvent::Deliver(publish) => {
             event.reset(Hook::Deliver);
             event.set_message(publish);
+            if publish.qos != QoS::AtMostOnce {
+                event.retried_by = RetriedBy::Broker;
+            }
         }
         HookEvent::Connect(clean_start, keep_alive) => {
             event.reset(Hook::Connect);
@@ -151,15 +150,11 @@ impl Hooks for WorkerHooks {
             describe(chain, event, link, memory);
         }
         let mut steps = event.bytes() as u64 / 8;
-        // The engine retries such a delivery as soon as it gets the result, so delay that.
-        let is_paced =
-            matches!(question.subject, HookEvent::Deliver(it) if it.qos != QoS::AtMostOnce);
-        let rest = match self.runner.begin(question.is_over_budget, &mut steps) {
-            Ok(Some((extension, Outcome::Unavailable))) if is_paced => Ok(extension),
+        let job = match self.runner.begin(question.is_over_budget, &mut steps) {
             Ok(conclusion) => {
                 return (Some(hook_result(&self.runner.event, conclusion, question.now)), steps);
             }
-            Err(job) => Err(job),
+            Err(job) => job,
         };
         let (hook_results, ticket, now) =
             (self.hook_results.clone(), question.ticket, question.now);
@@ -172,26 +167,13 @@ impl Hooks for WorkerHooks {
             _ => None,
         };
         self.runner.chain.platform.threads.spawn(async move {
-            let hook_result = match rest {
-                Ok(it) => HookResult::Refused(
-                    refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into(),
-                ),
-                Err(job) => {
-                    let mut deferred = Vec::new();
-                    let (event, conclusion) =
-                        job.finish(announcement.is_some().then_some(&mut deferred)).await;
-                    let result = hook_result(&event, conclusion, now);
-                    match announcement.filter(|_| !matches!(result, HookResult::Refused(_))) {
-                        Some(sender) => _ = sender.send(deferred),
-                        None => _ = announce(deferred).await,
-                    }
-                    result
-                }
-            };
-            if is_paced
-                && matches!(&hook_result, HookResult::Refused(remark) if remark.is_transient)
-            {
-                tokio::time::sleep(RETRY_PAUSE).await;
+            let mut deferred = Vec::new();
+            let (event, conclusion) =
+                job.finish(announcement.is_some().then_some(&mut deferred)).await;
+            let hook_result = hook_result(&event, conclusion, now);
+            match announcement.filter(|_| hook_result.refusal().is_none()) {
+                Some(sender) => _ = sender.send(deferred),
+                None => _ = announce(deferred).await,
             }
             // The worker may have ended.
             let _ = hook_results.send((ticket, hook_result)).await;
@@ -215,9 +197,7 @@ impl Hooks for WorkerHooks {
 async fn announce(messages: DeferredMessages) -> HookResult {
     for (extension, publications) in messages {
         if !extension.announce(publications).await {
-            return HookResult::Refused(
-                refusal(extension.name(), Hook::Connect, Outcome::Unavailable).into(),
-            );
+            return stopped(extension.name(), Hook::Connect, Outcome::Unavailable);
         }
     }
     HookResult::Pass
@@ -236,10 +216,10 @@ impl Chain {
 }
 
 /// Builds a validator that runs schemas and then extensions, for threads that may block.
-pub(super) fn evaluate(mut schemas: Option<Validator>, chain: Chain) -> Validator {
+pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Chain) -> Validator {
     let mut runner = Runner::new(chain, 0);
     Box::new(move |arrival, stamp| {
-        let decision = schemas.as_mut().and_then(|schemas| schemas(arrival, stamp));
+        let decision = schemas.as_mut().and_then(|schemas| schemas.decide(arrival));
         let ask = |publish: &Publish<'_>| {
             if !runner.chain.sees(publish.topic) {
                 return HookResult::Pass;
@@ -250,24 +230,15 @@ pub(super) fn evaluate(mut schemas: Option<Validator>, chain: Chain) -> Validato
             event.set(Field::Username, arrival.username);
             let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
             (event.hops, event.author) = (stamp.hops, author.map(str::to_owned));
-            let begun = runner.begin(false, &mut 0);
-            // Any number of threads run this, so cached instances could make them block each other.
-            runner.release();
-            let (job, now) = match begun {
-                Ok(conclusion) => return hook_result(&runner.event, conclusion, arrival.now),
-                Err(job) => (job, arrival.now),
+            event.retried_by = match arrival.purpose {
+                Purpose::Due => RetriedBy::Broker,
+                _ if stamp.feed.is_some() => RetriedBy::Integration,
+                _ => RetriedBy::Client,
             };
-            let (sender, ruled) = sync_channel(1);
-            runner.chain.platform.threads.spawn(async move {
-                let (event, conclusion) = job.finish(None).await;
-                let _ = sender.send(hook_result(&event, conclusion, now));
-            });
-            let lost =
-                |_| HookResult::Refused(refusal("", Hook::Publish, Outcome::Unavailable).into());
-            ruled.recv().unwrap_or_else(lost)
+            block_on(runner.run(arrival.now))
         };
         match Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask) {
-            Some(hook_result) => Decision::ruled(decision, hook_result),
+            Some(hook_result) => Decision::ruled(decision, hook_result, arrival, schemas.as_mut()),
             None => decision,
         }
     })

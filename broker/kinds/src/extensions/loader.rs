@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::chain::Chain;
 use super::extension::Extension;
+use super::memory_budget::fixed_bytes;
 use super::shared_runtime::{Platform, instances};
 use super::{ActiveExtensions, ExtensionEnv, files, timer_event_hooks};
 
@@ -67,6 +68,8 @@ struct Loader {
     platform: Arc<Platform>,
     /// The failure count and next retry time of each failed version.
     retries: BTreeMap<String, (u32, Instant)>,
+    /// The memory for the code and store of each running extension, by name.
+    fixed: BTreeMap<String, usize>,
 }
 
 fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
@@ -110,7 +113,7 @@ impl ActiveExtensions {
             // Returning stops the broker, which could not enforce its extensions.
             Err(error) => return tracing::error!(%error, "cannot start the extension threads"),
         };
-        let mut loader = Loader { platform, retries: BTreeMap::new() };
+        let mut loader = Loader { platform, retries: BTreeMap::new(), fixed: BTreeMap::new() };
         loop {
             let (policy, before) =
                 (Arc::clone(&policies.borrow_and_update().policy), self.current());
@@ -129,6 +132,9 @@ impl ActiveExtensions {
 impl Loader {
     /// `None` if nothing has changed.
     async fn next(&mut self, before: &Loaded, policy: &Arc<Policy>) -> Option<Loaded> {
+        self.fixed.retain(|name, _| {
+            policy.records().get(&RecordKey::of::<ExtensionRecord>(name)).is_some()
+        });
         let mut entries = Vec::new();
         for record in records_in(policy) {
             let Record::Other(opaque) = record else { continue };
@@ -151,6 +157,7 @@ impl Loader {
             entries.push(entry);
         }
         self.retries.retain(|version, _| entries.iter().any(|entry| entry.version == *version));
+        self.platform.memory.set_fixed(self.fixed.values().sum());
         let mut pairs = entries.iter().zip(&before.entries);
         if entries.len() == before.entries.len() && pairs.all(|(new, old)| new.is_same(old)) {
             return None;
@@ -171,7 +178,7 @@ impl Loader {
         opaque: &Opaque,
         policy: &Arc<Policy>,
     ) {
-        entry.extension().inspect(|it| entry.journal.forgive(it.setup.now_ms()));
+        entry.extension().inspect(|it| it.tidy());
         let runs = entry.extension().filter(|_| entry.problem.is_none());
         let (failures, due) = self.retries.get(&entry.version).copied().unzip();
         if runs.is_some_and(|it| it.setup.spec.secrets.is_empty()) || due > Some(Instant::now()) {
@@ -183,6 +190,7 @@ impl Loader {
             Ok(Some(extension)) => {
                 tracing::info!(extension = entry.name, "extension started");
                 self.retries.remove(&entry.version);
+                self.fixed.extend(record.map(|it| (entry.name.clone(), fixed_bytes(&it))));
                 Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
                 return (entry.running, entry.problem) = (Some(running(extension)), None);
             }
@@ -225,7 +233,18 @@ impl Loader {
     ) -> Result<Option<Arc<Extension>>, LoadError> {
         let unreadable =
             || LoadError::Module("cannot decode the record: upgrade the broker".into());
-        let ExtensionRecord { spec, module } = record.ok_or_else(unreadable)?;
+        let record @ ExtensionRecord { spec, module } = record.ok_or_else(unreadable)?;
+        if module.bytes == 0 {
+            return Err(LoadError::Module(
+                "the operator has no valid module yet: see the MqttExtension's status".into(),
+            ));
+        }
+        let others =
+            self.fixed.iter().filter(|(name, _)| **name != entry.name).map(|(_, bytes)| bytes);
+        self.platform
+            .memory
+            .check_fixed(others.sum::<usize>() + fixed_bytes(record))
+            .map_err(LoadError::Module)?;
         let (threads, site, asked) = (&self.platform.threads, &self.platform.site, spec.clone());
         let lost = |error: tokio::task::JoinError| LoadError::Module(error.to_string());
         let secrets = spawn_blocking(move || files::secrets(&asked)).await.map_err(lost)?;

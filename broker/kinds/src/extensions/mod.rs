@@ -4,7 +4,9 @@
 //! which start with the first extension (ADR 19). A worker confirms a policy only once it has that
 //! policy's extensions.
 
+mod bridge_delivery;
 mod chain;
+mod dead_letters;
 mod dry_run;
 mod extension;
 pub mod files;
@@ -12,6 +14,7 @@ mod hook_result;
 mod hooks;
 mod http_client;
 mod loader;
+mod memory_budget;
 mod publisher;
 mod shared_runtime;
 mod status;
@@ -22,6 +25,7 @@ use std::sync::Arc;
 use broker_cluster::feeds::{Validator, ValidatorFactory};
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
+use broker_core::validation::Gate;
 use broker_extension::{Event, Hook};
 #[cfg(feature = "extensions")]
 use broker_wasm::load as compile;
@@ -90,7 +94,11 @@ impl ActiveExtensions {
     }
 
     /// Adds the extensions after the schemas, for messages that do not enter through a worker.
-    pub fn after(&self, schemas: ValidatorFactory, meta: &RaftGroup) -> ValidatorFactory {
+    pub fn after(
+        &self,
+        schemas: impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + Send + Sync + 'static,
+        meta: &RaftGroup,
+    ) -> ValidatorFactory {
         let (loaded, policies) = (self.watch(), meta.policy());
         Arc::new(move || {
             let policy = Arc::clone(&policies.borrow().policy);
@@ -98,10 +106,12 @@ impl ActiveExtensions {
             if !current.covers(&policy) {
                 return Err(FeedError::Compiling);
             }
-            let schemas: Option<Validator> = schemas()?;
+            let schemas = schemas()?;
             Ok(match current.chain.clone().filter(|chain| chain.has(Hook::Publish)) {
                 Some(chain) => Some(hooks::evaluate(schemas, chain)),
-                None => schemas,
+                None => schemas.map(|mut gate| -> Validator {
+                    Box::new(move |arrival, _| gate.decide(arrival))
+                }),
             })
         })
     }

@@ -19,6 +19,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, mpsc};
 
 use super::Disconnection;
+use super::memory_budget::MemoryBudget;
 use super::publisher::PublishQueue;
 use crate::STACK_BYTES;
 
@@ -50,6 +51,7 @@ pub(super) struct Platform {
     pub(super) site: ExtensionEnv,
     pub(super) threads: Handle,
     pub(super) outlet: PublishQueue,
+    pub(super) memory: MemoryBudget,
     pub(super) disconnects: mpsc::Sender<Disconnection>,
     /// Serialises dry runs, because each needs its own instance and thread.
     pub(super) trials: Arc<Mutex<()>>,
@@ -76,7 +78,17 @@ impl Platform {
         let outlet = PublishQueue::start(&threads, site.feeds.clone());
         let (state, last_ns) = (site.meta.state(), AtomicU64::new(0));
         let (retained, trials) = (site.meta.retained(), Arc::default());
-        Ok(Self { site, threads, outlet, disconnects, trials, retained, state, last_ns })
+        Ok(Self {
+            memory: MemoryBudget::new(site.budget),
+            site,
+            threads,
+            outlet,
+            disconnects,
+            trials,
+            retained,
+            state,
+            last_ns,
+        })
     }
 
     /// The limits for messages that extensions publish.

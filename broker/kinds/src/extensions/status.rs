@@ -3,6 +3,7 @@
 use broker_admin_api::{ExtensionTally, IntegrationKind, IntegrationState, IntegrationStatus};
 use broker_cluster::raft::RaftGroup;
 use broker_core::cluster_state::Feature;
+use broker_core::feed::EXTENSION_DEAD_PREFIX;
 use broker_extension::Hook;
 
 use super::ActiveExtensions;
@@ -46,7 +47,12 @@ fn status(entry: &Entry, enforced: Option<u64>, with_log: bool) -> IntegrationSt
         }
         _ => IntegrationState::Starting,
     };
+    let dead_letters = extension.and_then(|it| {
+        let feeds = &it.platform.site.feeds;
+        queue_status(feeds, &feeds.specs(), &format!("{EXTENSION_DEAD_PREFIX}{}", it.name()))
+    });
     IntegrationStatus {
+        dead_letters,
         kind: IntegrationKind::Extension,
         name: entry.name.clone(),
         version: entry.version.clone(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::feed::{FeedError, FeedMember as _, Queued};
+use broker_core::hook_retry::FailureKind;
 use broker_extension::{Event, Hook};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
@@ -15,6 +16,9 @@ const TIMER_SECONDS_DEFAULT: u32 = 60;
 const BATCH: (usize, usize) = (256, 1 << 20);
 /// The retry interval while the queue or the extension is unavailable.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long an event waits for a failing web service before it is dead-lettered.
+const OUTAGE_MAX: Duration = Duration::from_mins(5);
 
 /// Starts a version's background tasks. Dropping the set stops them.
 pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {
@@ -50,18 +54,32 @@ async fn tick(extension: Arc<Extension>) {
     }
 }
 
-/// Events wait while the extension is unavailable. A failed event is counted and dropped.
+/// Events stay in order, so no later one can show whether a failing event is poison.
 async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
     let member = extension.platform.site.feeds.join(&extension.source()).await?;
     let mut event = Event::new(Hook::Event);
     loop {
         for Queued { number, stamp, message } in member.read(BATCH.0, BATCH.1).await? {
+            let since = Instant::now();
             while let Some(publish) = message.publish() {
                 event.reset(Hook::Event);
                 event.set_message(&publish);
                 event.hops = stamp.hops;
-                if extension.call(&mut event, None, None).await != Outcome::Unavailable {
-                    break;
+                match extension.call(&mut event, None, None).await {
+                    Outcome::Answered(_) | Outcome::Poison => break,
+                    Outcome::Failed(FailureKind::External) if since.elapsed() < OUTAGE_MAX => {}
+                    Outcome::Failed(_) => {
+                        let why = extension
+                            .setup
+                            .journal
+                            .last_error()
+                            .map(|it| it.message)
+                            .unwrap_or_default();
+                        // Nobody was promised the event, so it must not block the queue.
+                        extension.dead_letter(&event, &why.into()).await;
+                        break;
+                    }
+                    Outcome::Unavailable => {}
                 }
                 sleep(RETRY_PAUSE).await;
             }

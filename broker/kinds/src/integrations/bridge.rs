@@ -46,7 +46,8 @@ impl BridgeWork {
         };
         let (status, problem) = (bridge.status, health.problem());
         let mut reporter = Reporter { status, health, problem, last: Report::default() };
-        let mut run = std::pin::pin!(broker_bridge::run(bridge, member, context.stopped()));
+        let member = site.extensions.for_bridge(member, &site.meta, health.key.feed());
+        let mut run = std::pin::pin!(broker_bridge::run(bridge, &member, context.stopped()));
         loop {
             match tokio::time::timeout(REPORT_INTERVAL, &mut run).await {
                 Ok(result) => return result,

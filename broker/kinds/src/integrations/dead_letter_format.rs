@@ -6,7 +6,7 @@
 use broker_admin_api::DeadLetter;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::feed::{Publication, Queued, Stamp};
+use broker_core::feed::{EVENTS_PREFIX, Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_process::wall_clock;
@@ -122,6 +122,21 @@ fn is_announcement(stamp: &Stamp) -> bool {
 pub(super) fn replay(key: &Key, kept: &Queued) -> Publication {
     let stamp = Stamp { note: Cause::of(kept).note, hops: 0, ..kept.stamp.clone() };
     Publication { feed: Some(key.feed()), stamp, message: kept.message.clone() }
+}
+
+/// Requeues an extension's event, or publishes its message again. That is never retained, because
+/// the topic may have a newer value.
+pub(super) fn replay_hook(key: &Key, kept: &Queued) -> Publication {
+    let Queued { stamp, message, .. } = kept;
+    let feed = message.topic().starts_with(EVENTS_PREFIX).then(|| key.feed());
+    let live = message
+        .publish()
+        .and_then(|it| Message::new(&Publish { retain: false, ..it }, message.expires_at()).ok());
+    Publication {
+        feed,
+        stamp: Stamp { id: 0, note: None, ..stamp.clone() },
+        message: live.unwrap_or_else(|| message.clone()),
+    }
 }
 
 /// Converts a dead letter to its admin API form.

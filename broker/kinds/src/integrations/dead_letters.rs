@@ -20,7 +20,7 @@ const STEPS_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, thiserror::Error)]
 pub enum DeadLetterError {
     /// The rule or bridge does not exist.
-    #[error("no {kind} {name:?} has dead letters: specify an active rule or bridge")]
+    #[error("no {kind} {name:?} has dead letters: specify an active rule, bridge or extension")]
     Unknown {
         /// The requested kind.
         kind: &'static str,
@@ -110,6 +110,15 @@ impl Integrations {
 
     /// Requeues the dead letters that fit without evicting messages. Returns their numbers.
     async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
+        if key.kind == IntegrationKind::Extension {
+            let (feeds, letters) = (
+                self.site.feeds.clone(),
+                Vec::from_iter(page.iter().map(|kept| dead_letter_format::replay_hook(key, kept))),
+            );
+            // Validation may block on an extension.
+            let publishing = spawn_blocking(move || feeds.publish(&letters)).await;
+            return Ok(accepted(page, publishing.map_err(|_| FeedError::Unavailable)?.await?));
+        }
         let mut queue =
             super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
                 .ok_or(FeedError::Lost)?;
@@ -123,9 +132,7 @@ impl Integrations {
                     || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
             });
         let fitting: Vec<_> = fitting.collect();
-        let answers = self.site.feeds.publish(&fitting).await?;
-        let queued = page.iter().zip(answers).filter(|(_, answer)| *answer == PublishOutcome::Yes);
-        Ok(queued.map(|(kept, _)| kept.number).collect())
+        Ok(accepted(page, self.site.feeds.publish(&fitting).await?))
     }
 
     fn find(&self, request: &DeadLetterRequest) -> Result<(Key, u64), DeadLetterError> {
@@ -142,4 +149,15 @@ impl Integrations {
         let read = move || feeds.peek(&feed, after, count.min(PAGE_MAX) as usize);
         spawn_blocking(read).await.map_err(|_| FeedError::Unreadable)?
     }
+}
+
+/// The numbers of the dead letters whose replay is committed.
+fn accepted(page: &[Queued], answers: Vec<PublishOutcome>) -> Vec<u64> {
+    let is_committed =
+        |answer: &PublishOutcome| matches!(answer, PublishOutcome::Yes | PublishOutcome::Marked(_));
+    page.iter()
+        .zip(answers)
+        .filter(|(_, answer)| is_committed(answer))
+        .map(|(kept, _)| kept.number)
+        .collect()
 }

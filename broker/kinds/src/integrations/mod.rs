@@ -41,6 +41,7 @@ use supervisor::Supervisor;
 use thread::Thread;
 
 pub use dead_letters::{DeadLetterError, Disposal};
+pub(crate) use rule::RuleMemory;
 pub use rule::with_sql_message;
 
 /// A configuration whose records are committed. The sender is dropped once it is applied.
@@ -56,6 +57,8 @@ pub(crate) struct IntegrationEnv {
     pub(crate) orphan_retention_seconds: u32,
     pub(crate) readings: ParseCache,
     pub(crate) schemas: crate::schemas::ActiveSchemas,
+    pub(crate) extensions: crate::extensions::ActiveExtensions,
+    pub(crate) rule_memory: RuleMemory,
     /// Lists the records of all declared kinds.
     pub(crate) records_in: fn(&Policy) -> Vec<(IntegrationKind, &Opaque)>,
     /// Derives the queues, streams and threads from those records.

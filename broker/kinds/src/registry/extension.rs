@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use broker_config::ModuleFile;
+use broker_core::feed::WhenFull;
 use broker_extension::ModuleMetadata;
 
 use super::*;
 
-/// Maximum queued events per extension. The oldest is dropped first.
+/// The limits of an extension's events, and of its dead letters.
 const EVENTS_MAX: u64 = 100_000;
 const EVENT_BYTES_MAX: u64 = 64 << 20;
 
@@ -29,6 +30,14 @@ impl DeclaredKind for ExtensionRecord {
 
     fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
         let (name, messages_max, bytes_max) = (key.feed(), EVENTS_MAX, EVENT_BYTES_MAX);
+        let dead = FeedSpec {
+            name: key.dead_feed(),
+            messages_max,
+            bytes_max,
+            when_full: WhenFull::Refuse,
+            ..FeedSpec::default()
+        };
+        plan.feeds.push(dead);
         let Some(record) = record.read::<Self>() else { return plan.kept.extend([name]) };
         let filters = record.event_topics();
         let feed = FeedSpec { name, filters, messages_max, bytes_max, ..FeedSpec::default() };

@@ -20,7 +20,12 @@ impl DeclaredKind for SchemaRecord {
     fn apply(plan: &mut Plan, key: Key, record: &Opaque, _: &File) {
         let (name, messages_max, bytes_max) = (key.dead_feed(), MESSAGES_MAX, BYTES_MAX);
         let feed = FeedSpec { name, messages_max, bytes_max, ..FeedSpec::default() };
-        match record.read().map(|Self(spec)| spec.on_failure.action) {
+        let (spec, births) = (record.read().map(|Self(spec)| spec), crate::schemas::births_feed());
+        let has_births = spec.iter().flat_map(|it| &it.versions).any(|it| it.sparkplug_b.is_some());
+        if has_births && !plan.feeds.contains(&births) {
+            plan.feeds.push(births);
+        }
+        match spec.map(|spec| spec.on_failure.action) {
             Some(FailureAction::Flag) => plan.feeds.push(feed),
             _ => plan.kept.extend([feed.name]),
         }

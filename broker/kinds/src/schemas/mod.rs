@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::SchemaFailure;
-use broker_cluster::feeds::{Validator, ValidatorFactory};
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
+use broker_core::validation::Gate;
 use broker_schema::Schemas;
 use broker_validation::ValidatorContext;
 use tokio::sync::watch;
@@ -21,7 +21,10 @@ use tokio::sync::watch;
 use crate::STACK_BYTES;
 use broker_process::blocking::aside;
 pub use compiled::Compiled;
+pub(crate) use sparkplug_births::births_feed;
 
+/// The interval between checks of the stored Sparkplug births.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about validation failures.
 const LOG_PAUSE: Duration = Duration::from_secs(5);
 
@@ -63,22 +66,38 @@ impl ActiveSchemas {
     }
 
     /// The validators for messages that do not enter through a worker.
-    pub fn gates(&self, meta: &RaftGroup) -> ValidatorFactory {
+    pub fn gates(
+        &self,
+        meta: &RaftGroup,
+    ) -> impl Fn() -> Result<Option<Box<dyn Gate>>, FeedError> + use<> {
         let (compiled, policies) = (self.watch(), meta.policy());
-        Arc::new(move || {
+        move || {
             let policy = Arc::clone(&policies.borrow().policy);
             let current = Arc::clone(&compiled.borrow());
-            let gate =
-                current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)?;
-            Ok(gate
-                .map(|mut gate| -> Validator { Box::new(move |arrival, _| gate.decide(arrival)) }))
-        })
+            current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)
+        }
     }
 
     /// Compiles the records whenever they change, until it is dropped. A task of the main thread.
     pub async fn follow(self, meta: RaftGroup, site: ValidatorContext) {
-        let births = Arc::new(sparkplug_births::RetainedBirths(meta.retained()));
-        self.0.send_replace(Arc::new(Compiled::reading(births)));
+        let births = Arc::new(sparkplug_births::StoredBirths::new(&meta));
+        self.0.send_replace(Arc::new(Compiled::reading(Arc::clone(&births) as _)));
+        let compact = async {
+            loop {
+                self.any().await;
+                tokio::time::sleep(COMPACTION_PAUSE).await;
+                if meta.leadership().borrow().leader == Some(meta.node_id()) {
+                    Arc::clone(&births).compact().await;
+                }
+            }
+        };
+        tokio::select! {
+            () = compact => {}
+            () = self.compile_changes(&meta, site) => {}
+        }
+    }
+
+    async fn compile_changes(&self, meta: &RaftGroup, site: ValidatorContext) {
         let mut policies = meta.policy();
         loop {
             let policy = Arc::clone(&policies.borrow_and_update().policy);

@@ -88,9 +88,9 @@ pub use go_auth::GoAuthPolicy;
 pub use integrations::{
     ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
     BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
-    INTEGRATIONS_MAX, Integrations, KafkaCompression, KafkaSink, Notifications, QueueSpec,
-    RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting, SinkAction,
-    SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
+    INTEGRATIONS_MAX, Integrations, KafkaCompression, KafkaSink, LineFormat, Notifications,
+    QueueSpec, RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting,
+    SinkAction, SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
 };
 pub use key_path::{KeyPath, Step};
 pub use limits::{
@@ -101,15 +101,15 @@ pub use listener::{
     Protocol, ProtocolVersion,
 };
 pub use listener_error::ListenerError;
-pub use listener_options::{ListenerLimits, ListenerMqtt};
+pub use listener_options::{ListenerHttp, ListenerLimits, ListenerMqtt};
 pub use log::{Log, LogFormat, LogLevel};
 pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
 pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use outbound_connection::{RemoteTls, Secret, TlsMode, host_and_port};
 pub use payload_schema::{
-    Behaviour, Compatibility, FailureAction, OnFailure, ProtobufSchema, SchemaSpec, SchemaText,
-    SchemaVersion, SparkplugSchema,
+    Behaviour, Compatibility, FailureAction, JsonOptions, OnFailure, PayloadEncoding,
+    ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema,
 };
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
 pub use raw_discovery::{

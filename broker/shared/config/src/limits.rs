@@ -85,12 +85,12 @@ pub struct Sessions {
     /// (default): 32 MiB, or a tenth of the memory budget if lower.
     #[serde(skip_serializing_if = "is_default")]
     pub durable_cache_bytes: u64,
-    /// How a durable session's full queue handles a new message; default: `drop_newest`.
+    /// How a session's full queue handles a new message; default: `drop_newest`.
     #[serde(skip_serializing_if = "is_default")]
     pub when_full: SessionWhenFull,
 }
 
-/// How a durable session's full queue handles a new message.
+/// How a session's full queue handles a new message.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]

@@ -43,6 +43,8 @@ pub struct Listener {
     pub tls_record_bytes_max: Option<u32>,
     /// Whether TLS session tickets are issued and accepted.
     pub tls_session_tickets: bool,
+    /// Settings for HTTP publishing.
+    pub http: crate::ListenerHttp,
     /// Overrides the broker-wide TLS files.
     pub tls: Option<TlsPaths>,
     /// Overrides the broker-wide access policy.

@@ -1,6 +1,7 @@
 //! Per-listener MQTT settings and limits: `[listeners.mqtt]` and `[listeners.limits]`. Pure.
 
 use std::borrow::Cow;
+use std::num::NonZeroU16;
 
 use serde::{Deserialize, Serialize};
 
@@ -140,5 +141,22 @@ impl ListenerLimits {
         range(at.join("limits.connections"), self.connections, 0, CONNECTIONS_MAX)?;
         let per_second = self.connections_per_second;
         range(at.join("limits.connections_per_second"), per_second, 0, CONNECTIONS_MAX)
+    }
+}
+
+/// The settings of a listener for HTTP publishing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ListenerHttp {
+    /// Seconds until an idle connection is closed, 1 to 65,535. Set it above your load balancer's
+    /// timeout. Default: 75.
+    pub idle_timeout_seconds: NonZeroU16,
+    /// Whether a message without subscribers gets 200 instead of 202, as from AWS IoT Core.
+    pub always_200: bool,
+}
+
+impl Default for ListenerHttp {
+    fn default() -> Self {
+        Self { idle_timeout_seconds: const { NonZeroU16::new(75).unwrap() }, always_200: false }
     }
 }

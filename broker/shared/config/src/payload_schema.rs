@@ -27,6 +27,35 @@ pub struct SchemaSpec {
     pub transform: Option<String>,
     /// Per-connection publishing checks.
     pub behaviour: Behaviour,
+    /// Settings for the versions that are JSON Schemas.
+    #[serde(skip_serializing_if = "is_default")]
+    pub json: JsonOptions,
+}
+
+/// How JSON Schemas validate a payload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct JsonOptions {
+    /// The payload encoding.
+    pub encoding: PayloadEncoding,
+    /// Whether the `format` keyword is only an annotation.
+    pub ignore_formats: bool,
+}
+
+/// The encoding of the payloads that a JSON Schema validates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PayloadEncoding {
+    /// One JSON value.
+    #[default]
+    #[serde(alias = "Json")]
+    Json,
+    /// One CBOR data item.
+    #[serde(alias = "Cbor")]
+    Cbor,
+    /// A string without quotes, or else a JSON value. A final NUL is ignored.
+    #[serde(alias = "Text")]
+    Text,
 }
 
 /// A schema version, in exactly one format.
@@ -70,7 +99,7 @@ pub struct ProtobufSchema {
     pub imports: BTreeMap<String, String>,
     /// A Base64 descriptor set from `protoc --include_imports --descriptor_set_out`.
     pub descriptor_set: String,
-    /// A `.proto` file with its imports alongside, or a descriptor set. Only in `broker.toml`.
+    /// A `.proto` file within its source tree, or a descriptor set. Only in `broker.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: Option<String>,
     /// Whether undeclared fields are accepted.

@@ -75,6 +75,9 @@ pub struct RawListener {
     /// Whether TLS session tickets are issued and accepted. Default: `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_session_tickets: Option<bool>,
+    /// Settings for HTTP publishing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub http: crate::ListenerHttp,
     /// Must be `true` without TLS, because passwords and messages are sent unencrypted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub acknowledge_plaintext: bool,

@@ -73,6 +73,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         certificate_identity: raw.certificate_identity.clone(),
         tls_record_bytes_max: raw.tls_record_bytes_max,
         tls_session_tickets: raw.tls_session_tickets.unwrap_or(true),
+        http: raw.http,
         tls,
         policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
         mqtt: raw.mqtt.clone(),

@@ -1,77 +1,108 @@
-//! A circuit breaker that pauses a repeatedly failing hook, then probes it with one call.
+//! A circuit breaker that pauses a hook for each client whose calls keep failing.
 
-use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::abi::{Field, Hook};
-use crate::event::Event;
+use crate::{Event, Field, Hook};
 
 /// Consecutive failures before the first pause.
 const FAILURES_MAX: u32 = 5;
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Failures are forgotten after this time without another one.
+const MEMORY_MILLIS: u64 = 60_000;
+/// Further causes replace an earlier one.
+const CAUSES_MAX: usize = 10_000;
 
-/// The failures since the last success.
+/// The recent failures of one hook.
 #[derive(Debug, Default)]
 pub(crate) struct CircuitBreaker {
-    failures: u32,
-    pauses: u32,
-    /// No call starts before this time, in milliseconds.
-    until: u64,
-    /// The [`cause`] shared by all the failures, if any.
-    culprit: Option<Box<[u8]>>,
+    by_cause: BTreeMap<u64, Circuit>,
+    /// The failures of all causes since the last success.
+    consecutive: u32,
 }
 
-/// The client, address or topic to which a failure is attributed.
-pub(crate) fn cause(event: &Event) -> Option<Cow<'_, [u8]>> {
+#[derive(Debug, Default)]
+struct Circuit {
+    failures: u32,
+    pauses: u32,
+    failed_at: u64,
+    /// No call starts before this time, in milliseconds.
+    until: u64,
+}
+
+/// A hash of the client, address or topic to which a failure is attributed.
+pub(crate) fn cause(event: &Event) -> u64 {
+    let (mut hasher, topic) = (DefaultHasher::new(), event.get(Field::Topic));
+    let client = (event.get(Field::ClientId), event.get(Field::Username));
     match (event.hook(), event.address) {
         // Subscribers are not responsible for a message's content.
-        (Hook::Deliver, _) => event.get(Field::Topic).map(Cow::from),
+        (Hook::Deliver, _) => topic.hash(&mut hasher),
         // An unauthenticated client can choose any client ID.
-        (Hook::Authenticate, Some(address)) => Some(address.ip().to_string().into_bytes().into()),
-        _ => event.get(Field::ClientId).map(Cow::from),
+        (Hook::Authenticate, Some(address)) => address.ip().hash(&mut hasher),
+        // A gateway, bridge or backend publishes for many devices.
+        (Hook::Publish, _) => (client, topic).hash(&mut hasher),
+        _ => client.hash(&mut hasher),
     }
+    hasher.finish()
 }
 
 impl CircuitBreaker {
-    pub(crate) const fn is_paused(&self) -> bool {
-        self.pauses > 0
+    /// Whether all recent calls have failed.
+    pub(crate) const fn is_down(&self) -> bool {
+        self.consecutive >= FAILURES_MAX
     }
 
-    /// Whether the pause expired long ago without a probe call.
-    pub(crate) const fn is_untried(&self, now: u64) -> bool {
-        self.is_paused() && now > self.until + PAUSE_MAX.as_millis() as u64
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_cause.is_empty()
     }
 
-    /// Whether a call may start. Failures with a single cause pause only that cause, so one device
-    /// cannot disable an extension for all others.
-    pub(crate) fn admit(&mut self, now: u64, cause: Option<&[u8]>) -> bool {
-        let is_innocent = self.culprit.is_some() && self.culprit.as_deref() != cause;
-        if !self.is_paused() || is_innocent {
+    pub(crate) fn has_failed(&self, cause: u64) -> bool {
+        self.by_cause.contains_key(&cause)
+    }
+
+    /// Whether a call may start.
+    pub(crate) fn admit(&mut self, now: u64, cause: u64) -> bool {
+        let Some(circuit) = self.by_cause.get_mut(&cause).filter(|it| it.pauses > 0) else {
             return true;
-        }
-        if now < self.until {
+        };
+        if now < circuit.until {
             return false;
         }
-        // This call is the probe. The hook stays paused for other calls meanwhile.
-        self.until = now + PAUSE_FIRST.as_millis() as u64;
-        self.failures = FAILURES_MAX - 1;
+        // This call is the probe. The cause's other calls stay paused meanwhile.
+        (circuit.until, circuit.failures) =
+            (now + PAUSE_FIRST.as_millis() as u64, FAILURES_MAX - 1);
         true
     }
 
     /// Records a failure and returns any new pause. In-flight calls do not extend a pause.
-    pub(crate) fn fail(&mut self, now: u64, cause: Option<&[u8]>) -> Option<Duration> {
-        if self.failures == 0 {
-            self.culprit = cause.map(Box::from);
-        } else if self.culprit.as_deref() != cause {
-            self.culprit = None;
+    pub(crate) fn fail(&mut self, now: u64, cause: u64, may_pause: bool) -> Option<Duration> {
+        if self.by_cause.len() >= CAUSES_MAX && !self.has_failed(cause) {
+            self.by_cause.pop_first();
         }
-        self.failures = self.failures.saturating_add(1);
-        (self.failures == FAILURES_MAX).then(|| {
-            let pause = broker_backoff::delay(PAUSE_FIRST, PAUSE_MAX, self.pauses);
-            (self.pauses, self.until) = (self.pauses + 1, now + pause.as_millis() as u64);
+        self.consecutive = self.consecutive.saturating_add(1);
+        let circuit = self.by_cause.entry(cause).or_default();
+        (circuit.failures, circuit.failed_at) =
+            (circuit.failures.saturating_add(may_pause.into()), now);
+        (may_pause && circuit.failures == FAILURES_MAX).then(|| {
+            let pause = broker_backoff::delay(PAUSE_FIRST, PAUSE_MAX, circuit.pauses);
+            (circuit.pauses, circuit.until) = (circuit.pauses + 1, now + pause.as_millis() as u64);
             pause
         })
+    }
+
+    pub(crate) fn succeed(&mut self, cause: u64) {
+        self.consecutive = 0;
+        self.by_cause.remove(&cause);
+    }
+
+    /// Forgets old failures, so that an idle hook is not reported as down.
+    pub(crate) fn expire(&mut self, now: u64) {
+        self.by_cause.retain(|_, circuit| now <= circuit.failed_at + MEMORY_MILLIS);
+        if self.is_empty() {
+            self.consecutive = 0;
+        }
     }
 }
 
@@ -79,48 +110,55 @@ impl CircuitBreaker {
 mod tests {
     use super::*;
 
-    const A: Option<&[u8]> = Some(b"a");
-    const B: Option<&[u8]> = Some(b"b");
-
     #[test]
-    fn five_failures_pause_it_and_each_failed_trial_doubles_the_pause() {
+    fn five_failures_pause_a_cause_and_each_failed_probe_doubles_the_pause() {
         let mut breaker = CircuitBreaker::default();
-        let pauses: Vec<_> = [A, B, A, B, A, B].map(|client| breaker.fail(0, client)).into();
-        assert_eq!(pauses, [None, None, None, None, Some(PAUSE_FIRST), None]);
-        assert_eq!((breaker.admit(999, A), breaker.admit(999, None)), (false, false));
-        assert_eq!((breaker.admit(1_000, A), breaker.admit(1_000, B)), (true, false));
-        assert_eq!(breaker.fail(1_500, A), Some(PAUSE_FIRST * 2));
-        assert!(!breaker.admit(3_499, B));
-        assert!(!breaker.is_untried(33_500) && breaker.is_untried(33_501));
+        assert_eq!(
+            [(); 6].map(|()| breaker.fail(0, 7, true)),
+            [None, None, None, None, Some(PAUSE_FIRST), None]
+        );
+        assert_eq!([999, 1_000, 1_000].map(|now| breaker.admit(now, 7)), [false, true, false]);
+        assert_eq!(breaker.fail(1_500, 7, true), Some(PAUSE_FIRST * 2));
+        breaker.expire(3_499);
+        assert!(!breaker.admit(3_499, 7) && breaker.is_down());
+        breaker.expire(61_501);
+        assert!(breaker.is_empty() && !breaker.is_down());
     }
 
     #[test]
-    fn the_failures_of_one_client_pause_no_other() {
+    fn any_number_of_failing_clients_pause_no_other() {
         let mut breaker = CircuitBreaker::default();
-        (0..5).for_each(|_| _ = breaker.fail(0, A));
-        assert_eq!((breaker.admit(1, A), breaker.admit(1, B)), (false, true));
-        breaker.fail(2, B);
-        assert!(!breaker.admit(3, Some(b"c")));
+        (0..100_000).for_each(|call| _ = breaker.fail(0, 1 + call / 5, true));
+        assert_eq!((breaker.admit(1, 0), breaker.admit(1, 20_000)), (true, false));
+        assert_eq!(breaker.by_cause.len(), CAUSES_MAX);
     }
 
     #[test]
     fn a_pause_is_for_one_hook_and_blames_whoever_has_chosen_its_input() {
-        let event = |hook, client_id: usize, place: u8| {
+        let event = |hook, client_id: &str, place: u8| {
             let mut event = Event::new(hook);
-            event.set(Field::ClientId, Some(&client_id.to_string()));
+            event.set(Field::ClientId, Some(client_id));
             event.set(Field::Topic, Some(&place.to_string()));
-            event.address = Some(([10, 0, 0, place], client_id as u16).into());
+            event.address = Some(([10, 0, 0, place], 1).into());
             event
         };
-        for (hook, is_other_admitted) in
-            [(Hook::Deliver, true), (Hook::Authenticate, true), (Hook::Subscribe, false)]
-        {
+        for (hook, others) in [
+            (Hook::Deliver, [false, true]),
+            (Hook::Authenticate, [false, true]),
+            (Hook::Subscribe, [true, false]),
+            (Hook::Publish, [true, true]),
+        ] {
             let journal = crate::SharedState::default();
-            (0..5).for_each(|client_id| _ = journal.fail(0, &event(hook, client_id, 1), "no"));
-            assert!(journal.admit(1, &event(Hook::Publish, 0, 1)));
-            journal.recover(Hook::Publish);
-            assert!(!journal.admit(1, &event(hook, 7, 1)), "{hook}");
-            assert_eq!(journal.admit(1, &event(hook, 7, 2)), is_other_admitted, "{hook}");
+            (0..5).for_each(|_| _ = journal.fail(0, &event(hook, "a", 1), "no", true));
+            assert!(
+                journal.admit(1, &event(Hook::Connect, "a", 1))
+                    && !journal.admit(1, &event(hook, "a", 1))
+            );
+            assert_eq!(
+                [("b", 1), ("a", 2)].map(|(id, place)| journal.admit(1, &event(hook, id, place))),
+                others,
+                "{hook}"
+            );
         }
     }
 }

@@ -16,6 +16,17 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 /// Per-connection attributes, shared by all extensions that are allowed to use them.
 pub type Attributes = Arc<Mutex<BTreeMap<Box<[u8]>, Box<[u8]>>>>;
 
+/// Who repeats a failed call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RetriedBy {
+    /// The client, if anyone. Nothing has been acknowledged.
+    Client,
+    /// A rule or a bridge, which dead-letters a rejected message itself.
+    Integration,
+    /// The broker. A poison message becomes a dead letter of the extension.
+    Broker,
+}
+
 /// The buffer offsets of the byte fields, and the numeric fields.
 #[derive(Debug, Clone, Copy)]
 struct Values {
@@ -45,6 +56,8 @@ pub struct Event {
     pub author: Option<String>,
     /// The last extension that has changed the message or the filter.
     pub editor: Option<String>,
+    /// Who repeats the call if it fails.
+    pub retried_by: RetriedBy,
 }
 
 impl Event {
@@ -61,6 +74,7 @@ impl Event {
             hops: 0,
             author: None,
             editor: None,
+            retried_by: RetriedBy::Client,
         })
     }
 
@@ -71,6 +85,7 @@ impl Event {
         self.bytes.shrink_to(KEPT_BYTES_MAX);
         (self.hook, self.values, self.before, self.hops) = (hook, EMPTY, None, 0);
         (self.address, self.attributes, self.author, self.editor) = (None, None, None, None);
+        self.retried_by = RetriedBy::Client;
     }
 
     /// The hook that receives the event.

@@ -88,10 +88,10 @@ impl Setup {
         }
     }
 
-    /// Records that the event's call failed.
-    pub fn fail(&self, event: &Event, why: &Sensitive) {
+    /// Records that the event's call failed, and whether that counts towards a pause.
+    pub fn fail(&self, event: &Event, why: &Sensitive, may_pause: bool) {
         let more = if why.is_redacted() { "; the extension's log has the full text" } else { "" };
-        let pause = self.journal.fail(self.now_ms(), event, &format!("{why}{more}"));
+        let pause = self.journal.fail(self.now_ms(), event, &format!("{why}{more}"), may_pause);
         self.log(ExtensionLevel::Error, why);
         if let Some(pause) = pause {
             let (hook, seconds) = (event.hook(), pause.as_secs());

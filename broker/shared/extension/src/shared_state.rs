@@ -37,7 +37,7 @@ struct Stripe {
 #[derive(Debug, Default)]
 pub struct SharedState {
     stripes: [Stripe; 16],
-    /// Whether the last call of each hook has failed.
+    /// Whether each hook has recent failures.
     is_failing: [AtomicBool; Hook::ALL.len()],
     notes: Mutex<Inner>,
     store: Mutex<Store>,
@@ -64,7 +64,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SharedState {
-    /// Whether the hook's last call failed. If not, [`Self::admit`] can be skipped.
+    /// Whether the hook has recent failures. If not, [`Self::admit`] can be skipped.
     #[inline]
     pub fn is_failing(&self, hook: Hook) -> bool {
         self.is_failing[hook as usize].load(Relaxed)
@@ -73,7 +73,7 @@ impl SharedState {
     /// Whether the event's call may start. Calls to a paused hook are counted.
     pub fn admit(&self, now_ms: u64, event: &Event) -> bool {
         let (cause, mut notes) = (cause(event), lock(&self.notes));
-        let is_admitted = notes.breakers[event.hook() as usize].admit(now_ms, cause.as_deref());
+        let is_admitted = notes.breakers[event.hook() as usize].admit(now_ms, cause);
         notes.skipped += u64::from(!is_admitted);
         is_admitted
     }
@@ -95,30 +95,52 @@ impl SharedState {
         }
     }
 
-    /// Resets the hook's circuit breaker.
+    /// Whether the last call for the event's client, address or topic has failed.
+    pub fn has_failed(&self, event: &Event) -> bool {
+        self.is_failing(event.hook())
+            && lock(&self.notes).breakers[event.hook() as usize].has_failed(cause(event))
+    }
+
+    /// The event's key for [`Self::succeed`], before a hook changes it. `None`: nothing has failed.
     #[inline]
+    pub fn cause(&self, event: &Event) -> Option<u64> {
+        self.is_failing(event.hook()).then(|| cause(event))
+    }
+
+    /// Ends the pause of a [cause](Self::cause).
+    pub fn succeed(&self, hook: Hook, cause: u64) {
+        self.update(hook, |breaker| breaker.succeed(cause));
+    }
+
+    /// Resets the hook's circuit breaker.
     pub fn recover(&self, hook: Hook) {
-        if self.is_failing(hook) {
-            let mut notes = lock(&self.notes);
-            notes.breakers[hook as usize] = CircuitBreaker::default();
-            self.is_failing[hook as usize].store(false, Relaxed);
-        }
+        self.update(hook, |breaker| *breaker = CircuitBreaker::default());
     }
 
-    /// Clears expired, unprobed pauses, so an idle extension is not reported as down.
+    fn update(&self, hook: Hook, change: impl FnOnce(&mut CircuitBreaker)) {
+        let breaker = &mut lock(&self.notes).breakers[hook as usize];
+        change(breaker);
+        self.is_failing[hook as usize].store(!breaker.is_empty(), Relaxed);
+    }
+
+    /// Forgets old failures, so that an idle extension is not reported as down.
     pub fn forgive(&self, now_ms: u64) {
-        let is_untried =
-            |hook: &&Hook| lock(&self.notes).breakers[**hook as usize].is_untried(now_ms);
-        Hook::ALL.iter().filter(is_untried).for_each(|hook| self.recover(*hook));
+        Hook::ALL.iter().for_each(|hook| self.update(*hook, |breaker| breaker.expire(now_ms)));
     }
 
-    pub(crate) fn fail(&self, now_ms: u64, event: &Event, why: &str) -> Option<Duration> {
+    pub(crate) fn fail(
+        &self,
+        now_ms: u64,
+        event: &Event,
+        why: &str,
+        may_pause: bool,
+    ) -> Option<Duration> {
         let (hook, mut notes) = (event.hook() as usize, lock(&self.notes));
         self.is_failing[hook].store(true, Relaxed);
         notes.failures += 1;
         let (message, at) = (one_line(why.as_bytes(), LINE_BYTES_MAX), now_ms / 1_000);
         notes.last_error = Some(IntegrationError { message, at: at.cast_signed() });
-        notes.breakers[hook].fail(now_ms, cause(event).as_deref())
+        notes.breakers[hook].fail(now_ms, cause(event), may_pause)
     }
 
     /// Stores a log line and returns its redacted form; `None` if it is dropped.
@@ -199,7 +221,7 @@ impl SharedState {
         let store_bytes = self.store().bytes() as u64;
         let notes = lock(&self.notes);
         ExtensionTally {
-            is_paused: notes.breakers.iter().any(CircuitBreaker::is_paused),
+            is_paused: notes.breakers.iter().any(CircuitBreaker::is_down),
             calls: sum(|it| &it.calls),
             refusals: sum(|it| &it.refusals),
             failures: notes.failures,

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_config::{ProtobufSchema, SchemaSpec, SchemaVersion};
+use broker_config::{PayloadEncoding, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion};
 use serde_json::{Map, Value, json};
 
-use crate::json::document::Document;
+use crate::json::document::{Document, each_subschema};
 
 /// The keywords that draft 7 lacks.
 const NEWER_KEYWORDS: &str = "$anchor $dynamicRef $recursiveRef dependentRequired \
@@ -82,36 +82,66 @@ fn channel(spec: &SchemaSpec, filter: &str) -> Value {
 }
 
 fn message(id: &str, spec: &SchemaSpec, version: &SchemaVersion) -> Value {
-    let read = |source: &str| Document::read(source).ok().map(|document| document.value);
-    let payload = |format: &str, schema: Value| json!({"schemaFormat": format, "schema": schema});
-    let (content_type, summary, payload) = if let Some(text) = &version.json_schema {
-        let embedded = read(&text.source).map(|mut schema| {
-            let format = format!("application/schema+json;version={}", draft(&schema));
-            relocate(&mut schema, &format!("#/components/messages/{id}/payload/schema"));
-            payload(&format, schema)
-        });
-        ("application/json", "JSON.".to_owned(), embedded)
-    } else if let Some(text) = &version.avro {
-        let format = "application/vnd.apache.avro+json;version=1.9.0";
-        let embedded = read(&text.source).map(|schema| payload(format, schema));
-        ("avro/binary", "An Avro datum.".to_owned(), embedded)
-    } else if let Some(ProtobufSchema { source, message, imports, .. }) = &version.protobuf {
-        let syntax =
-            if source.contains("\"proto3\"") || source.contains("'proto3'") { 3 } else { 2 };
-        let format = format!("application/vnd.google.protobuf;version={syntax}");
-        // AsyncAPI cannot represent imports or a descriptor set.
-        let is_whole = !source.is_empty() && imports.is_empty();
-        let summary = format!("A Protobuf message {message}").trim_end().to_owned() + ".";
-        ("application/x-protobuf", summary, is_whole.then(|| payload(&format, json!(source))))
+    let (content_type, summary, source, payload) = if let Some(SchemaText { source, .. }) =
+        &version.json_schema
+    {
+        let (content_type, summary) = match spec.json.encoding {
+            PayloadEncoding::Json => ("application/json", "JSON."),
+            PayloadEncoding::Cbor => ("application/cbor", "CBOR."),
+            PayloadEncoding::Text => ("text/plain", "Text."),
+        };
+        (content_type, summary.to_owned(), &**source, json_payload(id, source))
+    } else if let Some(SchemaText { source, .. }) = &version.avro {
+        ("avro/binary", "An Avro datum.".to_owned(), &**source, avro_payload(source))
+    } else if let Some(schema) = &version.protobuf {
+        let summary = format!("A Protobuf message {}", schema.message).trim_end().to_owned() + ".";
+        ("application/x-protobuf", summary, &*schema.source, protobuf_payload(schema))
     } else {
-        ("application/x-protobuf", "A Sparkplug B 3.0 payload.".to_owned(), None)
+        ("application/x-protobuf", "A Sparkplug B 3.0 payload.".to_owned(), "", None)
     };
     let title = format!("{}, version {}", spec.name, version.version);
     let mut message = json!({"title": title, "summary": summary, "contentType": content_type});
-    if let Some(payload) = payload {
-        message["payload"] = payload;
+    match payload {
+        Some((format, schema)) => {
+            message["payload"] = json!({"schemaFormat": format, "schema": schema})
+        }
+        None if source.is_empty() => {}
+        // One payload that AsyncAPI's parser cannot read would invalidate the whole document.
+        None => message["x-definition"] = source.into(),
     }
     message
+}
+
+/// The parser resolves every `$ref` key, even in data, and only as a pointer from the root.
+fn json_payload(id: &str, source: &str) -> Option<(String, Value)> {
+    let mut schema = Document::read(source).ok()?.value;
+    let (root, mut pointers) = (schema.clone(), 0);
+    each_subschema(&mut schema, &mut |part| {
+        let pointer = part.get("$ref").and_then(|it| it.as_str()?.strip_prefix('#'));
+        pointers += usize::from(pointer.is_some_and(|it| root.pointer(it).is_some()));
+    });
+    let has_one_base = count_keys(&root, "$id") == usize::from(root.get("$id").is_some());
+    let is_plain = pointers == count_keys(&root, "$ref")
+        && (pointers == 0 || has_one_base)
+        && root.is_object()
+        && root.get("$ref").is_none();
+    let format = format!("application/schema+json;version={}", draft(&schema));
+    relocate(&mut schema, &format!("#/components/messages/{id}/payload/schema"));
+    is_plain.then_some((format, schema))
+}
+
+fn avro_payload(source: &str) -> Option<(String, Value)> {
+    let schema = Document::read(source).ok()?.value;
+    let is_plain = schema["type"] == "record" && count_keys(&schema, "$ref") == 0;
+    is_plain.then(|| ("application/vnd.apache.avro+json;version=1.9.0".to_owned(), schema))
+}
+
+/// The parser has no imports, and cannot be told which message is the payload.
+fn protobuf_payload(schema: &ProtobufSchema) -> Option<(String, Value)> {
+    let source = &schema.source;
+    let syntax = if source.contains("\"proto3\"") || source.contains("'proto3'") { 3 } else { 2 };
+    let is_plain = !source.is_empty() && crate::protobuf::is_single_message(schema);
+    is_plain.then(|| (format!("application/vnd.google.protobuf;version={syntax}"), json!(source)))
 }
 
 /// Tools need only support draft 7, so it is the default if the schema's keywords allow.
@@ -119,18 +149,19 @@ fn draft(schema: &Value) -> &'static str {
     let named = schema["$schema"].as_str().unwrap_or_default();
     let drafts = ["draft-04", "draft-06", "draft-07", "2019-09", "2020-12"];
     drafts.into_iter().find(|draft| named.contains(draft)).unwrap_or_else(|| {
-        let is_newer = NEWER_KEYWORDS.split(' ').any(|keyword| has_keyword(schema, keyword));
+        let is_newer = NEWER_KEYWORDS.split(' ').any(|keyword| count_keys(schema, keyword) > 0);
         if is_newer { "2020-12" } else { "draft-07" }
     })
 }
 
-fn has_keyword(value: &Value, keyword: &str) -> bool {
+fn count_keys(value: &Value, key: &str) -> usize {
     match value {
-        Value::Object(members) => {
-            members.iter().any(|(name, member)| name == keyword || has_keyword(member, keyword))
-        }
-        Value::Array(items) => items.iter().any(|item| has_keyword(item, keyword)),
-        _ => false,
+        Value::Object(members) => members
+            .iter()
+            .map(|(name, member)| usize::from(name == key) + count_keys(member, key))
+            .sum(),
+        Value::Array(items) => items.iter().map(|item| count_keys(item, key)).sum(),
+        _ => 0,
     }
 }
 

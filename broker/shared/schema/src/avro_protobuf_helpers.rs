@@ -85,10 +85,8 @@ pub(crate) fn from_float(number: f64) -> Value {
     if number.is_finite() { Value::Float(number) } else { Value::Null }
 }
 
-/// Converts via the shortest round-trip decimal: 21.6, not 21.600000381469727.
 pub(crate) fn from_single(number: f32, meter: &Meter) -> Result<Value, EvalError> {
-    meter.step(20)?;
-    Ok(number.to_string().parse().map_or(Value::Null, from_float))
+    meter.step(20).map(|()| Value::from_single(number))
 }
 
 /// Converts to the integer type `name`. Accepts a float with no fractional part.

@@ -81,6 +81,23 @@ impl Checks {
         self.positions.iter().any(|&position| has_behaviour(&self.schemas.all()[position]))
     }
 
+    /// Validates a message that a hook has moved here. These schemas can only flag or reject it.
+    /// Those that may have transformed or flagged it on the topic `from` are skipped.
+    pub fn examine_moved(&mut self, glance: CheckInput, from: &str) -> CheckResults<'_> {
+        let (earlier, all) = (self.schemas.covering(from), self.schemas.all());
+        self.positions.retain(|at| {
+            !earlier.contains(at)
+                || all[*at].transform.is_none() && all[*at].action() != FailureAction::Flag
+        });
+        let mut exam = self.examine(glance, None);
+        exam.has_transform = false;
+        exam.failures
+            .iter_mut()
+            .filter(|it| it.action != FailureAction::Flag)
+            .for_each(|it| it.action = FailureAction::Refuse);
+        exam
+    }
+
     /// Validates a message. Behaviour checks run only with a connection's `habits`.
     #[inline]
     pub fn examine(
@@ -101,6 +118,7 @@ impl Checks {
             has_transform: false,
         };
         let mut hash = None;
+        habits.iter_mut().for_each(|habits| habits.begin());
         for &position in &self.positions {
             let schema = &*self.schemas.all()[position];
             let habits = habits.as_deref_mut().filter(|_| has_behaviour(schema));
@@ -162,13 +180,29 @@ impl CheckResults<'_> {
             self.kept_at.clear();
         }
         self.kept_at.dedup();
+        // Hosts get the transformed birth. If that is no longer Sparkplug, aliases need the original.
+        let birth = match &verdict {
+            Disposition::Changed(made)
+                if !self.kept_at.is_empty()
+                    && made.payload != message.payload
+                    && sparkplug::is_payload(&made.payload, &self.meter) =>
+            {
+                Some(&**made)
+            }
+            _ => None,
+        };
         let steps = self.steps();
-        let kept = |topic| OwnedMessage { topic, retain: true, ..OwnedMessage::of(message) };
+        let kept = |topic| OwnedMessage {
+            topic,
+            retain: true,
+            ..birth.cloned().unwrap_or_else(|| OwnedMessage::of(message))
+        };
+        let also = self.kept_at.into_iter().map(kept).collect();
         SchemaReport {
             verdict,
             passed: self.passed.into_vec(),
             failures: self.failures,
-            also: self.kept_at.into_iter().map(kept).collect(),
+            also,
             is_flagged: action == Some(FailureAction::Flag),
             steps,
         }

@@ -22,6 +22,8 @@ struct HistoryEntry {
     messages: u64,
     /// The hash of the last topic and payload.
     last: Option<u64>,
+    /// Whether it has counted the latest message.
+    is_latest: bool,
 }
 
 impl PublishHistory {
@@ -67,16 +69,28 @@ impl PublishHistory {
     /// Counts and checks a message. `hash` is set if the schema forbids duplicates.
     pub(crate) fn note(&mut self, schema: &Schema, hash: Option<u64>) -> Result<(), String> {
         let at = self.find(schema).unwrap_or_else(|schema| {
-            self.all.push(HistoryEntry { schema, messages: 0, last: None });
+            self.all.push(HistoryEntry { schema, messages: 0, last: None, is_latest: false });
             self.all.len() - 1
         });
         let (habit, Behaviour { messages_max, .. }) = (&mut self.all[at], schema.spec().behaviour);
-        habit.messages += 1;
+        (habit.messages, habit.is_latest) = (habit.messages + 1, true);
         let is_repeat = std::mem::replace(&mut habit.last, hash) == hash && hash.is_some();
         match messages_max.filter(|most| habit.messages > *most) {
             Some(most) => Err(format!("the connection has published more than {most} messages")),
             None if is_repeat => Err("the message duplicates the previous one".to_owned()),
             None => Ok(()),
+        }
+    }
+
+    /// Starts the checks of another message.
+    pub(crate) fn begin(&mut self) {
+        self.all.iter_mut().for_each(|entry| entry.is_latest = false);
+    }
+
+    /// Forgets the latest message, which the broker could not accept.
+    pub fn retract(&mut self) {
+        for entry in self.all.iter_mut().filter(|entry| entry.is_latest) {
+            (entry.messages, entry.last, entry.is_latest) = (entry.messages - 1, None, false);
         }
     }
 

@@ -39,7 +39,8 @@ impl Schemas {
     pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<DecodedPayload, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
-            let decode = |version: &Version| self.read(&*version.format, topic, payload, &meter);
+            let decode =
+                |version: &Version| self.read(&*version.format, (topic, 0), payload, &meter);
             match first_fit(schema.readers(), &meter, decode) {
                 Ok(Some((version, value))) => {
                     let format = format_of(&schema.spec().versions[version.index]);
@@ -61,13 +62,13 @@ impl Schemas {
     fn read(
         &self,
         format: &dyn Format,
-        topic: &str,
+        (topic, id): (&str, u64),
         payload: &[u8],
         meter: &Meter,
     ) -> Result<Value, ValidationError> {
         let mut value = format.decode(topic, payload, meter)?;
         if sparkplug::is_format(format) {
-            name_aliases(&mut value, topic, self.births_of(topic), meter)?;
+            name_aliases(&mut value, topic, id, self.births_of(topic), meter)?;
         }
         Ok(value)
     }
@@ -121,7 +122,9 @@ impl Schema {
 impl Codecs for Schemas {
     fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError> {
         let CodecCall { topic, meter, .. } = *coding;
-        self.attempt(coding, Schema::readers, |format| self.read(format, topic, payload, meter))?
+        self.attempt(coding, Schema::readers, |format| {
+            self.read(format, (topic, coding.id), payload, meter)
+        })?
     }
 
     fn births(&self, topic: &str) -> Option<&dyn Births> {

@@ -33,7 +33,7 @@ pub fn try_draft(
 ) -> Result<SchemaTestResult, CompileError> {
     let versions = spec.versions.last().cloned().into_iter().collect();
     let (name, topics) = (spec.name.clone(), spec.topics.clone());
-    let alone = SchemaSpec { name, topics, versions, ..SchemaSpec::default() };
+    let alone = SchemaSpec { name, topics, versions, json: spec.json, ..SchemaSpec::default() };
     let draft = Schema::compile(&alone).map_err(|error| error.mistake)?;
     let violation = |(topic, payload): &(String, Vec<u8>)| draft.check(topic, payload).err();
     let misfits = samples

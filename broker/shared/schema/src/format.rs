@@ -25,6 +25,11 @@ pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
     /// Whether this accepts every payload that `writer` does. `No` if the formats differ.
     fn reads(&self, writer: &dyn Format) -> CanRead;
 
+    /// A field that may get a wrong value if this decodes one of `writer`'s payloads.
+    fn misreads(&self, _writer: &dyn Format) -> Option<String> {
+        None
+    }
+
     /// Warnings about likely mistakes in the definition.
     fn doubts(&self) -> &[String] {
         &[]

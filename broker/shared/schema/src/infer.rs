@@ -161,7 +161,7 @@ mod tests {
         let source =
             infer(payloads.iter().map(|payload| ("a", payload))).unwrap().definition.source;
         let text = SchemaText { source, file: None };
-        let schema = crate::json::compile(&text).unwrap();
+        let schema = crate::json::compile(&text, Default::default()).unwrap();
         for payload in payloads {
             assert_eq!(schema.check("a", payload.as_ref(), &Meter::for_rule(0, 1)), Ok(()));
         }

@@ -31,6 +31,7 @@ pub use codecs::DecodedPayload;
 pub use format::{CompileError, ValidationError};
 pub use infer::infer;
 pub use inline_files::fill;
+pub use json::bundle::{SchemaFiles, bundle};
 pub use outcome::{Disposition, Failure, Passed, SchemaReport, outcome_of};
 pub use owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, OwnedMessage, is_mark};
 pub use record::SchemaRecord;

@@ -72,7 +72,7 @@ impl Schema {
         spec.validate()
             .map_err(|error| SchemaError::new(error.mistake.path, error.mistake.cause))?;
         let versions = spec.versions.iter().enumerate().map(|(index, version)| {
-            let format = compile(version)
+            let format = compile(spec, version)
                 .map_err(|mistake| SchemaError { path: path_of(spec, index), mistake })?;
             Ok(Version { number: version.version, index, is_active: !version.retired, format })
         });
@@ -115,7 +115,15 @@ impl Schema {
         let all = self.active().flat_map(|Version { number, format, .. }| {
             format.doubts().iter().map(move |doubt| format!("version {number}: {doubt}"))
         });
-        all.collect()
+        let ambiguous = self.active().filter_map(|new| {
+            let mut older = self.active().filter(|old| old.number < new.number);
+            older.find_map(|old| {
+let (field, new, old) = (new.format.misreads(&*old.format)?, new.number, old.number);
+Some(format!("version {new} may misread {field} in a payload of version {old}: send single-object \
+                     headers, or only append fields"))
+})
+        });
+        all.chain(ambiguous).collect()
     }
 
     /// The highest active version that a payload matches; `None` if the schema has no versions.
@@ -188,7 +196,7 @@ pub(crate) fn first_fit<'v, T>(
     closest.map_or(Ok(None), Err)
 }
 
-fn compile(version: &SchemaVersion) -> Result<Box<dyn Format>, CompileError> {
+fn compile(spec: &SchemaSpec, version: &SchemaVersion) -> Result<Box<dyn Format>, CompileError> {
     let SchemaVersion { json_schema, protobuf, avro, sparkplug_b, .. } = version;
     let texts = json_schema.iter().chain(avro).map(|text| &text.file);
     if texts.chain(protobuf.iter().map(|protobuf| &protobuf.file)).any(Option::is_some) {
@@ -197,7 +205,7 @@ fn compile(version: &SchemaVersion) -> Result<Box<dyn Format>, CompileError> {
         return Err(CompileError { place: None, message });
     }
     match (json_schema, protobuf, avro) {
-        (Some(text), ..) => json::compile(text),
+        (Some(text), ..) => json::compile(text, spec.json),
         (_, Some(protobuf), _) => protobuf::compile(protobuf),
         (.., Some(text)) => avro::compile(text),
         _ => sparkplug::compile(&sparkplug_b.clone().unwrap_or_default()),

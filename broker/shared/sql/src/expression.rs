@@ -111,7 +111,12 @@ impl Scope<'_> {
         if let (Operator::Or, true) | (Operator::And, false) = (operator, left.is_true()) {
             return Ok(left.is_true().into());
         }
-        operator.apply(left, &self.evaluate(right)?, &self.input.meter)
+        let (right, reading) = (self.evaluate(right)?, self.input.reading);
+        operator.apply(
+            reading.operand(left, &right),
+            reading.operand(&right, left),
+            &self.input.meter,
+        )
     }
 
     fn branch<'e>(

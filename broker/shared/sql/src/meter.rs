@@ -204,6 +204,11 @@ impl Meter {
         self.allocate(bytes.len()).map(|()| bytes.into())
     }
 
+    /// Allocates declared bytes, which JSON always shows as Base64.
+    pub fn binary(&self, bytes: &[u8]) -> Result<Value> {
+        self.allocate(bytes.len()).map(|()| Value::Bytes(bytes.into()))
+    }
+
     /// Allocates a map key.
     pub fn key(&self, key: &str) -> Result<Arc<str>> {
         self.allocate(key.len()).map(|()| key.into())

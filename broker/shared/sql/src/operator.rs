@@ -158,6 +158,7 @@ pub(crate) fn alike(left: &Value, right: &Value, numbers: Numbers, meter: &Meter
         Ok(true)
     };
     Ok(match (left, right) {
+        (Value::Bytes(_), _) | (_, Value::Bytes(_)) => left.as_bytes() == right.as_bytes(),
         (Value::Array(a), Value::Array(b)) => {
             a.len() == b.len() && all_alike(&mut a.iter().zip(&**b).map(|(a, b)| (a, Some(b), 0)))?
         }

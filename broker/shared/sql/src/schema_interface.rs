@@ -39,6 +39,8 @@ pub struct CodecCall<'a> {
     pub message: Option<&'a str>,
     /// The topic of the message that the statement reads.
     pub topic: &'a str,
+    /// That message's ID; 0 unless it comes from a queue.
+    pub id: u64,
     /// The meter to charge.
     pub meter: &'a Meter,
 }

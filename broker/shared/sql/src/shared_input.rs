@@ -15,6 +15,8 @@ pub struct SharedInput {
     fields: OnceLock<Result<Value>>,
     payload: OnceLock<Value>,
     json: OnceLock<Result<Value>>,
+    /// Whether `json` is the payload as a schema has decoded it.
+    is_decoded: bool,
     /// How many more rules may run concurrently.
     free_turns: Mutex<usize>,
     turn_ended: Condvar,
@@ -36,12 +38,21 @@ impl SharedInput {
     pub fn new(payload_bytes: usize, readers: usize) -> Self {
         let (readers, (fields, payload, json, turn_ended)) = (readers.max(1), Default::default());
         let free_turns = Mutex::new(rules_at_once(payload_bytes, readers));
-        Self { payload_bytes, readers, fields, payload, json, free_turns, turn_ended }
+        Self {
+            payload_bytes,
+            readers,
+            fields,
+            payload,
+            json,
+            is_decoded: false,
+            free_turns,
+            turn_ended,
+        }
     }
 
     /// Creates the state for a transformation. The `decoded` payload is already charged.
     pub(crate) fn of_decoded(payload_bytes: usize, decoded: Result<Value>) -> Self {
-        Self { json: decoded.into(), ..Self::new(payload_bytes, 1) }
+        Self { json: decoded.into(), is_decoded: true, ..Self::new(payload_bytes, 1) }
     }
 
     /// Runs a rule's `work` once its memory share is free. Shares have a minimum size, which limits
@@ -77,6 +88,17 @@ impl SharedInput {
     /// The field `payload`.
     pub(crate) fn payload(&self, make: impl FnOnce() -> Value) -> Value {
         self.payload.get_or_init(make).clone()
+    }
+
+    /// A decoded payload that is a number acts as one, unless the `other` operand is a string.
+    #[inline]
+    pub(crate) fn operand<'a>(&'a self, value: &'a Value, other: &Value) -> &'a Value {
+        let is_numeric =
+            self.is_decoded && (other.as_bytes().is_none() || self.json_of(other).is_some());
+        match is_numeric.then(|| self.json_of(value)) {
+            Some(Some(Ok(number @ (Value::Int(_) | Value::Float(_))))) => number,
+            _ => value,
+        }
     }
 
     /// The parsed payload, if `value` is the payload itself, under any alias.

@@ -29,7 +29,7 @@ pub enum Value {
     Big(Arc<str>),
     /// A string, or binary data that is valid UTF-8.
     Text(Arc<str>),
-    /// Binary data that is not valid UTF-8.
+    /// Binary data that is not valid UTF-8, or that a schema declares as bytes.
     Bytes(Arc<[u8]>),
     /// An array.
     Array(Arc<Vec<Value>>),
@@ -68,10 +68,16 @@ impl Value {
         self.as_bytes().map_or_else(|| self.to_json().into_bytes().into(), Cow::Borrowed)
     }
 
+    /// Converts via the shortest round-trip decimal: 21.6, not 21.600000381469727. NaN becomes `null`.
+    pub fn from_single(number: f32) -> Self {
+        number.to_string().parse().ok().and_then(|it| Self::float(it).ok()).unwrap_or(Self::Null)
+    }
+
     /// The string, if it is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
+            Self::Bytes(bytes) => str::from_utf8(bytes).ok(),
             _ => None,
         }
     }

@@ -36,6 +36,12 @@ pub(super) fn method_of(path: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether the request is a load balancer's health check, which needs no login.
+pub(super) fn is_health_check(head: &Parts) -> bool {
+    matches!(head.method, Method::GET | Method::HEAD)
+        && ["/healthz", "/readyz"].contains(&head.uri.path())
+}
+
 /// Rejects invalid requests before authentication.
 pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
     // Browsers attach stored passwords and certificates to cross-origin requests.
@@ -70,7 +76,18 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
     }
     for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = unescape(name, value.as_bytes())?;
+        // Query encoders write a space as `+`. A media type has no spaces, but may have a suffix such as `+json`.
+        let literal = match name {
+            "contentType" => {
+                value.replace("%3B", ";").replace("%3b", ";").find(';').unwrap_or(value.len())
+            }
+            _ => 0,
+        };
+        let literal = value[..literal].trim_end_matches('+');
+        let value = unescape(
+            name,
+            (literal.to_owned() + &value[literal.len()..].replace('+', " ")).as_bytes(),
+        )?;
         match name {
             _ if head.method == Method::GET => {
                 return Err(HttpOutcome::bad(

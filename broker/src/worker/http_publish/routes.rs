@@ -90,7 +90,13 @@ pub(super) async fn carry_out(
         Operation::Publish(mut message, reply) => {
             message.payload = body;
             match reply {
-                None => Ok(call.publish(link, message).await.into_response()),
+                None => {
+                    let mut outcome = call.publish(link, message).await;
+                    if outcome.status == StatusCode::ACCEPTED && from.settings().always_200 {
+                        outcome.status = StatusCode::OK;
+                    }
+                    Ok(outcome.into_response())
+                }
                 Some(within) => call.ask_device(link, message, within).await,
             }
         }
@@ -108,17 +114,20 @@ async fn read_body<'a>(
     account: &'a Account,
     mut body: Incoming,
     bytes_max: usize,
-) -> Result<(Bytes, Option<BodyReservation<'a>>), HttpOutcome> {
-    let (mut bytes, mut room, due) = (Vec::new(), None, Instant::now() + from.patience());
+) -> Result<(Bytes, Vec<BodyReservation<'a>>), HttpOutcome> {
+    let (mut bytes, mut room, due) = (Vec::new(), Vec::new(), Instant::now() + from.patience());
     let declared = body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+    let mut reserved = 0;
     from.has_unread_body.set(true);
     loop {
         let length = declared.unwrap_or(bytes.len());
         if length > bytes_max {
             return Err(HttpOutcome::too_large("the body", bytes_max));
         }
-        if room.is_none() && length > SMALL_BODY_BYTES {
-            room = Some(from.worker.shared.http.room(account, declared.unwrap_or(bytes_max))?);
+        if length > SMALL_BODY_BYTES.max(reserved) {
+            let needed = declared.unwrap_or(bytes_max.min(2 * length));
+            room.push(from.worker.shared.http.room(account, needed - reserved)?);
+            reserved = needed;
         }
         let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
         match timeout_at((due + earned).min(Instant::now() + from.patience()), body.frame()).await {

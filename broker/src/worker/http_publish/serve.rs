@@ -12,6 +12,7 @@ use axum::http::header::{ALLOW, CONNECTION};
 use axum::http::request::Parts;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
+use broker_config::ListenerHttp;
 use broker_core::engine::ConnectionOrigin;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -33,9 +34,6 @@ use broker_tls::ExternalCertificate;
 
 /// The request line with all headers.
 const HEAD_BYTES_MAX: usize = 32 << 10;
-
-/// Time from a response to the next complete head. Load balancers idle for up to a minute.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 const HEAD_TOO_SLOW: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -95,6 +93,15 @@ impl Connection {
         Duration::from_millis(self.worker.shared.engine.connect_timeout_millis())
     }
 
+    pub(super) fn settings(&self) -> ListenerHttp {
+        self.worker.shared.listeners[usize::from(self.peer.listener.0)].http
+    }
+
+    /// The time from a response to the next complete head.
+    fn idle_timeout(&self) -> Duration {
+        Duration::from_secs(self.settings().idle_timeout_seconds.get().into())
+    }
+
     async fn run(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) {
         let first_due = Instant::now() + self.patience();
         self.due.set(Some(first_due));
@@ -139,7 +146,9 @@ impl Connection {
         loop {
             match self.due.get() {
                 Some(due) if due <= Instant::now() => return due,
-                due => sleep_until(due.unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT)).await,
+                due => {
+                    sleep_until(due.unwrap_or_else(|| Instant::now() + self.idle_timeout())).await
+                }
             }
         }
     }
@@ -160,7 +169,7 @@ impl Connection {
         let method = request::method_of(head.uri.path())
             .filter(|_| response.status() == StatusCode::METHOD_NOT_ALLOWED);
         self.login.set(login);
-        self.due.set(Some(Instant::now() + IDLE_TIMEOUT));
+        self.due.set(Some(Instant::now() + self.idle_timeout()));
         self.worker.shared.http.count_request(response.status());
         Ok((INERT, close, method.map(|method| [(ALLOW, method)]), response).into_response())
     }
@@ -168,6 +177,13 @@ impl Connection {
     /// Reuses the previous login if the credentials match, or logs in again. A proxy sends many
     /// users' requests over one connection.
     async fn log_in(&self, head: &Parts) -> Result<(Option<[u64; 2]>, MemoryClient), HttpOutcome> {
+        // A broker closes its listeners while it cannot serve.
+        if request::is_health_check(head) {
+            return Err(match self.worker.is_stopping.get() {
+                true => HttpOutcome::unavailable("the broker is shutting down"),
+                false => HttpOutcome::new(StatusCode::OK, "OK"),
+            });
+        }
         request::screen(head)?;
         let proof = request::single(&head.headers, "authorization")?;
         let proof = proof.map(|proof| routes::hash(&[proof.as_bytes()]));

@@ -192,7 +192,7 @@ impl Format {
 
 fn agree(schemas: &Schemas, topic: &str, payload: &[u8]) {
     let meter = Meter::for_gate(payload.len());
-    let coding = CodecCall { schema: "s", message: None, topic, meter: &meter };
+    let coding = CodecCall { schema: "s", id: 0, message: None, topic, meter: &meter };
     let schema = &schemas.all()[0];
     let ((checked, decoded), taken) =
         measure(|| (schema.check(topic, payload), Codecs::decode(schemas, &coding, payload)));

@@ -31,11 +31,11 @@ use crate::{MqttAcl, MqttBackup, MqttUser, crd};
 macro_rules! each_declared_latest {
     ($K:ident => $value:expr) => {
         [
-            { type $K = $crate::MqttSink; $value },
+            { type $K = $crate::latest::MqttSink; $value },
             { type $K = $crate::latest::MqttRule; $value },
             { type $K = $crate::latest::MqttBridge; $value },
-            { type $K = $crate::MqttSchema; $value },
-            { type $K = $crate::MqttExtension; $value },
+            { type $K = $crate::latest::MqttSchema; $value },
+            { type $K = $crate::latest::MqttExtension; $value },
             { type $K = $crate::latest::MqttStream; $value },
         ]
     };

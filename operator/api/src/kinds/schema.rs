@@ -3,81 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use kube::CustomResource;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::reference::{ClusterRef, ConfigMapKeyRef};
+use crate::reference::ConfigMapKeyRef;
+pub use crate::released::{MqttSchema, MqttSchemaSpec};
 use crate::schema;
 
 /// Maximum size of a schema, including all its definitions.
 const DEFINITION_BYTES_MAX: u32 = 1 << 20;
-
-crate::crds::cluster_resource! {
-    /// A payload schema for a set of topics.
-    #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-    #[kube(
-        kind = "MqttSchema",
-        plural = "mqttschemas",
-        shortname = "mqsc",
-        status = "MqttSchemaStatus",
-        doc = "Validates message payloads on selected topics before delivery.",
-        printcolumn(name = "Action", type_ = "string", json_path = ".spec.onFailure.action"),
-        printcolumn(name = "Passed", type_ = "integer", json_path = ".status.passed"),
-        printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
-        printcolumn(
-            name = "Failure",
-            type_ = "string",
-            priority = 1,
-            json_path = ".status.lastFailure.reason"
-        ),
-    )]
-    #[serde(rename_all = "camelCase")]
-    pub struct MqttSchemaSpec {
-        /// The cluster that enforces this schema.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
-        pub cluster_ref: ClusterRef,
-        /// The topic filters to validate. If empty, only rules use the schema.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        #[schemars(schema_with = "topics")]
-        pub topics: Vec<String>,
-        /// A message must match a version that is not retired. If empty, all payloads are valid.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        #[schemars(length(max = 32))]
-        pub versions: Vec<Version>,
-        /// The compatibility required of new versions.
-        #[serde(default)]
-        pub compatibility: Compatibility,
-        /// Handling of invalid messages.
-        #[serde(default)]
-        pub on_failure: OnFailure,
-        /// A `SELECT` without `FROM` that transforms each valid message.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schemars(schema_with = "schema::text::<65_536>")]
-        pub transform: Option<String>,
-        /// Per-connection publishing checks.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        pub behaviour: Option<Behaviour>,
-    }
-}
-
-impl MqttSchemaSpec {
-    /// The names of the ConfigMaps that its versions refer to.
-    #[must_use]
-    pub fn config_maps(&self) -> BTreeSet<&str> {
-        let names = self.versions.iter().flat_map(|version| {
-            let definitions = [&version.json_schema, &version.avro].into_iter().flatten();
-            let protobuf = version.protobuf.iter().flat_map(|it| &it.config_map_ref);
-            let names = definitions.filter_map(|it| it["configMapRef"]["name"].as_str());
-            names.chain(protobuf.map(|at| at.name.as_str()))
-        });
-        names.collect()
-    }
-}
 
 /// One version, with exactly one of `jsonSchema`, `protobuf`, `avro` and `sparkplugB`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -270,7 +205,7 @@ pub struct Failure {
     pub outcome: String,
 }
 
-fn topics(generator: &mut SchemaGenerator) -> Schema {
+pub(crate) fn topics(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "array", "items": schema::topic_filter(generator), "maxItems": 64})
 }
 
@@ -282,4 +217,14 @@ fn imports(generator: &mut SchemaGenerator) -> Schema {
 /// Preserves any value. CEL cannot access an untyped field, so the operator validates it.
 fn definition(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"x-kubernetes-preserve-unknown-fields": true})
+}
+
+pub(crate) fn config_maps(versions: &[Version]) -> BTreeSet<&str> {
+    let names = versions.iter().flat_map(|version| {
+        let definitions = [&version.json_schema, &version.avro].into_iter().flatten();
+        let protobuf = version.protobuf.iter().flat_map(|it| &it.config_map_ref);
+        let names = definitions.filter_map(|it| it["configMapRef"]["name"].as_str());
+        names.chain(protobuf.map(|at| at.name.as_str()))
+    });
+    names.collect()
 }

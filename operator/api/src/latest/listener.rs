@@ -58,6 +58,13 @@ pub struct Listener {
     /// Whether TLS session tickets are issued and accepted; default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls_session_tickets: Option<bool>,
+    /// For HTTP publishing: seconds until an idle connection is closed; default: 75.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub http_idle_timeout_seconds: Option<u16>,
+    /// For HTTP publishing: whether a message without subscribers gets 200 instead of 202.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub http_always_200: bool,
     /// Must be true for a listener that is not encrypted.
     #[serde(default)]
     pub acknowledge_plaintext: bool,
@@ -87,6 +94,8 @@ impl Listener {
             client_certificates: None,
             tls_record_bytes_max: None,
             tls_session_tickets: None,
+            http_idle_timeout_seconds: None,
+            http_always_200: false,
             acknowledge_plaintext: false,
             service,
             limits: ListenerLimits::default(),

@@ -7,9 +7,12 @@
 mod authentication;
 mod cluster;
 mod console;
+mod extension;
 mod integration;
 mod listener;
+mod schema;
 mod sessions;
+mod sink;
 mod stream;
 
 pub use authentication::{
@@ -17,7 +20,10 @@ pub use authentication::{
 };
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use extension::{MqttExtension, MqttExtensionSpec};
 pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, WhenFull};
 pub use listener::Listener;
+pub use schema::{JsonOptions, MqttSchema, MqttSchemaSpec, PayloadEncoding};
 pub use sessions::{SessionWhenFull, Sessions};
+pub use sink::{HttpSink, LineFormat, MqttSink, MqttSinkSpec};
 pub use stream::{Group, MqttStream, MqttStreamSpec};

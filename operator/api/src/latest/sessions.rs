@@ -22,12 +22,12 @@ pub struct Sessions {
     /// Maximum queued bytes per session.
     #[schemars(schema_with = "schema::bytes")]
     pub queued_bytes_max: String,
-    /// How a durable session's full queue handles a new message; default: `DropNewest`.
+    /// How a session's full queue handles a new message; default: `DropNewest`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_full: Option<SessionWhenFull>,
 }
 
-/// How a durable session's full queue handles a new message.
+/// How a session's full queue handles a new message.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionWhenFull {

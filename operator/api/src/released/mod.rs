@@ -8,17 +8,23 @@
 mod authentication;
 mod cluster;
 mod console;
+mod extension;
 mod integration;
 mod listener;
+mod schema;
 mod sessions;
+mod sink;
 mod stream;
 
 pub use authentication::{CertificateSource, IdentitySource};
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use extension::{MqttExtension, MqttExtensionSpec};
 pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec};
 pub use listener::Listener;
+pub use schema::{MqttSchema, MqttSchemaSpec};
 pub use sessions::Sessions;
+pub use sink::{HttpSink, MqttSink, MqttSinkSpec};
 pub use stream::{Group, MqttStream, MqttStreamSpec};
 
 /// Superseded by [`crate::each_declared_latest`].
@@ -41,6 +47,11 @@ macro_rules! each_declared {
 mod tests {
     #[test]
     fn the_released_types_generate_the_current_crds() {
+        assert!(
+            crate::crd::<super::MqttExtension>() == crate::crd::<crate::latest::MqttExtension>()
+        );
+        assert!(crate::crd::<super::MqttSchema>() == crate::crd::<crate::latest::MqttSchema>());
+        assert!(crate::crd::<super::MqttSink>() == crate::crd::<crate::latest::MqttSink>());
         assert!(crate::crd::<super::MqttRule>() == crate::crd::<crate::latest::MqttRule>());
         assert!(crate::crd::<super::MqttBridge>() == crate::crd::<crate::latest::MqttBridge>());
         assert!(crate::crd::<super::MqttStream>() == crate::crd::<crate::latest::MqttStream>());

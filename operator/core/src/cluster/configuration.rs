@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use broker_config::{
-    Config, DurabilityRule, ListenerLimits, ORDINAL_PLACEHOLDER, RawAdmin, RawCluster, RawConfig,
-    RawDiscovery, RawDnsPeers, RawKubernetesPeers, RawListener, RawPeers, RawTls,
+    Config, DurabilityRule, ListenerHttp, ListenerLimits, ORDINAL_PLACEHOLDER, RawAdmin,
+    RawCluster, RawConfig, RawDiscovery, RawDnsPeers, RawKubernetesPeers, RawListener, RawPeers,
+    RawTls,
 };
 use data_encoding::HEXLOWER;
 use operator_api::cluster as api;
@@ -215,6 +217,13 @@ fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListen
         tls_record_bytes_max: listener.tls_record_bytes_max,
         // Older brokers reject the key, so it is omitted at its default.
         tls_session_tickets: listener.tls_session_tickets.filter(|is_on| !is_on),
+        http: ListenerHttp {
+            idle_timeout_seconds: listener
+                .http_idle_timeout_seconds
+                .and_then(NonZeroU16::new)
+                .unwrap_or(ListenerHttp::default().idle_timeout_seconds),
+            always_200: listener.http_always_200,
+        },
         tls: None,
         policy: None,
         mqtt: Default::default(),

@@ -78,6 +78,11 @@ impl ValidatedCluster {
         let fields = [
             ("tlsRecordBytesMax", listeners().any(|it| it.tls_record_bytes_max.is_some())),
             ("tlsSessionTickets", listeners().any(|it| it.tls_session_tickets == Some(false))),
+            (
+                "httpIdleTimeoutSeconds",
+                listeners().any(|it| it.http_idle_timeout_seconds.is_some()),
+            ),
+            ("httpAlways200", listeners().any(|it| it.http_always_200)),
             ("certificates.identity", providers.any(|it| it.identity.is_some())),
             ("sessions.whenFull", self.sessions.refuses()),
         ];
@@ -86,6 +91,7 @@ impl ValidatedCluster {
             self.too_old(history, DEVICE_TLS_LEVEL, &used).filter(|_| !used.is_empty())?;
         for listener in &mut self.listeners {
             (listener.tls_record_bytes_max, listener.tls_session_tickets) = (None, None);
+            (listener.http_idle_timeout_seconds, listener.http_always_200) = (None, false);
         }
         self.sessions.when_full = Default::default();
         let mut waiting = Vec::new();

@@ -3,17 +3,20 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_policy::{Record, RecordKey, records};
+use broker_policy::{Record, RecordKey, RecordSet, records};
 use operator_api::admit::is_object_name;
 
+use super::desired::Draft;
 use super::secret_copies::{Copies, named_by};
-use super::{DECLARED, DesiredRecords, Kind, ModuleCache, StorageDemand, is_of_module};
+use super::{
+    DECLARED, DesiredRecords, Kind, ModuleCache, Placeholder, StorageDemand, is_of_module,
+};
 use crate::access_control::BrokerStatuses;
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 
-/// The feature level of `whenFull: Refuse` and of ordered groups.
-const FLOW_CONTROL_LEVEL: u32 = 9;
+/// The feature level of the settings that 0.2.0 cannot decode.
+const SETTINGS_LEVEL: u32 = 9;
 
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,9 +64,9 @@ impl OtherObjects<'_> {
         self.asked().too_old(Kind::of_record(key)?)
     }
 
-    /// Fails if the brokers are too old for `setting`, which needs [`FLOW_CONTROL_LEVEL`].
-    pub(super) fn require_flow_control(&self, setting: &str) -> Result<(), Problem> {
-        let level = FLOW_CONTROL_LEVEL;
+    /// Fails if the brokers are too old for `setting`, which needs [`SETTINGS_LEVEL`].
+    pub(super) fn require_level_9(&self, setting: &str) -> Result<(), Problem> {
+        let level = SETTINGS_LEVEL;
         self.asked().upgrade_advice(level).map_or(Ok(()), |advice| {
             let message = format!("{setting} requires feature level {level}: {advice}");
             Err(Problem::new(ProblemReason::BrokersTooOld, message))
@@ -126,6 +129,10 @@ pub(crate) struct Compiler {
     settled: BTreeSet<RecordKey>,
     /// The records that have had an object, while restored ones still wait for theirs.
     claimed: BTreeSet<RecordKey>,
+    /// The objects without a valid record whose placeholders are sent.
+    closed: BTreeSet<RecordKey>,
+    /// Whether the leader had no records in the last poll.
+    is_new_cluster: bool,
 }
 
 impl Compiler {
@@ -149,15 +156,18 @@ impl Compiler {
 
     /// Records the brokers' feature levels. Returns whether the policy may change.
     pub(crate) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
-        let required = || DECLARED.iter().map(|kind| kind.traits.level).chain([FLOW_CONTROL_LEVEL]);
+        let required = || DECLARED.iter().map(|kind| kind.traits.level).chain([SETTINGS_LEVEL]);
         let supports = |it: &Self| Vec::from_iter(required().map(|level| it.support(level)));
         let (before, answers) = (supports(self), || survey.answers.values());
         let was_assumed = self.level_lowest.is_none();
         let levels = answers().map(|one| one.cluster_feature_level);
         self.level_reached = levels.fold(self.level_reached, u32::max);
         self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
+        if let Some(applied) = survey.applied() {
+            self.is_new_cluster = applied == RecordSet::default().revision();
+        }
         if supports(self) == before || self.facts.is_empty() {
-            return false;
+            return self.close_topics();
         }
         self.compile();
         if was_assumed {
@@ -194,6 +204,10 @@ impl Compiler {
             let key = record.key();
             let Some(Kind { traits, .. }) = Kind::of_record(&key) else { continue };
             self.level_reached = self.level_reached.max(traits.level);
+            if Placeholder::is(&record) {
+                self.closed.insert(key);
+                continue;
+            }
             // After a restart, such a record was accepted without comparing it to the active one.
             if traits.follows_record || !self.records.contains_key(&key) {
                 self.settled.remove(&key);
@@ -246,6 +260,21 @@ impl Compiler {
             let (kind, editor) = (draft.kind, draft.editor.clone());
             self.facts.insert(key.clone(), Facts { kind, editor, problem, warnings, shortage });
         }
+        self.close_topics();
+    }
+
+    /// Selects the placeholders to send, and returns whether they have changed.
+    fn close_topics(&mut self) -> bool {
+        let is_closed = |draft: &&Draft| {
+            draft.placeholder.as_ref().is_some_and(|it| {
+                // Until the brokers' records are compared, they may have a valid version.
+                let is_due = self.stock.is_complete && (it.is_required || !self.wanted.is_complete);
+                !self.records.contains_key(&draft.key)
+                    && (self.is_new_cluster || is_due || self.closed.contains(&draft.key))
+            })
+        };
+        let closed = self.wanted.drafts.iter().filter(is_closed).map(|it| it.key.clone()).collect();
+        std::mem::replace(&mut self.closed, closed) != self.closed
     }
 
     /// Replaces the declared records of a policy.
@@ -253,7 +282,7 @@ impl Compiler {
         let is_sent = |key: &RecordKey| {
             let support = Kind::of_record(key).map(|kind| self.support(kind.traits.level));
             matches!(support, Some(Support::Assumed | Support::Proven))
-                && self.records.contains_key(key)
+                && (self.records.contains_key(key) || self.closed.contains(key))
         };
         let others =
             policy.records.records().filter(|record| matches!(***record, Record::Other(_)));
@@ -262,7 +291,9 @@ impl Compiler {
             true => modules.get(key).is_none(),
             false => Kind::of_record(key).is_some() && !is_sent(key),
         });
-        let sent = self.records.iter().filter(|(key, _)| is_sent(key));
+        let closed = self.wanted.drafts.iter().filter(|it| self.closed.contains(&it.key));
+        let closed = closed.filter_map(|it| Some((&it.key, &it.placeholder.as_ref()?.record)));
+        let sent = self.records.iter().chain(closed).filter(|(key, _)| is_sent(key));
         // Each record was checked.
         if let Ok(records) = policy.records.derive(sent.map(|(_, record)| record.clone()), gone) {
             policy.records = records.joined(&modules);

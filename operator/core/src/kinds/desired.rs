@@ -9,7 +9,9 @@ use jiff::Timestamp;
 use operator_api::latest::MqttCluster;
 
 use super::secret_copies::{Copies, PREFIX};
-use super::{Find, Module, ModuleRequest, Object, StorageDemand, Traits, Unchecked, capacity};
+use super::{
+    Find, Module, ModuleRequest, Object, Placeholder, StorageDemand, Traits, Unchecked, capacity,
+};
 use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster};
 use crate::policy::{Editor, Problem, ProblemReason};
@@ -45,6 +47,7 @@ pub(super) struct Draft {
     pub(super) record: Result<Box<dyn Unchecked>, Problem>,
     /// The module that the record refers to.
     pub(super) module: Option<Module>,
+    pub(super) placeholder: Option<Placeholder>,
 }
 
 impl DesiredRecords {
@@ -75,7 +78,15 @@ impl DesiredRecords {
                 wanted.read(object, dir, Find { module: &module, ..find })
             };
             let (key, module) = (object.key(), found.take());
-            wanted.drafts.push(Draft { key, kind, editor, names_others, record, module });
+            wanted.drafts.push(Draft {
+                key,
+                kind,
+                editor,
+                names_others,
+                record,
+                module,
+                placeholder: object.placeholder(),
+            });
         }
         wanted.room = StorageDemand::of_all(&wanted.drafts);
         wanted.shortage = capacity::shortage(cluster, wanted.room);

@@ -5,14 +5,15 @@ use broker_config::{ExtensionGrants, ExtensionLimits, ExtensionSpec};
 use broker_extension::ExtensionRecord;
 use broker_policy::records::Kind as _;
 use operator_api::kinds::extension as api;
-use operator_api::{MqttExtension, MqttExtensionStatus, measure};
+use operator_api::latest::MqttExtension;
+use operator_api::{MqttExtensionStatus, measure};
 
 use super::integrations::invalid;
 use super::oci_image::Image;
 use super::schema_spec::{config_map, entry};
 use super::status::last_error;
 use super::wasm_module::{Access, ModuleRequest, Source};
-use super::{Declared, Find, Inputs, OtherObjects, Traits};
+use super::{Declared, Find, Inputs, OtherObjects, Placeholder, RegistryLogin, Traits};
 use crate::cluster::SecretFiles;
 use crate::cluster::authentication::tls;
 use crate::cluster::names::WATCH_LABEL;
@@ -61,6 +62,10 @@ impl Declared for MqttExtension {
     fn check(record: &ExtensionRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let checked = record.check_hooks().map(|()| Vec::new());
         checked.map_err(|mistake| invalid(mistake.of(ExtensionRecord::KIND, &record.spec.name)))
+    }
+
+    fn placeholder(&self) -> Option<Placeholder> {
+        Placeholder::of_extension(self)
     }
 
     fn count(status: &mut MqttExtensionStatus, whole: &Reported) {
@@ -135,23 +140,26 @@ fn source(module: &api::Module, find: Find<'_>) -> Result<Source, Problem> {
         (None, _, Some(image)) => {
             let image =
                 Image::parse(image).map_err(|why| wrong(format!("spec.module.image: {why}")))?;
-            let login = login(module, &image, find)?;
-            Ok(Source::Image { image, login, access })
+            let logins = logins(module, &image, find)?;
+            Ok(Source::Image { image, logins, access })
         }
         _ => Err(wrong("spec.module: set configMapRef, url with sha256, image or file".into())),
     }
 }
 
-/// The first credentials for the registry. It is an error if the pull secrets have none.
-fn login(module: &api::Module, image: &Image, find: Find<'_>) -> Result<Option<String>, Problem> {
-    for at in &module.pull_secrets {
-        let logins = value("module.pullSecrets", &at.name, ".dockerconfigjson", find)?;
-        if let Some(login) = image.login(&logins) {
-            return Ok(Some(login));
-        }
-    }
-    if module.pull_secrets.is_empty() {
-        return Ok(None);
+/// The credentials for the image. It is an error if the pull secrets have none.
+fn logins(
+    module: &api::Module,
+    image: &Image,
+    find: Find<'_>,
+) -> Result<Vec<RegistryLogin>, Problem> {
+    let secrets = module.pull_secrets.iter().map(|at| {
+        let read = |key| value("module.pullSecrets", &at.name, key, find);
+        read(".dockerconfigjson").or_else(|problem| read(".dockercfg").or(Err(problem)))
+    });
+    let logins = super::pull_secret::logins(image, &secrets.collect::<Result<Vec<_>, _>>()?);
+    if !logins.is_empty() || module.pull_secrets.is_empty() {
+        return Ok(logins);
     }
     let message = format!(
         "spec.module.pullSecrets: none has credentials for {0}: create one with `kubectl create \

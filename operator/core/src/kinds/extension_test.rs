@@ -7,7 +7,7 @@ use broker_config::ExtensionSpec;
 use broker_extension::ExtensionRecord;
 use broker_policy::records::Digest;
 use broker_policy::{Record, RecordKey};
-use operator_api::MqttExtension;
+use operator_api::latest::MqttExtension;
 use serde_json::{Value, json};
 
 use super::{Access, Declared as _, Find, Image, Module, ModuleCache, ModuleRequest, Next, Source};
@@ -79,7 +79,9 @@ fn a_mistake_names_its_field() {
 fn an_image_gets_the_login_of_its_registry() {
     let given = order("module: {image: 'oci://R.example/a/b', pullSecrets: [{name: s}]}").unwrap();
     assert_eq!(given.image().unwrap(), "r.example/a/b:latest");
-    assert!(matches!(given.source, Source::Image { login: Some(login), .. } if login == "dTpw"));
+    assert!(
+        matches!(given.source, Source::Image { logins, .. } if logins == [("u".into(), "p".into())])
+    );
     let pinned = format!("localhost:5000/a@sha256:{}", Digest::of(b""));
     assert_eq!(Image::parse(&pinned.replace('@', ":1@")).unwrap().to_string(), pinned);
     for wrong in ["iot/a", "r.example/", "r.example/../a", "r.example/a:b?c", "r.example/a@md5:0"] {

@@ -4,8 +4,8 @@
 
 use broker_config as config;
 use operator_api::integration::{Queue, bridge, rule, sink};
-use operator_api::latest::{MqttBridge, MqttRule, WhenFull};
-use operator_api::{MqttSink, measure};
+use operator_api::latest::{LineFormat, MqttBridge, MqttRule, MqttSink, WhenFull};
+use operator_api::measure;
 
 use super::credentials::{Credentials, FindSecret, Login};
 use crate::cluster::SecretFiles;
@@ -170,7 +170,11 @@ fn kafka(
     }
 }
 
-fn http(spec: &sink::HttpSink, files: &mut SecretFiles, find: FindSecret<'_>) -> config::HttpSink {
+fn http(
+    spec: &operator_api::latest::HttpSink,
+    files: &mut SecretFiles,
+    find: FindSecret<'_>,
+) -> config::HttpSink {
     let credentials = Credentials::new(spec.credentials_secret_ref.as_ref(), files, find);
     let Login { username, password, tls } = credentials.login(&spec.tls, "password");
     let token = spec.bearer_token_secret_ref.as_ref();
@@ -181,6 +185,10 @@ fn http(spec: &sink::HttpSink, files: &mut SecretFiles, find: FindSecret<'_>) ->
         tls,
         bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
         json_array: spec.json_array,
+        lines: spec.lines.map(|format| match format {
+            LineFormat::Influx => config::LineFormat::Influx,
+            _ => config::LineFormat::Json,
+        }),
         headers: headers(&spec.headers, files),
     }
 }

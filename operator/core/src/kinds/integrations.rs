@@ -6,8 +6,8 @@ use broker_integration_spec::{BridgeRecord, Rule, RuleRecord, SinkRecord, Stream
 use broker_policy::RecordKey;
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::latest::{MqttBridge, MqttRule};
-use operator_api::{IntegrationStatus, MqttSink};
+use operator_api::IntegrationStatus;
+use operator_api::latest::{MqttBridge, MqttRule, MqttSink};
 
 use super::schema::need_schemas;
 use super::status::{last_error, time};
@@ -34,7 +34,10 @@ impl Declared for MqttSink {
         Ok(SinkRecord(integration_config::sink(self, files, find.secret)))
     }
 
-    fn check(record: &SinkRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
+    fn check(record: &SinkRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
+        if record.0.http.as_ref().is_some_and(|http| http.lines.is_some()) {
+            others.require_level_9("spec.http.lines")?;
+        }
         record.0.validate().map(|()| Vec::new()).map_err(invalid)
     }
 
@@ -45,7 +48,7 @@ impl Declared for MqttSink {
 
 fn check_when_full(when_full: WhenFull, others: &OtherObjects<'_>) -> Result<(), Problem> {
     if when_full == WhenFull::Refuse {
-        others.require_flow_control("spec.whenFull: Refuse")?;
+        others.require_level_9("spec.whenFull: Refuse")?;
     }
     Ok(())
 }

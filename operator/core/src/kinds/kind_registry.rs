@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::compile::OtherObjects;
 use super::credentials::FindSecret;
-use super::{FindConfigMap, FindModule, Status, StorageDemand};
+use super::{FindConfigMap, FindModule, Placeholder, Status, StorageDemand};
 use crate::cluster::SecretFiles;
 use crate::condition::Finding;
 use crate::policy::{Problem, ProblemReason};
@@ -76,6 +76,11 @@ pub trait Declared:
 
     /// Writes the counters of the `whole` cluster into a status.
     fn count(status: &mut Self::Status, whole: &Reported);
+
+    /// The record that protects its topics until it has a valid one.
+    fn placeholder(&self) -> Option<Placeholder> {
+        None
+    }
 
     /// The record's maximum storage, for a kind that stores messages.
     fn room(_: &Self::Record) -> StorageDemand {
@@ -203,6 +208,8 @@ pub trait AnyObject: Any + Debug + Send + Sync {
         files: &mut SecretFiles,
         find: Find<'_>,
     ) -> Result<Box<dyn Unchecked>, Problem>;
+    /// See [`Declared::placeholder`].
+    fn placeholder(&self) -> Option<Placeholder>;
     /// A cheap clone.
     fn share(&self) -> Object;
 
@@ -255,6 +262,10 @@ impl<K: Declared> AnyObject for Arc<K> {
     ) -> Result<Box<dyn Unchecked>, Problem> {
         Ok(Box::new(RecordOf::<K>(K::compile(self, files, find)?)))
     }
+    fn placeholder(&self) -> Option<Placeholder> {
+        K::placeholder(self)
+    }
+
     fn share(&self) -> Object {
         Box::new(Arc::clone(self))
     }

@@ -17,6 +17,8 @@ mod integration_config;
 mod integrations;
 mod kind_registry;
 mod oci_image;
+mod placeholder;
+mod pull_secret;
 mod schema;
 mod schema_spec;
 #[cfg(test)]
@@ -35,6 +37,8 @@ pub use kind_registry::{
     AnyObject, DECLARED, Declared, Find, Inputs, Kind, Object, Traits, Unchecked,
 };
 pub use oci_image::{Image, Next};
+pub use placeholder::Placeholder;
+pub use pull_secret::RegistryLogin;
 pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec};
 pub use secret_copies::Copies;
 pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};

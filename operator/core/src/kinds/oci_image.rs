@@ -1,11 +1,11 @@
-//! Modules in an OCI registry: references, logins and manifests. Pure.
+//! Modules in an OCI registry: references and manifests. Pure.
 
 use std::fmt;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_policy::records::Digest;
 use serde_json::Value;
+
+const DOCKER_HUB: &str = "registry-1.docker.io";
 
 /// The reference of an artefact.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,18 +61,13 @@ impl Image {
         Ok(Self { registry, repository, tag: tag.to_owned(), digest })
     }
 
-    /// The login for its registry in the content of a `.dockerconfigjson`, in Base64.
+    /// The host and repository for API requests, which differ from the name on Docker Hub.
     #[must_use]
-    pub fn login(&self, logins: &[u8]) -> Option<String> {
-        let logins: Value = serde_json::from_slice(logins).ok()?;
-        let (_, login) = logins["auths"].as_object()?.iter().find(|(server, _)| {
-            let server = server.split_once("://").map_or(server.as_str(), |(_, rest)| rest);
-            server.split('/').next().is_some_and(|host| host.eq_ignore_ascii_case(&self.registry))
-        })?;
-        match (login["username"].as_str(), login["password"].as_str()) {
-            (Some(user), Some(password)) => Some(STANDARD.encode(format!("{user}:{password}"))),
-            _ => login["auth"].as_str().map(str::to_owned),
-        }
+    pub fn api_location(&self) -> (&str, String) {
+        let host = api_host(&self.registry);
+        let prefix =
+            if host == DOCKER_HUB && !self.repository.contains('/') { "library/" } else { "" };
+        (host, format!("{prefix}{}", self.repository))
     }
 }
 
@@ -114,4 +109,8 @@ impl Next {
 
 fn sha256(text: &str) -> Option<Digest> {
     text.strip_prefix("sha256:")?.parse().ok()
+}
+
+pub(super) fn api_host(host: &str) -> &str {
+    if ["docker.io", "index.docker.io"].contains(&host) { DOCKER_HUB } else { host }
 }

@@ -6,12 +6,13 @@ use broker_policy::RecordKey;
 use broker_schema::{Schema, SchemaError, SchemaRecord};
 use heck::ToLowerCamelCase as _;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::MqttSchemaStatus;
 use operator_api::kinds::schema::{Failure, VersionStatus};
-use operator_api::{MqttSchema, MqttSchemaStatus};
+use operator_api::latest::MqttSchema;
 
 use super::integrations::INVALID_SQL;
 use super::status::time;
-use super::{Declared, Find, Inputs, OtherObjects, Traits, schema_spec};
+use super::{Declared, Find, Inputs, OtherObjects, Placeholder, Traits, schema_spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 
@@ -42,6 +43,9 @@ impl Declared for MqttSchema {
 
     fn check(record: &SchemaRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let name = &record.0.name;
+        if record.0.json != Default::default() {
+            others.require_level_9("spec.json")?;
+        }
         let schema = Schema::compile(&record.0).map_err(|error| invalid(record, &error))?;
         let in_effect = others.in_effect::<SchemaRecord>(name).filter(|old| old != record);
         let in_effect = in_effect.and_then(|old| Schema::compile(&old.0).ok());
@@ -52,6 +56,10 @@ impl Declared for MqttSchema {
         need_schemas("transform", named, others)?;
         warnings.truncate(WARNINGS_MAX);
         Ok(warnings)
+    }
+
+    fn placeholder(&self) -> Option<Placeholder> {
+        Placeholder::of_schema(self)
     }
 
     fn count(status: &mut MqttSchemaStatus, whole: &Reported) {

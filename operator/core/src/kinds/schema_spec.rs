@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_config::{self as config, text_decoding};
+use broker_schema::{SchemaFiles, bundle};
 use k8s_openapi::api::core::v1::ConfigMap;
+use operator_api::ConfigMapKeyRef;
 use operator_api::kinds::schema::{Protobuf, Version};
-use operator_api::{ConfigMapKeyRef, MqttSchema};
+use operator_api::latest::{MqttSchema, PayloadEncoding};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -37,7 +39,7 @@ pub fn schema_spec(
 ) -> Result<config::SchemaSpec, Problem> {
     let spec = &object.spec;
     let versions = spec.versions.iter().enumerate().map(|(at, one)| version(at, one, find));
-    let behaviour = spec.behaviour.unwrap_or_default();
+    let (behaviour, json) = (spec.behaviour.unwrap_or_default(), spec.json.unwrap_or_default());
     Ok(config::SchemaSpec {
         name: object.metadata.name.clone().unwrap_or_default(),
         topics: spec.topics.clone(),
@@ -48,6 +50,14 @@ pub fn schema_spec(
             topic: spec.on_failure.topic.clone(),
         },
         transform: spec.transform.clone(),
+        json: config::JsonOptions {
+            encoding: match json.encoding {
+                PayloadEncoding::Cbor => config::PayloadEncoding::Cbor,
+                PayloadEncoding::Text => config::PayloadEncoding::Text,
+                _ => config::PayloadEncoding::Json,
+            },
+            ignore_formats: json.ignore_formats,
+        },
         behaviour: config::Behaviour {
             forbid_repeats: behaviour.forbid_repeats,
             messages_min: behaviour.messages_min,
@@ -93,7 +103,10 @@ fn definition(value: &Value, find: FindConfigMap<'_>) -> Result<config::SchemaTe
         (_, [(key, at)]) if *key == "configMapRef" => {
             let at = ConfigMapKeyRef::deserialize(*at)
                 .map_err(|_| invalid("write the reference as configMapRef: {name, key}"))?;
-            text_decoding::decode(entry(&at, &config_map(&at, find)?)?)
+            let data = config_map(&at, find)?;
+            let source = text_decoding::decode(entry(&at, &data)?);
+            let name = at.key.or_else(|| data.keys().next().cloned()).unwrap_or_default();
+            bundle(&name, source, &mut Entries(data)).map_err(invalid)?
         }
         _ if fields.iter().any(|(key, _)| is_reference(key)) => {
             return Err(invalid("write the definition itself, or only configMapRef: {name, key}"));
@@ -105,6 +118,25 @@ fn definition(value: &Value, find: FindConfigMap<'_>) -> Result<config::SchemaTe
         }
     };
     Ok(config::SchemaText { source, file: None })
+}
+
+/// A ConfigMap as the files of a JSON Schema. `a/b.json` maps to the key `a_b.json`, or else `b.json`.
+struct Entries(ConfigMapData);
+
+impl SchemaFiles for Entries {
+    fn find(&mut self, from: &str, path: &str) -> Option<String> {
+        let whole = path.trim_start_matches(['.', '/']).replace('/', "_");
+        let last = path.rsplit('/').next().filter(|last| *last != from).map(str::to_owned);
+        [whole].into_iter().chain(last).find(|key| self.0.contains_key(key))
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.0.keys().cloned().collect()
+    }
+
+    fn read(&mut self, name: &str) -> Result<String, String> {
+        Ok(text_decoding::decode(self.0.get(name).cloned().unwrap_or_default()))
+    }
 }
 
 fn protobuf(spec: &Protobuf, find: FindConfigMap<'_>) -> Result<config::ProtobufSchema, Problem> {

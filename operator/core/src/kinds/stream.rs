@@ -56,7 +56,7 @@ impl Declared for MqttStream {
     ) -> Result<Vec<String>, Problem> {
         spec.validate().map_err(invalid)?;
         if let Some(at) = spec.groups.iter().position(|group| group.ordered) {
-            others.require_flow_control(&format!("spec.groups[{at}].ordered"))?;
+            others.require_level_9(&format!("spec.groups[{at}].ordered"))?;
         }
         let mut warnings = Vec::new();
         if spec.when_full == StreamWhenFull::Refuse && spec.retention.age_seconds.is_none() {

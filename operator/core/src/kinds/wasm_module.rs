@@ -47,15 +47,15 @@ pub enum Source {
     Image {
         /// Its reference.
         image: Image,
-        /// Username and password in Base64, for HTTP Basic authentication.
-        login: Option<String>,
+        /// The credentials to try, in order.
+        logins: Vec<super::RegistryLogin>,
         /// The registry's connection settings.
         access: Access,
     },
 }
 
 /// The connection settings for a module server.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
     /// Trust anchors in PEM, in place of the system's.
     pub ca: Option<Vec<u8>>,

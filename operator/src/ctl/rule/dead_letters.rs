@@ -1,4 +1,4 @@
-//! `dead-letters`: the messages that a rule or a bridge could not deliver.
+//! `dead-letters`: the messages that a rule, bridge or extension could not handle.
 
 use anyhow::{Context as _, Result, bail};
 use broker_admin_api::{
@@ -31,7 +31,7 @@ pub(in crate::ctl) enum DeadLetterCommand {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct Selection {
-    /// The rule or the bridge: NAME, rule/NAME or bridge/NAME.
+    /// The NAME of a rule or bridge, or rule/NAME, bridge/NAME or extension/NAME.
     #[arg(value_name = "RULE")]
     name: String,
     /// Maximum number, oldest first [default: 100 for list, all for replay].
@@ -60,6 +60,13 @@ pub(in crate::ctl) async fn dead_letters(
 impl Selection {
     fn among(&self, mut all: Vec<IntegrationStatus>) -> Result<DeadLetterRequest> {
         let name = &self.name;
+        if let Some(name) = name.trim_start_matches("mqtt").strip_prefix("extension/") {
+            return Ok(DeadLetterRequest {
+                kind: IntegrationKind::Extension,
+                name: name.into(),
+                limit: self.limit,
+            });
+        }
         all.retain(|one| {
             let object = format!("{}/{}", one.kind.as_str(), one.name);
             matches!(one.kind, IntegrationKind::Rule | IntegrationKind::Bridge)

@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use operator_core::kinds::Access;
 use operator_core::policy::Problem;
-use url::{Host, Url};
+use url::{Host, Origin, Url};
 
 use super::failed;
 use crate::error_chain::chain;
@@ -26,6 +26,8 @@ pub(super) struct Web<'a> {
     access: &'a Access,
     /// Whether the spec's own URL is a loopback address.
     is_on_loopback: bool,
+    /// The origin of that URL.
+    origin: Origin,
 }
 
 /// The final response after redirects.
@@ -43,6 +45,11 @@ impl Reply {
         if self.status.is_success() {
             return Ok(self.body);
         }
+        let advice = match self.status.as_u16() {
+            429 => "its rate limit is reached, so the operator retries later",
+            500.. => "the operator retries later",
+            _ => advice,
+        };
         Err(failed(format!("{} returned {}: {advice}", self.url.authority(), self.status)))
     }
 }
@@ -61,7 +68,7 @@ pub(super) fn parse(url: &str) -> Result<Url, Problem> {
 impl<'a> Web<'a> {
     /// `first` is the URL in the spec.
     pub(super) fn new(first: &Url, access: &'a Access) -> Self {
-        Self { access, is_on_loopback: is_loopback(first) }
+        Self { access, is_on_loopback: is_loopback(first), origin: first.origin() }
     }
 
     /// Follows redirects. Only the origin of `first` gets the `authorization`.
@@ -116,7 +123,7 @@ impl<'a> Web<'a> {
     ) -> Result<Response<Incoming>, String> {
         self.check(url)?;
         let deny = |address| is_link_local(address).then_some(LINK_LOCAL);
-        let client = HttpClient::external(url.as_str(), self.access.ca.as_deref(), deny)?;
+        let client = |ca| HttpClient::external(url.as_str(), ca, deny);
         let mut request = Request::get(url.as_str())
             .header(header::ACCEPT, accept)
             .header(header::USER_AGENT, "mqtt-operator");
@@ -124,7 +131,14 @@ impl<'a> Web<'a> {
             request = request.header(header::AUTHORIZATION, authorization);
         }
         let request = request.body(Full::default()).map_err(|error| chain(&error))?;
-        client.fetch(request).await
+        let ca = self.access.ca.as_deref();
+        match client(ca)?.fetch(request.clone()).await {
+            // A server with a private CA may redirect to an object store with a public one.
+            Err(why) if ca.is_some() && url.origin() != self.origin => {
+                client(None)?.fetch(request).await.or(Err(why))
+            }
+            result => result,
+        }
     }
 }
 

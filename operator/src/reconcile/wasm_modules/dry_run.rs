@@ -58,9 +58,7 @@ async fn fetch(source: &Source) -> Result<Vec<u8>, Problem> {
     match source {
         Source::ConfigMap(_) | Source::File(_) => Ok(Vec::new()),
         Source::Url(url, access) => download::download(url, access).await,
-        Source::Image { image, login, access } => {
-            registry::pull(image, login.as_deref(), access).await
-        }
+        Source::Image { image, logins, access } => registry::pull(image, logins, access).await,
     }
 }
 
@@ -107,16 +105,21 @@ fn module_in(reader: impl Read) -> io::Result<Vec<u8>> {
     reader.take(MODULE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
 
-/// The module of a layer. That of a container image is a compressed archive with a `.wasm` file.
+/// The module of a layer. That of a container image is an archive with a `.wasm` file.
 fn unpack(layer: Vec<u8>) -> Result<Vec<u8>, Problem> {
-    if !layer.starts_with(&[0x1f, 0x8b]) {
-        return Ok(layer);
-    }
-    let mut archive = tar::Archive::new(GzDecoder::new(&layer[..]).take(UNPACKED_BYTES_MAX));
-    let mut entries = archive.entries().into_iter().flatten().map_while(Result::ok);
-    let found = entries.find(|entry| entry.path_bytes().ends_with(b".wasm"));
+    let reader: Box<dyn Read> = match &layer[..] {
+        [0x1f, 0x8b, ..] => Box::new(GzDecoder::new(&layer[..])),
+        [0, b'a', b's', b'm', ..] => return Ok(layer.clone()),
+        plain => Box::new(plain),
+    };
+    let mut archive = tar::Archive::new(reader.take(UNPACKED_BYTES_MAX));
+    let entries = archive.entries().into_iter().flatten().map_while(Result::ok);
+    // Whiteouts, links and macOS metadata can have the same ending.
+    let found = entries
+        .filter(|entry| entry.path_bytes().ends_with(b".wasm"))
+        .find_map(|entry| module_in(entry).ok().filter(|it| it.starts_with(b"\0asm")));
     let advice = "the image's last layer has no .wasm file: push the module with `oras push`";
-    found.and_then(|entry| module_in(entry).ok()).ok_or_else(|| problem(INVALID_MODULE, advice))
+    found.ok_or_else(|| problem(INVALID_MODULE, advice))
 }
 
 #[cfg(test)]

@@ -137,6 +137,7 @@ impl Engine {
         text: Option<&str>,
     ) {
         if self.connections.get(id).is_some_and(|connection| connection.is_open()) {
+            self.connections.note_refusal(slot_of(id), code);
             let packet = Packet::PubAck(PublishAck::new(packet_id, code));
             match text {
                 Some(text) => self.outputs().send_explained(slot_of(id), packet, text),

@@ -249,7 +249,7 @@ impl Proposals<'_> {
 }
 
 impl DurablePart {
-    pub(super) fn propose_accepted(&mut self, operation: Vec<u8>) {
+    pub(in crate::engine) fn propose_accepted(&mut self, operation: Vec<u8>) {
         let wait = Completion::Accepted(operation.clone());
         self.push_encoded(wait, CommitLevel::Committed, |out| out.extend(operation));
     }

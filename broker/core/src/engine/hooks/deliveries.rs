@@ -2,7 +2,8 @@
 //!
 //! A held message counts as sent: it has a packet ID and is in flight as usual. It waits ahead of
 //! the output buffer and counts towards that buffer's limit. A message that a hook withholds is
-//! completed as if the client had acknowledged it.
+//! completed as if the client had acknowledged it. If a hook fails, a QoS 1 or 2 message stays
+//! for a [retry](crate::hook_retry).
 
 use broker_policy::Action;
 
@@ -14,6 +15,7 @@ use crate::engine::split_borrows::Outputs;
 use crate::engine::trace::TracedDrop;
 use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
+use crate::hook_retry::{Attempt, Retry, next_attempt};
 use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::session::{InFlight, ReaderTag};
 use crate::state::LeaseEnd;
@@ -58,13 +60,16 @@ impl Outputs<'_> {
             ids: ids.into(),
             share: outgoing.share.clone(),
             is_hooked,
+            retry: Retry::default(),
         };
         let (id, is_first) = (connection.id, connection.held_bytes == 0);
         connection.held_bytes = connection.held_bytes.saturating_add(held.bytes());
-        self.connections.hooked_client(slot).held.push_back(held);
+        let client = self.connections.hooked_client(slot);
+        client.held.push_back(held);
+        let timer = (client.attempt.due, id);
         let hooked = self.connections.hooked.as_mut()?;
         (hooked.held, hooked.now) = (hooked.held + 1, now);
-        hooked.ready.extend(is_first.then_some(id));
+        hooked.ready.extend((is_first || hooked.retries.remove(&timer)).then_some(id));
         Some(Sent::Yes)
     }
 }
@@ -81,18 +86,29 @@ impl Engine {
             hooked.steps += RELEASE_STEPS;
             let now = hooked.now;
             if self.connections.get(id).is_some_and(|connection| connection.is_open())
-                && let Some(hook_result) = self.show_first(now, slot_of(id))
+                && let Some(hook_result) = self.call_next(now, slot_of(id))
             {
                 self.release(now, slot_of(id), hook_result);
             }
         }
     }
 
-    fn show_first(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
-        let held = self.connections.hooked_mut(slot)?.held.front()?;
+    /// Calls the hooks for the connection's next held message, or sets its retry timer.
+    fn call_next(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
+        let id = self.connections.at(slot)?.id;
+        let client = self.connections.hooked_mut(slot)?;
+        client.attempt = next_attempt(client.held.iter().map(|it| (order_key(it), it.retry)))?;
+        let Attempt { index, due, .. } = client.attempt;
+        if due > now {
+            self.connections.hooked.as_mut()?.retries.insert((due, id));
+            return None;
+        }
+        let held = client.held.get(index)?;
+        let is_expired = held.message.expires_at() <= now && !held.header.dup;
         let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
         let bytes = held.bytes() as usize;
-        let Some(publish) = message.publish_at(now).filter(|_| held.is_hooked) else {
+        let Some(publish) = message.publish_at(now).filter(|_| held.is_hooked && !is_expired)
+        else {
             return Some(HookResult::Pass);
         };
         let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
@@ -103,9 +119,16 @@ impl Engine {
         hook_result
     }
 
-    /// Sends or withholds the connection's first held message.
+    /// Sends, withholds or reschedules the message of the connection's current attempt.
     pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, hook_result: HookResult) {
-        let Some(held) = self.take_first(now, slot, &hook_result) else { return };
+        let Some(held) = self.take_attempted(now, slot, &hook_result) else { return };
+        // An HTTP read must not report that there is no message.
+        if let HookResult::Failed(reason) = &hook_result
+            && self.outputs().is_caller(slot)
+            && let Some(id) = self.connections.at(slot).map(|it| it.id)
+        {
+            return self.fail(now, id, reason.code);
+        }
         let Some(session) = self.connections.at(slot).and_then(|it| it.session) else { return };
         let Some(client) = self.sessions.get(session) else { return };
         let header = held.header;
@@ -166,27 +189,45 @@ impl Engine {
         self.pump(now, session);
     }
 
-    /// Pops the first held message and requeues the connection. A QoS 1 or 2 message stays if the
-    /// extension was unavailable; the hooks rate limit those retries.
-    fn take_first(
+    /// Removes the attempted message unless it must stay, and requeues the connection.
+    fn take_attempted(
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
         hook_result: &HookResult,
     ) -> Option<HeldDelivery> {
-        let is_for_later =
-            matches!(hook_result, HookResult::Refused(remark) if remark.is_transient);
-        let held = &mut self.connections.hooked_mut(slot)?.held;
-        let first = held.pop_front_if(|first| !is_for_later || first.header.qos == QoS::AtMostOnce);
+        let client = self.connections.hooked_mut(slot)?;
+        let (held, attempt) = (&mut client.held, client.attempt);
+        let (stays, has_passed) = match hook_result {
+            HookResult::Pass | HookResult::Message(_) | HookResult::Filter(..) => {
+                (attempt.is_probe, true)
+            }
+            HookResult::Refused(_) => (false, false),
+            HookResult::Failed(_) => {
+                (held.get(attempt.index)?.header.qos != QoS::AtMostOnce, false)
+            }
+        };
+        if stays {
+            attempt.record(now, has_passed, held.iter_mut().map(|it| &mut it.retry));
+        }
+        let taken = if stays { None } else { held.remove(attempt.index) };
         let has_more = !held.is_empty();
         let connection = self.connections.at_mut(slot)?;
         let left =
-            connection.held_bytes.saturating_sub(first.as_ref().map_or(0, HeldDelivery::bytes));
+            connection.held_bytes.saturating_sub(taken.as_ref().map_or(0, HeldDelivery::bytes));
         connection.held_bytes = if has_more { left.max(1) } else { 0 };
         let id = connection.id;
         let hooked = self.connections.hooked.as_mut()?;
-        (hooked.held, hooked.now) = (hooked.held - usize::from(first.is_some()), now);
+        (hooked.held, hooked.now) = (hooked.held - usize::from(taken.is_some()), now);
         hooked.ready.extend(has_more.then_some(id));
-        first
+        taken
+    }
+}
+
+/// A stream reader's messages stay in order across topics.
+fn order_key(held: &HeldDelivery) -> &str {
+    match held.share.as_ref().is_some_and(|tag| ReaderTag::is(tag)) {
+        true => "",
+        false => held.message.topic(),
     }
 }

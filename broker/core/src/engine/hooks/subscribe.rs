@@ -69,7 +69,7 @@ fn merge(text: &str, written: &mut HookResult, real: HookResult) {
             let filter = after_group(&filter).unwrap_or(&filter);
             *written = HookResult::Filter(format!("{group}{filter}").into(), qos.min(qos_max));
         }
-        HookResult::Refused(_) => *written = real,
+        HookResult::Refused(_) | HookResult::Failed(_) => *written = real,
         _ => {}
     }
 }
@@ -95,7 +95,7 @@ pub(in crate::engine) fn ruled_filter<'a>(
 ) -> Result<&'a str, ReasonCode> {
     match hook_result {
         Some(HookResult::Filter(other, _)) => Ok(other),
-        Some(HookResult::Refused(remark)) => Err(remark.code),
+        Some(HookResult::Refused(remark) | HookResult::Failed(remark)) => Err(remark.code),
         _ => Ok(filter),
     }
 }

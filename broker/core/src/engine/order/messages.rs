@@ -8,6 +8,9 @@ use crate::engine::receive::Handled;
 use crate::router::{RouteChecks, hash_topic};
 use crate::types::{ConnectionId, Millis, QoS};
 
+/// How long a will without a verdict delays its client's messages on other topics.
+const WILL_MILLIS_MAX: u64 = 15_000;
+
 /// A hash table of the barrier that follows the last message of each connection, topic and path.
 /// A collision or a wrapped number only causes an unnecessary barrier.
 #[derive(Default)]
@@ -42,15 +45,19 @@ impl Engine {
         publish: &Publish<'_>,
     ) -> Handled {
         self.await_subscriptions(id)?;
-        let Some(flow) = self.connections.get_mut(id).and_then(|it| it.flow.as_mut()) else {
+        let Some((flow, connected_at)) =
+            self.connections.get_mut(id).and_then(|it| Some((it.flow.as_mut()?, it.connected_at)))
+        else {
             return Ok(());
         };
         if let Some(will) = flow.earlier_will {
-            let pending = self.durable.store().and_then(|store| store.unjudged_numbers());
-            if pending.is_some_and(|(first, _)| first <= will) {
-                return Err(self.retry_soon(now, id));
+            match self.durable.store().and_then(|store| store.unvalidated(will)) {
+                None => (flow.earlier_will, flow.needs_barrier) = (None, true),
+                Some(will)
+                    if will.topic() != publish.topic
+                        && now.since(connected_at) > WILL_MILLIS_MAX => {}
+                Some(_) => return Err(self.retry_soon(now, id)),
             }
-            (flow.earlier_will, flow.needs_barrier) = (None, true);
         }
         if std::mem::take(&mut flow.needs_barrier) {
             return Err(self.await_outbound(id));

@@ -119,6 +119,7 @@ impl Outputs<'_> {
             self.send_ack(slot, packet, ack.packet_id, reason_code);
             return;
         }
+        self.connections.note_refusal(slot, reason_code);
         self.send_refusal(slot, refusal(ack), &[reason_code]);
     }
 

@@ -2,6 +2,7 @@
 //! is admitted as usual, but routed by the replicated state.
 
 use super::{AdmitResult, CONTROL_PREFIX};
+use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
@@ -11,7 +12,7 @@ use crate::engine::receive::Handled;
 use crate::engine::{Engine, PublishOptions};
 use crate::session::SessionSlot;
 use crate::state::IdempotencyKey;
-use crate::types::{ConnectionId, Millis};
+use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
     /// Like [`Self::handle_publish`], but an error rejects only the message instead of closing the
@@ -37,9 +38,19 @@ impl Engine {
             }
             Ok(amendment) => {
                 let meant = amendment.map_or(meant, |amendment| amendment.applied_to(&meant));
-                let is_delayed = self.config.is_delayed(meant.topic);
+                let is_special =
+                    self.config.is_delayed(meant.topic) || meant.topic.starts_with(CONTROL_PREFIX);
                 match key {
-                    Some(_) if is_delayed || meant.topic.starts_with(CONTROL_PREFIX) => {
+                    None | Some(IdempotencyKey::NONE) if is_special => {
+                        return self.take_publish(now, id, &meant);
+                    }
+                    None if self.needs_confirmation(&meant) => {
+                        // The rest of a batch must not overtake this message.
+                        let batch = self.callers.get_mut(&id).into_iter().flatten();
+                        batch.for_each(|options| options.key = Some(IdempotencyKey::NONE));
+                        return self.take_keyed(now, id, session, &meant, IdempotencyKey::NONE);
+                    }
+                    Some(_) if is_special => {
                         (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
                     }
                     Some(_) if !self.durable.knows_keys() => {
@@ -52,6 +63,16 @@ impl Engine {
         };
         self.acknowledge_refusal(id, session, publish, (code, reason.to_owned()));
         Ok(())
+    }
+
+    /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
+    fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
+        let Some(store) = self.durable.store() else { return false };
+        // Validation may move the message to a stream's topic.
+        let may_move = || !store.streams().is_empty() && self.gating.covers(publish.topic);
+        publish.qos == QoS::AtMostOnce
+            && store.has_feature(Feature::ConfirmedPublishes)
+            && (publish.retain || self.durable.needs_commit(publish.topic) || may_move())
     }
 
     fn take_keyed(

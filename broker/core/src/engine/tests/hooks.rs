@@ -61,7 +61,8 @@ fn rule(rig: &mut Rig, ticket: Ticket, hook_result: HookResult) {
 
 fn refused(is_transient: bool) -> HookResult {
     let code = ReasonCode::ImplementationSpecificError;
-    HookResult::Refused(Box::new(HookReason { text: "no".into(), code, is_transient }))
+    let reason = Box::new(HookReason { text: "no".into(), code });
+    if is_transient { HookResult::Failed(reason) } else { HookResult::Refused(reason) }
 }
 
 /// Adds the hooks, a subscriber to everything, and a publisher.
@@ -135,10 +136,11 @@ fn a_promised_delivery_stays_first_until_the_extension_has_looked_at_it() {
     send(&mut rig, from, "out/0", AtMostOnce, 0);
     send(&mut rig, from, "out/1", AtLeastOnce, 1);
     send(&mut rig, from, "plain/2", AtMostOnce, 0);
-    (0..3).for_each(|_| open.rule(&mut rig, refused(true)));
-    assert_eq!(topics(&mut rig, to), "");
+    (0..2).for_each(|_| open.rule(&mut rig, refused(true)));
+    assert_eq!(topics(&mut rig, to), "plain/2");
+    rig.wait(10);
     open.rule(&mut rig, HookResult::Pass);
-    assert_eq!(topics(&mut rig, to), "out/1 plain/2");
+    assert_eq!(topics(&mut rig, to), "out/1");
     assert_eq!(rig.engine.counters().dropped.extension_refused, 1);
 }
 

@@ -20,11 +20,13 @@ impl ValidationState {
 
 impl Engine {
     /// When to reset the budget, if needed: immediately, in a new iteration. While it is spent,
-    /// hooks run on other threads instead of waiting.
+    /// hooks run on other threads instead of waiting. Otherwise, when the next delivery is retried.
     pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
         let hooked = self.connections.hooked.as_ref();
         let is_wanted = hooked.is_some_and(|it| it.has_ready() || self.gating.is_spent());
-        (is_wanted || !self.gating.waiting.is_empty()).then_some(self.gating.since)
+        (is_wanted || !self.gating.waiting.is_empty())
+            .then_some(self.gating.since)
+            .or_else(|| Some(hooked?.retries.first()?.0))
     }
 
     /// Blocks the current PUBLISH and queues its connection if the validation budget is used up.
@@ -47,6 +49,9 @@ impl Engine {
         (self.gating.steps, self.gating.since) = (0, now);
         if let Some(hooked) = &mut self.connections.hooked {
             (hooked.steps, hooked.now) = (0, now);
+            while hooked.retries.first().is_some_and(|(due, _)| *due <= now) {
+                hooked.ready.extend(hooked.retries.pop_first().map(|(_, id)| id));
+            }
         }
         while !self.gating.is_spent()
             && let Some(id) = self.gating.waiting.pop_front()

@@ -11,7 +11,7 @@ use crate::engine::close::WillAction;
 use crate::engine::events::disconnect_reason;
 use crate::engine::publish::{AdmitResult as Admitted, Outcome};
 use crate::engine::receive::{Handled, Interrupt};
-use crate::hooks::{HookEvent, Ticket};
+use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::router::{Author, Route, RouteChecks};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
@@ -54,23 +54,24 @@ impl Engine {
             && let Some(client) = self.connections.hooked_mut(slot)
             && let Some(hook_result) = client.hook_results.pop()
         {
-            return Ok(Decision::ruled(client.decision.take(), hook_result));
+            let decision = client.decision.take();
+            return Ok(self.conclude(now, session, publish, decision, hook_result));
         }
         self.check_budget(now, slot)?;
         let decision =
             checks.and_then(|it| self.evaluate(now, session, publish, it, Purpose::Publish));
-        match &decision {
-            Some(decision) => self.report_of(now, session, decision, publish),
-            None if is_hooked => {}
-            None => return Ok(None),
+        if decision.is_none() && !is_hooked {
+            return Ok(None);
         }
         let ask = |made: &Publish<'_>| {
             self.ask_hooks(now, slot, Ticket::Packet, HookEvent::Publish(made))
         };
-        match Decision::outcome(decision.as_deref(), now, publish, ask) {
-            None => Ok(decision),
-            Some(Some(hook_result)) => Ok(Decision::ruled(decision, hook_result)),
-            Some(None) => {
+        match Decision::outcome(decision.as_deref(), now, publish, ask)
+            .unwrap_or(Some(HookResult::Pass))
+        {
+            Some(HookResult::Pass) if decision.is_none() => Ok(None),
+            Some(hook_result) => Ok(self.conclude(now, session, publish, decision, hook_result)),
+            None => {
                 self.connections.hooked_client(slot).decision = decision;
                 Err(Interrupt::Blocked(PauseReason::Extension))
             }
@@ -119,10 +120,33 @@ impl Engine {
         let address = connection.and_then(|connection| self.connections.address(connection.id));
         let (username, date) = (name_of(username), self.durable.date(now));
         let arrival = ValidationInput { publish, client_id, username, address, now, date, purpose };
-        let memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
+        let mut memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
+        if let Some(memory @ Some(_)) = memory.as_deref_mut()
+            && let Some(flow) = slot.and_then(|slot| self.connections.at_mut(slot)?.flow.as_mut())
+            && std::mem::take(&mut flow.expects_retry)
+        {
+            gate.retract(memory);
+        }
         let passage = gate.evaluate(checks, &arrival, memory);
         self.gating.steps += passage.steps;
         passage.decision
+    }
+
+    /// Applies the hook result to the schemas' decision, and reports their failures.
+    fn conclude(
+        &mut self,
+        now: Millis,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        decision: Option<Box<Decision>>,
+        hook_result: HookResult,
+    ) -> Option<Box<Decision>> {
+        let author =
+            self.sessions.author(session).unwrap_or(Author { client_id: "", username: None });
+        let input = ValidationInput::of(now, self.durable.date(now), author, publish);
+        let decision = Decision::ruled(decision, hook_result, &input, self.gating.gate.as_mut())?;
+        self.report_of(now, session, &decision, publish);
+        Some(decision)
     }
 
     fn report_of(
@@ -157,6 +181,12 @@ impl Engine {
                 (client.client_id.clone(), client.identity.username.clone());
             let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
             self.publish_further(now, &decision.also, author);
+            // The transformation of the next message may read a retained copy.
+            if self.durable.store().is_some()
+                && let Some(flow) = self.connections.flow(id)
+            {
+                flow.needs_barrier = true;
+            }
         }
         Some(outcome)
     }
@@ -173,7 +203,7 @@ impl Engine {
         let made = match &decision.verdict {
             MessageAction::Pass => Some(*publish),
             MessageAction::Changed(made) => self.packet_of(now, made),
-            MessageAction::Refuse | MessageAction::Disconnect => None,
+            MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => None,
         };
         let Some(made) = made else {
             self.refuse(now, id, session, publish, decision);
@@ -202,8 +232,9 @@ impl Engine {
         if code.is_error() {
             self.emit_dropped(now, session, publish, code);
         }
+        self.connections.note_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
-        let is_for_later = decision.remark.as_ref().is_some_and(|remark| remark.is_transient)
+        let is_for_later = decision.verdict == MessageAction::Retry
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
         if decision.verdict != MessageAction::Disconnect && !is_for_later {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use broker_admin_api::TraceVerdict;
 
+use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
 use crate::engine::publish::{Publisher, Scope, expiry};
@@ -11,8 +12,9 @@ use crate::engine::trace::Source;
 use crate::feed::Stamp;
 use crate::hooks::{HookResult, Ticket};
 use crate::router::{Author, Message};
+use crate::state::{MessageForm, Operation};
 use crate::types::{ClientId, Millis};
-use crate::validation::{Decision, MessageAction, Purpose};
+use crate::validation::{Decision, MessageAction, Purpose, ValidationInput};
 
 /// Maximum messages awaiting a hook result. Further delayed messages stay in their store.
 const WAITING_MAX: usize = 64;
@@ -44,11 +46,13 @@ impl Engine {
     ) {
         let Source(kind, client_id, username) = source;
         let author = Author { client_id, username };
-        let date = self.durable.date(now);
-        let decision = self.gating.evaluate_alone(now, date, author, publish, Purpose::Publish);
-        if let Some(decision) = &decision {
-            self.report(&decision.failures, &Stamp::of(now, client_id, username), Some(publish));
+        // Only the replicated state orders a slow will before its client's next messages.
+        let is_hooked = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
+        if is_hooked && kind == crate::engine::close::WILL && self.store_due(now, publish, author) {
+            return;
         }
+        let date = self.durable.date(now);
+        let decision = self.gating.evaluate_alone(now, date, author, publish, Purpose::Due);
         let DeferredQueue { first, waiting } = &self.gating.due;
         let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
         let ask = |made: &Publish<'_>| {
@@ -56,15 +60,9 @@ impl Engine {
             is_seen.then(|| self.ask_hooks_alone(now, ticket, author, made))
         };
         match Decision::outcome(decision.as_deref(), now, publish, ask).flatten() {
-            None => self.follow_due(now, publish, publisher, source, decision),
+            None => self.follow_due(now, publish, publisher, source, (decision, HookResult::Pass)),
             Some(Some(hook_result)) if is_first => {
-                self.follow_due(
-                    now,
-                    publish,
-                    publisher,
-                    source,
-                    Decision::ruled(decision, hook_result),
-                );
+                self.follow_due(now, publish, publisher, source, (decision, hook_result));
             }
             Some(hook_result) => {
                 // The message came from a packet, so it fits in one.
@@ -112,8 +110,13 @@ impl Engine {
                 continue;
             };
             let source = Source(kind, client_id.as_str(), username.as_deref());
-            let decision = Decision::ruled(decision, hook_result);
-            self.follow_due(now, &publish, Publisher::gone(&client_id), source, decision);
+            self.follow_due(
+                now,
+                &publish,
+                Publisher::gone(&client_id),
+                source,
+                (decision, hook_result),
+            );
         }
     }
 
@@ -123,13 +126,17 @@ impl Engine {
         publish: &Publish<'_>,
         publisher: Publisher,
         source: Source<'_>,
-        decision: Option<Box<Decision>>,
+        (decision, hook_result): (Option<Box<Decision>>, HookResult),
     ) {
         let author = Author { client_id: source.1, username: source.2 };
-        let Some(decision) = decision else {
+        let input = ValidationInput::of(now, self.durable.date(now), author, publish);
+        let Some(decision) =
+            Decision::ruled(decision, hook_result, &input, self.gating.gate.as_mut())
+        else {
             return self.enter(now, publish, publisher, source, Some(author));
         };
-        let Decision { verdict, also, .. } = &*decision;
+        let Decision { verdict, also, failures, .. } = &*decision;
+        self.report(failures, &Stamp::of(now, author.client_id, author.username), Some(publish));
         match verdict {
             MessageAction::Pass => self.enter(now, publish, publisher, source, Some(author)),
             MessageAction::Changed(made) => {
@@ -139,13 +146,30 @@ impl Engine {
                 let author = Some(author).filter(|_| made.topic == publish.topic);
                 self.enter(now, &made, publisher, source, author);
             }
-            MessageAction::Refuse | MessageAction::Disconnect => {
+            MessageAction::Retry if self.store_due(now, publish, author) => {}
+            MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
                 let (verdict, why) =
                     (self.count_refusal(&decision), || decision.reason().to_string());
                 self.outputs().tap(|tap| tap.evaluated(source, publish, verdict, why));
             }
         }
         self.publish_further(now, also, author);
+    }
+
+    /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
+    /// below the required feature level.
+    fn store_due(&mut self, now: Millis, publish: &Publish<'_>, author: Author<'_>) -> bool {
+        let is_supported =
+            self.durable.store().is_some_and(|it| it.has_feature(Feature::HookRetries));
+        let Some(Ok(message)) = is_supported.then(|| Message::new(publish, expiry(now, publish)))
+        else {
+            return false;
+        };
+        let Author { client_id, username } = author;
+        let operation =
+            Operation::PublishDue { client_id, username, message: MessageForm::of(&message) };
+        let mut encoded = Vec::new();
+        operation.encode(&mut encoded).then(|| self.durable.propose_accepted(encoded)).is_some()
     }
 
     /// Publishes the additional messages that validation produced.

@@ -7,7 +7,6 @@ mod deferred;
 use std::collections::VecDeque;
 
 use broker_admin_api::TraceVerdict;
-use broker_policy::realm::name_of;
 
 pub(super) use budget::PASS_STEPS_MAX;
 
@@ -118,6 +117,11 @@ impl ValidationState {
         self.visitors.get_mut(slot as usize).map(std::mem::take);
     }
 
+    /// Whether a schema or a publish hook applies to a topic.
+    pub(super) fn covers(&self, topic: &str) -> bool {
+        !matches!(self.checks(topic), RouteChecks::None)
+    }
+
     /// The checks that apply to a topic.
     fn checks(&self, topic: &str) -> RouteChecks {
         let checks = self.gate.as_ref().and_then(|gate| gate.checks(topic));
@@ -132,15 +136,14 @@ impl ValidationState {
         &mut self,
         now: Millis,
         date: Millis,
-        Author { client_id, username }: Author<'_>,
+        author: Author<'_>,
         publish: &Publish<'_>,
         purpose: Purpose,
     ) -> Option<Box<Decision>> {
         let gate = self.gate.as_mut()?;
         let checks = gate.checks(publish.topic)?;
-        let username = name_of(username);
         let arrival =
-            ValidationInput { publish, client_id, username, address: None, now, date, purpose };
+            ValidationInput { purpose, ..ValidationInput::of(now, date, author, publish) };
         let passage = gate.evaluate(&checks, &arrival, None);
         self.steps += passage.steps;
         passage.decision

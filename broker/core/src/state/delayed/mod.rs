@@ -64,6 +64,8 @@ pub(super) struct Delayed {
     /// By number. A snapshot holds them as delayed messages that are due at [`Millis::NEVER`], minus
     /// their [`DelayedEntry::delayed_as`].
     unjudged: Sorted<(u64, Arc<DelayedEntry>)>,
+    /// An index of `unjudged` by publisher and inverted number, so that the newest comes first.
+    by_client: Sorted<((ClientId, u64), ())>,
     unjudged_bytes: u64,
     last: u64,
 }
@@ -110,6 +112,7 @@ impl Delayed {
         self.last = self.last.max(number);
         if at == Millis::NEVER {
             self.unjudged_bytes += held.unjudged_bytes();
+            self.by_client.set(&(held.client_id.clone(), u64::MAX - number), ());
             self.unjudged.set(&number, held);
         } else {
             self.bytes += held.message.bytes() as u64;
@@ -144,6 +147,7 @@ impl Delayed {
 
     pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {
         let held = self.unjudged.take(&number)?;
+        self.by_client.take(&(held.client_id.clone(), u64::MAX - number));
         self.unjudged_bytes -= held.unjudged_bytes();
         Some(held)
     }

@@ -12,10 +12,7 @@ use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::router::Message;
 use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState, lock};
-use crate::types::Millis;
-
-/// The longest backlog that is searched for a client. Any client may be in a longer one.
-const SEARCHED_MAX: usize = 1_024;
+use crate::types::{ClientId, Millis};
 
 /// The interval between attempts to validate a delayed message.
 const RETRY_MILLIS: u64 = 5_000;
@@ -29,22 +26,32 @@ pub struct Unvalidated {
     pub stamp: Stamp,
     /// The message. Its publisher was authorised when it became due.
     pub message: Arc<Message>,
+    /// Whether [`Operation::ValidationFailed`](crate::state::Operation::ValidationFailed) can postpone it.
+    pub is_delayed: bool,
 }
 
 impl ReplicatedState {
-    /// The oldest messages that await validation, up to the one that reaches a limit. If there are
-    /// none, `waker` is woken when one arrives.
+    /// The oldest messages with a number above `after` that await validation, up to the one that
+    /// reaches a limit. If there are none, `waker` is woken when one arrives.
     #[must_use]
     pub fn unjudged(
         &self,
         now: Millis,
+        after: u64,
         (count_max, bytes_max): (usize, usize),
         waker: &Waker,
     ) -> Vec<Unvalidated> {
         let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
-        for &(number, ref held) in control.delayed.unjudged().iter().take(count_max) {
+        for &(number, ref held) in
+            control.delayed.unjudged().behind(&|(number, _)| *number <= after).take(count_max)
+        {
             let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
-            found.push(Unvalidated { number, stamp, message: Arc::clone(&held.message) });
+            found.push(Unvalidated {
+                number,
+                stamp,
+                message: Arc::clone(&held.message),
+                is_delayed: held.delayed_as.is_some(),
+            });
             bytes += held.message.bytes();
             if bytes >= bytes_max {
                 break;
@@ -62,18 +69,21 @@ impl ReplicatedState {
         Some((all.first()?.0, all.last()?.0))
     }
 
-    /// The number of the last message of this client that may await validation.
+    /// The number of the last message of this client that awaits validation.
     pub(crate) fn last_unvalidated_of(&self, client_id: &str) -> Option<u64> {
         if !self.has_unvalidated.load(Ordering::Acquire) {
             return None;
         }
         let control = self.control();
-        let all = control.delayed.unjudged();
-        let last = match all.len() > SEARCHED_MAX {
-            true => all.last(),
-            false => all.iter().filter(|(_, held)| held.client_id.as_str() == client_id).last(),
-        };
-        last.map(|(number, _)| *number)
+        let client_id = ClientId::new(client_id);
+        let ((owner, inverted), ()) =
+            control.delayed.by_client.behind(&|((id, _), ())| *id < client_id).next().cloned()?;
+        (owner == client_id).then_some(u64::MAX - inverted)
+    }
+
+    /// The message with this number, while it awaits validation.
+    pub(crate) fn unvalidated(&self, number: u64) -> Option<Arc<Message>> {
+        self.control().delayed.unjudged().value(&number).map(|held| Arc::clone(&held.message))
     }
 }
 

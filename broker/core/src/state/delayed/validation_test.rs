@@ -63,7 +63,7 @@ fn delay_within(
 }
 
 fn waiting(machine: &Machine) -> Vec<Unvalidated> {
-    machine.store.unjudged(machine.now, (usize::MAX, usize::MAX), Waker::noop())
+    machine.store.unjudged(machine.now, 0, (usize::MAX, usize::MAX), Waker::noop())
 }
 
 const fn passed(number: u64) -> Operation<'static> {
@@ -135,7 +135,7 @@ fn a_delayed_message_waits_for_a_schema_that_came_after_it_and_keeps_its_room() 
     assert_eq!(delay(&mut machine, "late/a"), OperationOutcome::Done);
     put_schema(&mut machine, r#"{"name": "s", "topics": ["late/#"]}"#);
     let flag = Arc::new(Flag(false.into()));
-    assert!(machine.store.unjudged(machine.now, (1, 1), &Arc::clone(&flag).into()).is_empty());
+    assert!(machine.store.unjudged(machine.now, 0, (1, 1), &Arc::clone(&flag).into()).is_empty());
     machine.now = machine.now.plus_seconds(1);
     machine.one(Operation::Expire { sessions_max: 9 });
     assert!(flag.0.load(Ordering::Relaxed), "the judge is woken");

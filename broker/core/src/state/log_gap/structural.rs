@@ -45,6 +45,7 @@ impl Operation<'_> {
             | Self::PublishStamped(StampedForm { message, .. })
             | Self::Feed(Feed::Publish { message, .. }) => message.clears_retained(),
             Self::PublishKeyed(form) => form.message.clears_retained(),
+            Self::PublishDue { .. } => true,
             Self::Deliver { .. } | Self::Feed(Feed::Offer { .. } | Feed::Retained { .. }) => false,
             // Progress, whose loss causes the work or delivery to be repeated.
             Self::Acknowledge { .. }

@@ -54,13 +54,16 @@ pub(super) struct InboundQueue {
 }
 
 impl InboundQueue {
-    /// A full disk or queue doubles the capacity, since the queue may fill before the failure is detected.
+    /// Backpressure doubles the capacity, since the queue may fill before the failure is detected.
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < HELD_BYTES_MAX * if self.is_out_of_space() { 2 } else { 1 }
+        self.bytes < HELD_BYTES_MAX * if self.is_backed_up() { 2 } else { 1 }
     }
 
-    fn is_out_of_space(&self) -> bool {
-        matches!(self.failure, Some(FeedError::DiskFull | FeedError::QueueFull))
+    fn is_backed_up(&self) -> bool {
+        matches!(
+            self.failure,
+            Some(FeedError::DiskFull | FeedError::QueueFull | FeedError::NoVerdict)
+        )
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -117,7 +120,7 @@ impl Relay<'_> {
         let is_stuck = self.arrivals.failure.is_some() && self.arrivals.bytes > HELD_BYTES_MAX / 2;
         if publish.qos != QoS::AtMostOnce {
             self.arrivals.is_deferring |=
-                is_stuck && self.arrivals.is_out_of_space() && self.far.limits.keeps_session;
+                is_stuck && self.arrivals.is_backed_up() && self.far.limits.keeps_session;
             if self.arrivals.is_deferring {
                 return Ok(());
             }
@@ -202,12 +205,8 @@ impl Relay<'_> {
             for (entry, at) in entries.iter_mut().zip(batch) {
                 let answer =
                     at.and_then(|at| answers.get(at).cloned()).unwrap_or(PublishOutcome::Invalid);
-                if answer == PublishOutcome::NoFeed {
-                    *failure = Some(FeedError::Lost);
-                    continue;
-                }
-                if answer == PublishOutcome::QueueFull {
-                    *failure = Some(FeedError::QueueFull);
+                if let Some(error) = answer.temporary_error() {
+                    *failure = Some(error);
                     continue;
                 }
                 let work = std::mem::replace(&mut entry.work, Work::Done);

@@ -14,7 +14,6 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::REQUESTS_MAX;
 use super::connection::{AnyCall, Call, Server, failure, too_old, violation};
 use super::idempotence::ClusterId;
 use crate::Result;
@@ -38,6 +37,8 @@ type Leaders = Arc<[Option<Arc<Node>>]>;
 pub(super) struct Cluster {
     config: Arc<KafkaSink>,
     timeout: Duration,
+    /// Produce connections per server.
+    connections_max: u16,
     /// The bootstrap server used for metadata requests, until it fails.
     contact: Mutex<Option<Arc<Node>>>,
     /// The servers that Kafka advertised, by address.
@@ -86,9 +87,18 @@ impl Node {
 }
 
 impl Cluster {
-    pub(super) fn new(config: &KafkaSink, timeout: Duration) -> Self {
+    pub(super) fn new(config: &KafkaSink, timeout: Duration, connections_max: u16) -> Self {
         let (contact, nodes, topics, missing, id) = Default::default();
-        Self { config: Arc::new(config.clone()), timeout, contact, nodes, topics, missing, id }
+        Self {
+            config: Arc::new(config.clone()),
+            timeout,
+            connections_max,
+            contact,
+            nodes,
+            topics,
+            missing,
+            id,
+        }
     }
 
     /// The cluster ID, which changes if another cluster takes over the address.
@@ -190,7 +200,7 @@ impl Cluster {
         for MetadataResponseBroker { node_id, host, port, .. } in brokers {
             let address = address_of(host, *port);
             let node = earlier.remove(&address);
-            let node = node.unwrap_or_else(|| self.node(address.clone(), REQUESTS_MAX));
+            let node = node.unwrap_or_else(|| self.node(address.clone(), self.connections_max));
             by_id.insert(node_id.0, nodes.entry(address).or_insert(node).clone());
         }
         let mut leaders = vec![None; topic.partitions.len()];

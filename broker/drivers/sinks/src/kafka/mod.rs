@@ -45,10 +45,10 @@ struct Entry<'a> {
 }
 
 impl Kafka {
-    pub(crate) fn new(config: &KafkaSink, timeout: Duration) -> Self {
+    pub(crate) fn new(config: &KafkaSink, timeout: Duration, connections_max: u16) -> Self {
         Self {
             request_bytes_max: config.request_bytes_max.unwrap_or(REQUEST_BYTES_DEFAULT) as usize,
-            producer: Producer::new(config, timeout),
+            producer: Producer::new(config, timeout, connections_max),
         }
     }
 

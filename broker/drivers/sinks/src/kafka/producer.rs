@@ -57,14 +57,14 @@ enum ProduceError {
 }
 
 impl Producer {
-    pub(super) fn new(config: &KafkaSink, timeout: Duration) -> Self {
+    pub(super) fn new(config: &KafkaSink, timeout: Duration, connections_max: u16) -> Self {
         let compression = match config.compression {
             KafkaCompression::None => Compression::None,
             KafkaCompression::Gzip => Compression::Gzip,
             KafkaCompression::Snappy => Compression::Snappy,
         };
         let (cluster, permits) =
-            (Cluster::new(config, timeout), Semaphore::new(REQUESTS_MAX.into()));
+            (Cluster::new(config, timeout, connections_max), Semaphore::new(REQUESTS_MAX.into()));
         let (pens, refused_at, ledger) = Default::default();
         Self { cluster, compression, timeout, permits, pens, refused_at, ledger }
     }

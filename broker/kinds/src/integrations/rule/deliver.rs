@@ -56,6 +56,7 @@ struct ActionSender<'a, T, S> {
 impl Running<'_> {
     /// Runs all actions at once, writes the dead letters, and then acknowledges.
     pub(super) async fn deliver(&self, mut batch: Batch) {
+        let _charge = self.context.site.rule_memory.charge(batch.bytes);
         let outputs = std::mem::take(&mut batch.outputs).into_iter();
         let acting = outputs.map(async |(at, outputs)| (at, self.act(at, outputs).await));
         for (action, Undelivered { refused, unsent }) in join_all(acting).await {
@@ -178,6 +179,7 @@ impl Running<'_> {
             PublishOutcome::Refused(reason) => Outcome::Refused(reason.clone()),
             PublishOutcome::Full => full(publication),
             PublishOutcome::QueueFull => retry("a queue with whenFull: Refuse is full"),
+            PublishOutcome::Retry(reason) => retry(reason.redacted()),
             PublishOutcome::NoFeed => retry("its queue does not exist yet"),
             PublishOutcome::Invalid => Outcome::Refused(
                 "the message is too large, or its topic is invalid or reserved".into(),
@@ -297,7 +299,9 @@ impl Running<'_> {
         let after = evidence.borrow().scouted_until.max(self.dispatched_until.get());
         let Some(queued) = self.member.next_after(after) else { return Some(false) };
         let (mut batch, number) = (Batch::default(), queued.number);
+        let permit = self.context.site.rule_memory.evaluation();
         self.evaluate(&mut batch, queued, schemas.as_ref());
+        drop(permit);
         self.trail.rest();
         let Some(row) =
             (way.first_row)(batch).filter(|(row, _)| !evidence.borrow().has_passed(*row))

@@ -6,6 +6,7 @@ mod crash_marker;
 mod dead_letter_replay;
 mod deliver;
 mod evaluate;
+mod memory_budget;
 mod parsed_message_cache;
 mod retry_queue;
 mod schemas;
@@ -41,12 +42,17 @@ use evaluate::{EvalContext, Evaluator};
 use stream_source::Filler;
 
 pub use evaluate::with_sql_message;
+pub(crate) use memory_budget::RuleMemory;
+use memory_budget::{Charge, SMALL_BATCH_BYTES};
 pub(crate) use parsed_message_cache::ParseCache;
 
 /// Maximum concurrent batches of an unordered rule.
 const BATCHES_MAX: usize = 4;
 /// How often a rule that waits for its successor checks whether the edit was undone.
 const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
+
+/// How long a rule evaluates messages before it lets a waiting rule use the memory.
+const EVALUATION_SLICE: Duration = Duration::from_millis(2);
 
 /// A rule and the sinks of its definition.
 #[derive(Clone)]
@@ -128,8 +134,10 @@ impl Limits {
 
 /// The batch being assembled.
 #[derive(Default)]
-struct PendingBatch {
+struct PendingBatch<'a> {
     batch: Batch,
+    /// The memory of the batch and of the unread messages.
+    charge: Option<Charge<'a>>,
     /// When the batch has lingered long enough; `None` while it is empty.
     due: Option<Instant>,
     /// Messages that were read, but not evaluated.
@@ -158,7 +166,8 @@ impl Running<'_> {
         let (mut intake, mut under_way) = (PendingBatch::default(), FuturesUnordered::new());
         let mut stopped = std::pin::pin!(self.context.stopped());
         loop {
-            let has_room = under_way.len() < self.limits.batches_max;
+            let is_spent = self.context.site.rule_memory.is_spent();
+            let has_room = under_way.len() < if is_spent { 1 } else { self.limits.batches_max };
             tokio::select! {
                 biased;
                 () = &mut stopped => break,
@@ -173,11 +182,25 @@ impl Running<'_> {
     }
 
     /// Returns the batch when it is full or due, but only if `may_leave` is set. Cancel-safe.
-    async fn fill(&self, intake: &mut PendingBatch, may_leave: bool) -> Result<Batch, FeedError> {
+    async fn fill<'a>(
+        &'a self,
+        intake: &mut PendingBatch<'a>,
+        may_leave: bool,
+    ) -> Result<Batch, FeedError> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
-        let PendingBatch { batch, due, unread } = intake;
-        let mut schemas = None;
-        while batch.messages.len() < messages_max && batch.bytes < bytes_max {
+        let PendingBatch { batch, charge, due, unread } = intake;
+        let (mut schemas, memory) = (None, &self.context.site.rule_memory);
+        let bytes_max =
+            || if memory.is_spent() { bytes_max.min(SMALL_BATCH_BYTES) } else { bytes_max };
+        let has_room =
+            |batch: &Batch| batch.messages.len() < messages_max && batch.bytes < bytes_max();
+        let mut recharge = |batch_bytes: usize, unread: &VecDeque<Queued>| {
+            *charge =
+                Some(memory.charge(
+                    batch_bytes + unread.iter().map(|it| it.message.bytes()).sum::<usize>(),
+                ));
+        };
+        while has_room(batch) {
             while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
                 self.trail.rest();
                 sleep(SUCCESSOR_POLL).await;
@@ -185,13 +208,22 @@ impl Running<'_> {
             if !unread.is_empty() && schemas.is_none() {
                 schemas = self.schemas().await;
             }
-            if let Some(queued) = unread.pop_front() {
-                self.evaluate(batch, queued, schemas.as_ref());
+            if let Some(first) = unread.pop_front() {
+                self.trail.rest();
+                let (_permit, end) = (memory.evaluation(), Instant::now() + EVALUATION_SLICE);
+                self.evaluate(batch, first, schemas.as_ref());
+                while has_room(batch)
+                    && Instant::now() < end
+                    && let Some(queued) = unread.pop_front_if(|it| !self.is_for_successor(it))
+                {
+                    self.evaluate(batch, queued, schemas.as_ref());
+                }
+                recharge(batch.bytes, unread);
                 due.get_or_insert_with(|| Instant::now() + linger);
                 continue;
             }
             self.trail.rest();
-            let read = self.member.read(messages_max - batch.messages.len(), bytes_max);
+            let read = self.member.read(messages_max - batch.messages.len(), bytes_max());
             let read = match due.filter(|_| may_leave) {
                 Some(_) if linger.is_zero() => break,
                 Some(due) => timeout_at(due, read).await,
@@ -200,12 +232,14 @@ impl Running<'_> {
             let Ok(read) = read else { break };
             // These messages may need a newer schema version.
             (*unread, schemas) = (read?.into(), None);
+            recharge(batch.bytes, unread);
         }
         self.trail.rest();
         if !may_leave {
             std::future::pending::<()>().await;
         }
         *due = None;
+        recharge(0, unread);
         let numbers = batch.messages.iter().map(|(queued, _)| queued.number);
         self.dispatched_until.set(numbers.fold(self.dispatched_until.get(), u64::max));
         Ok(std::mem::take(batch))

@@ -18,8 +18,8 @@ pub use rule::{
     ActionSpec, BridgeAction, HttpMethod, RepublishAction, RuleSpec, Setting, SinkAction,
 };
 pub use sink::{
-    BatchSpec, HttpSink, KafkaCompression, KafkaSink, RedisSentinel, RedisSink, SaslMechanism,
-    SinkKind, SinkSpec, SinkTarget, SqlSink,
+    BatchSpec, HttpSink, KafkaCompression, KafkaSink, LineFormat, RedisSentinel, RedisSink,
+    SaslMechanism, SinkKind, SinkSpec, SinkTarget, SqlSink,
 };
 pub use validate::INTEGRATIONS_MAX;
 

@@ -280,10 +280,25 @@ pub struct HttpSink {
     pub bearer_token: Option<Secret>,
     /// Whether to batch bodies into one request, as a JSON array.
     pub json_array: bool,
+    /// Batches JSON bodies into one request, as lines in this format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lines: Option<LineFormat>,
     /// Additional request headers.
     #[serde(skip_serializing_if = "is_default")]
     pub headers: BTreeMap<String, Secret>,
     /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
+}
+
+/// The format of the lines in a batched HTTP request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LineFormat {
+    /// JSON Lines, which ClickHouse calls JSONEachRow.
+    #[serde(alias = "Json")]
+    Json,
+    /// InfluxDB line protocol, from `measurement`, `tags`, `fields`, `integers` and `timestamp`.
+    #[serde(alias = "Influx")]
+    Influx,
 }

@@ -183,6 +183,11 @@ impl Table {
         self.need(!http.url.contains("${"), "url", advice)?;
         self.need(!http.url.contains('#'), "url", "remove the fragment")?;
         self.url("url", Some(&http.url), &http.tls)?;
+        self.need(
+            !http.json_array || http.lines.is_none(),
+            "lines",
+            "batch either as lines or as a JSON array",
+        )?;
         let has_user = http.username.is_some();
         self.need(has_user || http.password.is_none(), "username", "is required with a password")?;
         let advice = "set either a token or a username";

@@ -95,6 +95,7 @@ impl Translator<'_> {
             certificate_identity: None,
             tls_record_bytes_max: None,
             tls_session_tickets: None,
+            http: Default::default(),
             tls: own_files(listener),
             policy: None,
             mqtt: Default::default(),

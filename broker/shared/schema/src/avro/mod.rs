@@ -4,6 +4,7 @@
 //! names for each datum, are unmetered, and share a process-wide depth limit. So [`read`] and
 //! [`write`] use a type [`type_table`] instead.
 
+mod ambiguity;
 mod compatibility;
 mod parse;
 mod read;
@@ -73,6 +74,10 @@ impl Format for Avro {
 
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
         write::datum(&self.table, value, meter)
+    }
+
+    fn misreads(&self, writer: &dyn Format) -> Option<String> {
+        ambiguity::misread_field(&self.table, &(writer as &dyn Any).downcast_ref::<Self>()?.table)
     }
 
     fn reads(&self, writer: &dyn Format) -> CanRead {

@@ -58,6 +58,10 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         Ok(if KEEPS { self.meter.text(bytes)? } else { Value::Null })
     }
 
+    fn binary(&self, bytes: &[u8]) -> Result<Value, ValidationError> {
+        Ok(if KEEPS { self.meter.binary(bytes)? } else { Value::Null })
+    }
+
     fn value(&mut self, of: usize, depth: usize) -> Result<Value, ValidationError> {
         self.meter.step(2)?;
         let table = self.table;
@@ -89,10 +93,10 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
                 if KEEPS { from_single(number, self.meter)? } else { Value::Null }
             }
             Shape::Double => from_float(f64::from_le_bytes(self.input.array()?)),
-            Shape::Bytes => self.bytes().and_then(|bytes| self.text(bytes))?,
+            Shape::Bytes => self.bytes().and_then(|bytes| self.binary(bytes))?,
             Shape::Fixed(size) => {
                 let bytes = self.input.take(*size as u64)?;
-                self.text(bytes)?
+                self.binary(bytes)?
             }
             Shape::Text { is_uuid } => {
                 let text = utf8(self.bytes()?, self.meter)?;

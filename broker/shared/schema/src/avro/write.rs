@@ -214,6 +214,7 @@ impl Writer<'_> {
             (Shape::Int | Shape::Long, Value::Int(_))
             | (Shape::Double, Value::Float(_))
             | (Shape::Text { .. } | Shape::Enum { .. }, Value::Text(_))
+            | (Shape::Bytes | Shape::Fixed(_), Value::Bytes(_))
             | (Shape::Map(_), Value::Map(_)) => true,
             _ => false,
         })

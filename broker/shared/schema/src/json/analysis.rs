@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::sync::Arc;
 
 use jsonschema::{Draft, Registry, Retrieve, Uri};
 use serde_json::Value;
 
 use super::document::Document;
 use super::metered::Costs;
+use super::pattern::Pattern;
 use super::{lints, pattern};
 use crate::format::CompileError;
 
@@ -24,8 +26,8 @@ const PARSING_PRICE: usize = 16;
 const BASE: &str = "dunlin://schema/root";
 const DRAFTS: &str = "is not a known draft; use https://json-schema.org/draft/2020-12/schema, or \
     the URI of draft 2019-09, 7, 6 or 4";
-const DANGLING: &str = "does not resolve to a schema in this definition. References to files or \
-    URLs are not followed: copy the target into $defs";
+const DANGLING: &str = "does not resolve to a schema. URLs are not fetched: put the target in the \
+                        same ConfigMap or directory";
 
 /// A schema's cost estimates and warnings.
 #[derive(Debug, Default)]
@@ -33,6 +35,7 @@ pub(super) struct Analysis {
     pub(super) subschemas: usize,
     pub(super) prices: Costs,
     pub(super) doubts: Vec<String>,
+    pub(super) patterns: BTreeMap<String, Arc<Pattern>>,
 }
 
 /// Resolves every external URI to `null`, so that the walk can report the reference.
@@ -97,7 +100,7 @@ impl Analysis {
         for schema in &order {
             chains.length(schema, 0).map_err(|(part, fault)| document.mistake_in(part, &fault))?;
         }
-        Ok(Self { subschemas: order.len(), prices, doubts })
+        Ok(Self { subschemas: order.len(), prices, doubts, patterns: patterns.known })
     }
 }
 
@@ -155,7 +158,7 @@ impl<'a> Chains<'a> {
 
 struct Patterns<'a> {
     document: &'a Document,
-    known: BTreeMap<String, usize>,
+    known: BTreeMap<String, Arc<Pattern>>,
     bytes: usize,
 }
 
@@ -167,7 +170,7 @@ impl Patterns<'_> {
             string += PARSING_PRICE;
         }
         if let Some(pattern) = schema["pattern"].as_str() {
-            string += self.price(pattern, &schema["pattern"])?;
+            self.price(pattern, &schema["pattern"])?;
         }
         let mut name = 0;
         for (pattern, part) in schema["patternProperties"].as_object().into_iter().flatten() {
@@ -181,13 +184,14 @@ impl Patterns<'_> {
     }
 
     fn price(&mut self, pattern: &str, part: &Value) -> Result<usize, CompileError> {
-        if let Some(price) = self.known.get(pattern) {
-            return Ok(*price);
+        if let Some(known) = self.known.get(pattern) {
+            return Ok(known.steps);
         }
-        let (price, bytes) =
-            pattern::cost(pattern).map_err(|fault| self.document.mistake_in(part, &fault))?;
-        self.known.insert(pattern.to_owned(), price);
-        self.bytes += bytes;
+        let compiled =
+            pattern::compile(pattern).map_err(|fault| self.document.mistake_in(part, &fault))?;
+        let price = compiled.steps;
+        self.bytes += compiled.bytes();
+        self.known.insert(pattern.to_owned(), Arc::new(compiled));
         if self.known.len() > PATTERNS_MAX || self.bytes > PATTERNS_BYTES_MAX {
             let fault = format!(
                 "exceeds the pattern limit: a schema may have {PATTERNS_MAX} patterns, using {} \

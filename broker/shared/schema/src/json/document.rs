@@ -1,7 +1,7 @@
 //! Parses a JSON or YAML definition, and maps its values to source positions.
 
 use broker_config::text_decoding;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use serde_saphyr::UserMessageFormatter;
 use serde_saphyr::granit_parser::{Event, Parser};
 
@@ -159,4 +159,29 @@ fn find(
     }?;
     path.insert(0, first);
     Some(path)
+}
+
+/// Visits every object of a definition that may be a subschema, outermost first.
+pub(crate) fn each_subschema(schema: &mut Value, visit: &mut impl FnMut(&mut Map<String, Value>)) {
+    let members = match schema {
+        Value::Object(members) => members,
+        Value::Array(items) => {
+            return items.iter_mut().for_each(|item| each_subschema(item, visit));
+        }
+        _ => return,
+    };
+    visit(members);
+    for (keyword, value) in members {
+        match (keyword.as_str(), value) {
+            ("const" | "enum" | "default" | "examples", _) => {}
+            (
+                "properties" | "patternProperties" | "definitions" | "$defs" | "dependentSchemas"
+                | "dependencies",
+                Value::Object(named),
+            ) => {
+                named.values_mut().for_each(|it| each_subschema(it, visit));
+            }
+            (_, other) => each_subschema(other, visit),
+        }
+    }
 }

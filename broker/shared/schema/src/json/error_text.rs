@@ -128,9 +128,8 @@ fn fault(kind: &Kind) -> String {
         Kind::UnevaluatedItems { .. } => "has an element that is not allowed".into(),
         Kind::Constant { expected_value } => format!("must be {}", quote(expected_value)),
         Kind::Enum { options } => format!("must be one of {}", quote(options)),
-        Kind::Pattern { pattern } => {
-            format!("does not match the pattern {}", cut(pattern, QUOTE_CHARS_MAX))
-        }
+        Kind::Pattern { pattern } => mismatch(pattern),
+        Kind::Custom { message, .. } => message.clone(),
         Kind::Format { format: name }
         | Kind::ContentEncoding { content_encoding: name }
         | Kind::ContentMediaType { content_media_type: name } => {
@@ -142,6 +141,10 @@ fn fault(kind: &Kind) -> String {
         Kind::Referencing(error) => format!("has an invalid reference: {error}"),
         other => format!("does not satisfy the keyword {}", other.keyword()),
     }
+}
+
+pub(super) fn mismatch(pattern: &str) -> String {
+    format!("does not match the pattern {}", cut(pattern, QUOTE_CHARS_MAX))
 }
 
 /// A part of a schema, as short JSON.

@@ -144,7 +144,7 @@ pub(super) struct Charged<'a, T> {
     run: &'a Run<'a>,
 }
 
-type PaidNode<'a> = Charged<'a, &'a Tree<'a>>;
+pub(super) type PaidNode<'a> = Charged<'a, &'a Tree<'a>>;
 
 impl Json for Metered {
     type Node<'a> = PaidNode<'a>;
@@ -175,8 +175,12 @@ impl<'a> PaidNode<'a> {
         self.inner
     }
 
+    pub(super) fn pay(&self, steps: usize) {
+        self.run.pay(steps);
+    }
+
     /// Returns the string, charging for one comparison.
-    fn text(&self) -> Option<&'a str> {
+    pub(super) fn text(&self) -> Option<&'a str> {
         let Tree::Text(text) = self.look() else { return None };
         self.run.pay(text.len() / 8);
         Some(text)

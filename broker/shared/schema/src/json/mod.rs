@@ -3,6 +3,8 @@
 //! The `jsonschema` crate validates. These modules bound its work and format its errors.
 
 mod analysis;
+pub(crate) mod bundle;
+mod cbor;
 mod compatibility;
 pub(crate) mod document;
 mod error_text;
@@ -14,15 +16,17 @@ pub(crate) mod payload;
 mod tests;
 
 use std::any::Any;
+use std::borrow::Cow;
 use std::fmt;
 
-use broker_config::SchemaText;
+use broker_config::{JsonOptions, PayloadEncoding, SchemaText};
 use broker_sql::{Meter, Value};
 use jsonschema::Validator;
 
 use self::analysis::Analysis;
 use self::document::Document;
 use self::metered::{Metered, Run};
+use crate::avro_protobuf_helpers::utf8;
 use crate::format::{CanRead, CompileError, Format, ValidationError};
 
 /// Stack size for the library's recursion over a schema. Only used pages take memory.
@@ -33,6 +37,7 @@ const SHALLOW_SUBSCHEMAS: usize = 400;
 const REASON_STEPS: usize = 30_000;
 
 struct JsonSchema {
+    encoding: PayloadEncoding,
     definition: serde_json::Value,
     survey: Analysis,
     declared: error_text::Declared,
@@ -41,13 +46,17 @@ struct JsonSchema {
 }
 
 /// Compiles a JSON Schema from its text in JSON or YAML.
-pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, CompileError> {
-    let compiled = on_deep_stack(|| JsonSchema::compile(&text.source)).unwrap_or_else(|| {
-        Err(CompileError {
-            place: None,
-            message: "the schema can't be compiled; simplify it".into(),
-        })
-    });
+pub(crate) fn compile(
+    text: &SchemaText,
+    options: JsonOptions,
+) -> Result<Box<dyn Format>, CompileError> {
+    let compiled =
+        on_deep_stack(|| JsonSchema::compile(&text.source, options)).unwrap_or_else(|| {
+            Err(CompileError {
+                place: None,
+                message: "the schema can't be compiled; simplify it".into(),
+            })
+        });
     Ok(Box::new(compiled?))
 }
 
@@ -58,12 +67,17 @@ fn on_deep_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
 }
 
 impl JsonSchema {
-    fn compile(source: &str) -> Result<Self, CompileError> {
-        let document = Document::read(source)?;
+    fn compile(
+        source: &str,
+        JsonOptions { encoding, ignore_formats }: JsonOptions,
+    ) -> Result<Self, CompileError> {
+        let mut document = Document::read(source)?;
+        pattern::normalise_all(&mut document.value);
         let survey = Analysis::of(&document)?;
         let options = jsonschema::options_for::<Metered>()
             .offline()
-            .should_validate_formats(true)
+            .should_validate_formats(!ignore_formats)
+            .with_keyword("pattern", pattern::keyword(&survey.patterns))
             .with_content_media_type("application/json", payload::is_json)
             .with_pattern_options(pattern::options());
         let validator = options.build(&document.value).map_err(|error| {
@@ -71,10 +85,31 @@ impl JsonSchema {
             document.mistake(&path, &format!("{fault}{}", advice(&document.value, &error)))
         })?;
         let declared = error_text::Declared::by(&document.value);
-        Ok(Self { definition: document.value, survey, declared, validator: Some(validator) })
+        Ok(Self {
+            encoding,
+            definition: document.value,
+            survey,
+            declared,
+            validator: Some(validator),
+        })
     }
 
-    /// Whether the payload is valid. With `needs_reason`, an invalid one returns an error.
+    /// The payload as JSON.
+    #[inline]
+    fn json<'a>(&self, payload: &'a [u8], meter: &Meter) -> Result<Cow<'a, [u8]>, ValidationError> {
+        Ok(match self.encoding {
+            PayloadEncoding::Json => payload.into(),
+            PayloadEncoding::Cbor => cbor::decode(payload, meter)?.to_json_within(meter)?.into(),
+            PayloadEncoding::Text => {
+                let text = utf8(payload.strip_suffix(b"\0").unwrap_or(payload), meter)?;
+                let quoted = meter.text(text.as_bytes())?.to_json_within(meter)?;
+                let is_string = !payload::is_json(text) || self.validate(&quoted, meter, false)?;
+                if is_string { quoted.into() } else { text.as_bytes().into() }
+            }
+        })
+    }
+
+    /// Whether the JSON is valid. With `needs_reason`, an invalid one returns an error.
     fn validate(
         &self,
         payload: &[u8],
@@ -125,21 +160,37 @@ fn advice(definition: &serde_json::Value, error: &jsonschema::ValidationError<'_
 
 impl Format for JsonSchema {
     fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
-        self.validate(payload, meter, true).map(drop)
+        self.validate(&self.json(payload, meter)?, meter, true).map(drop)
     }
 
     fn fits(&self, _: &str, payload: &[u8], meter: &Meter) -> bool {
-        self.validate(payload, meter, false) == Ok(true)
+        self.json(payload, meter).and_then(|json| self.validate(&json, meter, false)) == Ok(true)
     }
 
-    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
-        self.check(topic, payload, meter)?;
-        Ok(Value::from_json_within(payload, meter)?)
+    fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
+        let json = self.json(payload, meter)?;
+        self.validate(&json, meter, true)?;
+        match self.encoding {
+            PayloadEncoding::Cbor => cbor::decode(payload, meter),
+            PayloadEncoding::Json | PayloadEncoding::Text => {
+                Ok(Value::from_json_within(&json, meter)?)
+            }
+        }
     }
 
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
-        meter.weigh(value)?;
-        let payload = value.to_json_within(meter)?;
+        let bytes = meter.weigh(value)?;
+        let payload = match self.encoding {
+            PayloadEncoding::Json => value.to_json_within(meter)?,
+            PayloadEncoding::Cbor => {
+                meter.allocate(bytes)?;
+                cbor::encode(value, bytes)?
+            }
+            PayloadEncoding::Text => {
+                meter.allocate(6 * bytes)?;
+                value.to_bytes().into_owned()
+            }
+        };
         self.check("", &payload, meter).map(|()| payload)
     }
 

@@ -1,24 +1,97 @@
-//! Validation and cost estimation of regular expressions in JSON Schemas.
+//! Validation and metered matching of regular expressions in JSON Schemas.
 
-use jsonschema::{PatternOptions, Regex};
-use regex_automata::dfa::{StartKind, dense};
-use regex_automata::nfa::thompson::{self, WhichCaptures};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use jsonschema::paths::Location;
+use jsonschema::{Keyword, PatternOptions, Regex, ValidationError};
+use regex_automata::Input;
+use regex_automata::dfa::{Automaton, StartKind, dense};
+use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
 use regex_syntax::hir::{Hir, HirKind};
+use serde_json::{Map, Value};
+
+use super::document::each_subschema;
+use super::metered::{Metered, PaidNode};
 
 const SOURCE_BYTES_MAX: usize = 2_048;
 const COMPILED_BYTES_MAX: usize = 2 << 20;
 /// The library's state cache size. If all states fit, matching costs one step per byte.
 const CACHE_BYTES: usize = 1 << 20;
-/// Patterns with at most this many positions are cheap even without the cache.
-const NARROW: usize = 4;
 
 /// Selects the linear-time engine.
 pub(super) fn options() -> PatternOptions<Regex> {
     PatternOptions::regex().size_limit(2 * COMPILED_BYTES_MAX).dfa_size_limit(CACHE_BYTES)
 }
 
-/// Validates a pattern, and returns its worst-case steps per byte and compiled size.
-pub(super) fn cost(pattern: &str) -> Result<(usize, usize), String> {
+/// A compiled pattern.
+#[derive(Debug)]
+pub(super) struct Pattern {
+    source: String,
+    nfa: NFA,
+    /// Present if it is small. Otherwise a search follows the NFA, and pays for each state it visits.
+    dfa: Option<dense::DFA<Vec<u32>>>,
+    /// The worst-case steps per byte of the library's engine, which matches `patternProperties`.
+    pub(super) steps: usize,
+}
+
+/// Rewrites the ECMAScript syntax that Rust's parser lacks.
+pub(super) fn normalise_all(definition: &mut Value) {
+    each_subschema(definition, &mut |schema| {
+        if let Some(Value::String(pattern)) = schema.get_mut("pattern") {
+            *pattern = normalise(pattern);
+        }
+        if let Some(Value::Object(named)) = schema.get_mut("patternProperties") {
+            for name in Vec::from_iter(named.keys().cloned()) {
+                if !named.contains_key(&normalise(&name))
+                    && let Some(part) = named.remove(&name)
+                {
+                    named.insert(normalise(&name), part);
+                }
+            }
+        }
+    });
+}
+
+/// Spec: ECMA-262 annex B.1.2.
+fn normalise(pattern: &str) -> String {
+    let is_class = |text: &str| {
+        matches!(text.as_bytes(), [b'\\', b'd' | b'D' | b's' | b'S' | b'w' | b'W', ..])
+    };
+    let is_count = |text: &str| {
+        text.split_once('}').is_some_and(|(count, _)| {
+            count.starts_with(|c: char| c.is_ascii_digit())
+                && count.chars().all(|c| c.is_ascii_digit() || c == ',')
+        })
+    };
+    let (mut out, mut rest, mut previous, mut is_in_class) = (String::new(), pattern, "", false);
+    while !rest.is_empty() && pattern.len() <= SOURCE_BYTES_MAX {
+        let count = match rest.as_bytes() {
+            [b'[', b'^', b']', ..] if !is_in_class => 3,
+            [b'\\', ..] => 2,
+            _ => 1,
+        };
+        let token;
+        (token, rest) = rest.split_at(rest.chars().take(count).map(char::len_utf8).sum());
+        out += match (token, is_in_class) {
+            ("[^]", _) => r"[\s\S]",
+            ("-", true) if !rest.starts_with(']') && (is_class(previous) || is_class(rest)) => {
+                r"\-"
+            }
+            ("[", true) if !rest.starts_with(':') => r"\[",
+            ("{", false)
+                if !is_count(rest) && ![r"\p", r"\P", r"\u", r"\x"].contains(&previous) =>
+            {
+                r"\{"
+            }
+            _ => token,
+        };
+        (previous, is_in_class) = (token, token == "[" || is_in_class && token != "]");
+    }
+    out + rest
+}
+
+pub(super) fn compile(pattern: &str) -> Result<Pattern, String> {
     if pattern.len() > SOURCE_BYTES_MAX {
         return Err(format!("is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
     }
@@ -42,10 +115,84 @@ pub(super) fn cost(pattern: &str) -> Result<(usize, usize), String> {
         .start_kind(StartKind::Unanchored)
         .dfa_size_limit(Some(CACHE_BYTES / 8))
         .determinize_size_limit(Some(CACHE_BYTES / 4));
-    let fits_cache = || dense::Builder::new().configure(whole).build_from_nfa(&nfa).is_ok();
-    let positions = positions(&hir).max(1);
-    let steps = if positions > NARROW && fits_cache() { 1 } else { positions };
-    Ok((steps, nfa.memory_usage()))
+    let dfa = dense::Builder::new().configure(whole).build_from_nfa(&nfa).ok();
+    let steps = if dfa.is_some() { 1 } else { positions(&hir).max(1) };
+    Ok(Pattern { source: pattern.to_owned(), nfa, dfa, steps })
+}
+
+impl Pattern {
+    pub(super) fn bytes(&self) -> usize {
+        self.nfa.memory_usage()
+    }
+
+    fn is_match(&self, text: &[u8], pay: impl Fn(usize)) -> bool {
+        if let Some(dfa) = &self.dfa {
+            pay(text.len());
+            return matches!(dfa.try_search_fwd(&Input::new(text).earliest(true)), Ok(Some(_)));
+        }
+        pay(8 + self.nfa.states().len() / 16);
+        let (mut visited_at, mut states, mut next) =
+            (vec![u32::MAX; self.nfa.states().len()], Vec::new(), Vec::new());
+        for at in 0..=text.len() {
+            // A match starts at a character boundary.
+            let may_start = !self.nfa.is_always_start_anchored()
+                && text.get(at).is_none_or(|byte| byte & 0xc0 != 0x80);
+            states.extend((at == 0 || may_start).then(|| self.nfa.start_anchored()));
+            pay(1);
+            while let Some(id) = states.pop() {
+                pay(1);
+                match self.nfa.state(id) {
+                    _ if std::mem::replace(&mut visited_at[id.as_usize()], at as u32)
+                        == at as u32 => {}
+                    State::Match { .. } => return true,
+                    State::ByteRange { trans } => {
+                        next.extend(trans.matches(text, at).then_some(trans.next))
+                    }
+                    State::Sparse(ranges) => next.extend(ranges.matches(text, at)),
+                    State::Dense(table) => next.extend(table.matches(text, at)),
+                    State::Look { look, next } => states
+                        .extend(self.nfa.look_matcher().matches(*look, text, at).then_some(*next)),
+                    State::Union { alternates } => states.extend_from_slice(alternates),
+                    State::BinaryUnion { alt1, alt2 } => states.extend([*alt1, *alt2]),
+                    State::Capture { next, .. } => states.push(*next),
+                    State::Fail => {}
+                }
+            }
+            std::mem::swap(&mut states, &mut next);
+        }
+        false
+    }
+}
+
+/// The `pattern` keyword. Unlike the library's, it charges only for its own work.
+struct PatternKeyword(Arc<Pattern>);
+
+type Built<'a> = Result<Box<dyn for<'i> Keyword<'i, Metered>>, ValidationError<'a>>;
+
+/// The keyword's factory, for a definition with these patterns.
+pub(super) fn keyword(
+    patterns: &BTreeMap<String, Arc<Pattern>>,
+) -> impl for<'a> Fn(&'a Map<String, Value>, &'a Value, Location) -> Built<'a> + use<> {
+    let patterns = patterns.clone();
+    move |_, source, _| {
+        let source = source.as_str().ok_or_else(|| ValidationError::custom("must be a string"))?;
+        let pattern =
+            patterns.get(source).cloned().map_or_else(|| compile(source).map(Arc::new), Ok);
+        Ok(Box::new(PatternKeyword(pattern.map_err(ValidationError::custom)?)))
+    }
+}
+
+impl<'i> Keyword<'i, Metered> for PatternKeyword {
+    fn validate(&self, node: PaidNode<'i>) -> Result<(), ValidationError<'i>> {
+        match self.is_valid(node) {
+            true => Ok(()),
+            false => Err(ValidationError::custom(super::error_text::mismatch(&self.0.source))),
+        }
+    }
+
+    fn is_valid(&self, node: PaidNode<'i>) -> bool {
+        node.text().is_none_or(|text| self.0.is_match(text.as_bytes(), |steps| node.pay(steps)))
+    }
 }
 
 /// How many pattern positions a search may have to track at once.

@@ -65,6 +65,12 @@ pub(crate) fn parse<'a>(
     if bytes.is_empty() {
         return Err(ValidationError::new("", "is empty, but must be JSON"));
     }
+    if bytes.ends_with(b"\0") {
+        return Err(ValidationError::new(
+            "",
+            "is not JSON: it ends with a NUL, which only the encoding Text allows",
+        ));
+    }
     meter.step(8 + bytes.len() / 2)?;
     let text = str::from_utf8(bytes).map_err(|error| {
         ValidationError::new(

@@ -40,7 +40,7 @@ fn value(decoded: &Decoded, kind: &Kind, meter: &Meter) -> Result<Value, EvalErr
         Decoded::F32(number) => from_single(*number, meter)?,
         Decoded::F64(number) => from_float(*number),
         Decoded::String(text) => meter.text(text.as_bytes())?,
-        Decoded::Bytes(bytes) => meter.text(bytes)?,
+        Decoded::Bytes(bytes) => meter.binary(bytes)?,
         Decoded::EnumNumber(number) => match kind.as_enum().and_then(|of| of.get_value(*number)) {
             Some(named) => meter.text(named.name().as_bytes())?,
             None => Value::Int((*number).into()),

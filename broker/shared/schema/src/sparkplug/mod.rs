@@ -32,6 +32,11 @@ pub(crate) fn is_format(format: &dyn Format) -> bool {
     (format as &dyn Any).is::<Sparkplug>()
 }
 
+/// Whether a payload may be Sparkplug. A spent budget leaves that open.
+pub(crate) fn is_payload(payload: &[u8], meter: &Meter) -> bool {
+    Sparkplug.fits("", payload, meter) || meter.has_refused()
+}
+
 /// Whether a schema makes the broker Sparkplug Aware for its topics.
 pub(crate) fn is_aware(spec: &SchemaSpec) -> bool {
     spec.versions.iter().any(|version| version.sparkplug_b.is_some() && !version.retired)
@@ -105,11 +110,19 @@ fn state(payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
 
 /// Validates a message from, or a command for, an edge node or device.
 fn edge(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
-    let (mut fields, mut aliases) = (Fields::of(payload), Vec::new());
+    let payload = sparkplug::decompress(payload, walk.meter)?;
+    let (mut fields, mut aliases) = (Fields::of(&payload), Vec::new());
     let (mut has_timestamp, mut sequence, mut has_bd_seq, mut count) = (false, None, false, 0);
     while let Some(field) = walk.next(&mut fields)? {
         match field {
             ("timestamp", _) => has_timestamp = true,
+            // A host would unpack a body that has not been validated.
+            ("uuid", Item::Text(uuid)) if sparkplug::is_envelope(uuid) => {
+                return Err(ValidationError::new(
+                    "",
+                    "is a nested or malformed compression envelope",
+                ));
+            }
             ("seq", Item::Number(number)) => sequence = Some(number),
             ("metrics", Item::Message(metric)) => {
                 let metric = inside("metrics", Some(count), walk.metric(metric, false))?;

@@ -126,6 +126,9 @@ impl Walk<'_> {
                         format!("has the unknown field {number}"),
                     ));
                 }
+                ("template_value", Item::Message(nested)) => {
+                    inside(name, None, self.template(nested, is_defining))?
+                }
                 (_, Item::Message(nested)) => inside(name, None, self.nested(name, nested))?,
                 _ => {}
             }
@@ -147,7 +150,7 @@ impl Walk<'_> {
         match name {
             "properties" | "propertyset_value" | "propertyset" => self.properties(fields),
             "dataset_value" => self.data_set(fields),
-            "template_value" => self.template(fields),
+
             _ => {
                 while let Some((name, item)) = self.next(&mut fields)? {
                     if let Item::Message(nested) = item {
@@ -229,7 +232,7 @@ impl Walk<'_> {
         need(count == columns, "", "must have one element for each column")
     }
 
-    fn template(self, fields: Fields) -> Checked {
+    fn template(self, fields: Fields, is_defining: bool) -> Checked {
         let (mut head, mut is_definition, mut has_reference) = (fields, None, false);
         while let Some(field) = self.next(&mut head)? {
             match field {
@@ -249,7 +252,11 @@ impl Walk<'_> {
         while let Some(field) = self.next(&mut body)? {
             match field {
                 ("metrics", Item::Message(metric)) => {
-                    inside("metrics", Some(metrics), self.metric(metric, is_definition))?;
+                    inside(
+                        "metrics",
+                        Some(metrics),
+                        self.metric(metric, is_definition || is_defining),
+                    )?;
                     metrics += 1;
                 }
                 ("parameters", Item::Message(parameter)) => {

@@ -5,6 +5,7 @@ mod behaviour;
 mod binary;
 mod functions;
 mod outcomes;
+mod published;
 mod specs;
 mod transforms;
 mod versions;

@@ -6,24 +6,47 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::{Fields, Item, Topic, Verb};
-use crate::error::Result;
+use crate::error::{Result, fail};
 use crate::{Meter, Value, number};
 
 /// Access to a broker's retained birth certificates.
 pub trait Births: fmt::Debug + Send + Sync {
     /// Calls `read` with the payload that is retained on this topic, if there is one.
     fn with_birth(&self, certificate: &str, read: &mut dyn FnMut(&[u8]));
+
+    /// Calls `read` with the last birth on this topic before the queued message `id`.
+    fn with_birth_before(
+        &self,
+        _certificate: &str,
+        _id: u64,
+        _read: &mut dyn FnMut(&[u8]),
+    ) -> History {
+        History::Empty
+    }
+}
+
+/// The result of a search for an earlier birth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum History {
+    /// It was read.
+    Found,
+    /// The edge node or device has no recent birth, so the retained one applies.
+    Empty,
+    /// It is gone, and a later birth may use the aliases for other metrics.
+    Superseded,
 }
 
 /// Adds `name` to the metrics of a decoded payload that have only an alias.
 ///
-/// A birth newer than the payload is ignored, since its aliases may refer to other metrics.
+/// A message with an `id` uses the birth that was current when it arrived. Otherwise the retained
+/// birth applies, unless its timestamp is later than the payload's.
 ///
 /// # Errors
-/// The budget is exceeded.
+/// The budget is exceeded, or a queued message's birth is gone.
 pub fn name_aliases(
     payload: &mut Value,
     topic: &str,
+    id: u64,
     births: Option<&dyn Births>,
     meter: &Meter,
 ) -> Result<()> {
@@ -47,10 +70,23 @@ pub fn name_aliases(
     meter.step(8 * names.len() + certificate.len())?;
     names.sort_unstable_by_key(|(alias, _)| *alias);
     names.dedup_by_key(|(alias, _)| *alias);
-    let mut found = Ok(false);
-    births.with_birth(&certificate, &mut |birth| found = find(&mut names, birth, sent, meter));
-    match found {
+    let mut found = Ok(true);
+    let mut read = |birth: &[u8], sent| {
+        found =
+            super::decompress(birth, meter).and_then(|birth| find(&mut names, &birth, sent, meter));
+    };
+    let history = match id {
+        0 => History::Empty,
+        id => births.with_birth_before(&certificate, id, &mut |birth| read(birth, u64::MAX)),
+    };
+    if history == History::Empty {
+        births.with_birth(&certificate, &mut |birth| read(birth, sent));
+    }
+    match found.map(|is_current| is_current && history != History::Superseded) {
         Ok(true) => {}
+        Ok(false) if id != 0 => {
+            return fail("the birth that declares this message's aliases is no longer stored");
+        }
         Err(error) if error.is_of_meter => return Err(error),
         // A malformed birth must not fail this message.
         Ok(false) | Err(_) => return Ok(()),

@@ -18,6 +18,8 @@ pub enum Item<'a> {
     Flag(bool),
     /// A floating-point number, which may be NaN.
     Float(f64),
+    /// The same, with single precision.
+    Single(f32),
     /// A string, which might not be valid UTF-8.
     Text(&'a [u8]),
     /// Binary data.
@@ -108,7 +110,9 @@ impl<'a> Fields<'a> {
                 Item::Flag(flag) => flag.into(),
                 // Sensors do send NaN, and one such metric must not fail the whole payload.
                 Item::Float(float) => Value::float(float).unwrap_or(Value::Null),
-                Item::Text(bytes) | Item::Bytes(bytes) => meter.text(bytes)?,
+                Item::Single(float) => Value::from_single(float),
+                Item::Text(bytes) => meter.text(bytes)?,
+                Item::Bytes(bytes) => meter.binary(bytes)?,
                 Item::Message(fields) => fields.value(meter)?,
                 Item::Unknown(_) => continue,
             };
@@ -126,7 +130,7 @@ impl<'a> Fields<'a> {
 /// # Errors
 /// The payload is malformed, or the budget is exceeded.
 pub fn decode(payload: &[u8], meter: &Meter) -> Result<Value> {
-    Fields::of(payload).value(meter)
+    Fields::of(&super::decompress(payload, meter)?).value(meter)
 }
 
 fn item<'a>(rest: &mut Input<'a, false>, of: Type, depth: usize) -> Option<Item<'a>> {
@@ -134,7 +138,7 @@ fn item<'a>(rest: &mut Input<'a, false>, of: Type, depth: usize) -> Option<Item<
         U32 => Item::Number((rest.varint().ok()? as u32).into()),
         U64 => Item::Number(rest.varint().ok()?),
         Bool => Item::Flag(rest.varint().ok()? != 0),
-        Float => Item::Float(f32::from_le_bytes(rest.array().ok()?).into()),
+        Float => Item::Single(f32::from_le_bytes(rest.array().ok()?)),
         Double => Item::Float(f64::from_le_bytes(rest.array().ok()?)),
         Text => Item::Text(rest.delimited().ok()?),
         Bytes => Item::Bytes(rest.delimited().ok()?),

@@ -5,6 +5,9 @@ use super::layout::{Field, PAYLOAD, Schema};
 use crate::error::{Result, fail};
 use crate::{EvalError, Map, Meter, Value, number};
 
+/// `f32::MAX` as it is decoded, which is slightly above its exact value.
+const SINGLE_MAX: f64 = 3.402_823_5e38;
+
 /// Encodes a map in the form that [`decode`](super::decode) returns.
 ///
 /// # Errors
@@ -54,7 +57,7 @@ fn write_field(number: u64, (name, of): Field, value: &Value, out: &mut Vec<u8>)
         (U32, _) => write_varint(integer(32)?, out),
         (U64, _) => write_varint(integer(64)?, out),
         (Bool, Value::Bool(flag)) => out.push((*flag).into()),
-        (Float, _) => out.extend((float(f32::MAX.into())? as f32).to_le_bytes()),
+        (Float, _) => out.extend((float(SINGLE_MAX)? as f32).to_le_bytes()),
         (Double, _) => out.extend(float(f64::MAX)?.to_le_bytes()),
         (Text | Bytes, _) => write_delimited(value.as_bytes().ok_or_else(unfit)?, out),
         (Nested(schema), Value::Map(map)) => write_delimited(&write_message(schema, map)?, out),

@@ -59,7 +59,7 @@ fn a_search_for_the_reason_pays_for_each_copy_of_a_subschema() {
 fn a_search_for_the_reason_leaves_steps_for_other_versions() {
     let (schema, meter) = (compiled("pattern: 'a[ab]{200}c'").unwrap(), meter());
     // One match takes more than half of the steps.
-    let text = format!("\"{}\"", "ab".repeat(1_500));
+    let text = format!("\"{}\"", "ab".repeat(3_000));
     let violation = schema.check("a", text.as_bytes(), &meter).unwrap_err();
     assert_eq!(violation.fault, "does not match the schema");
     assert!(!meter.has_refused() && meter.steps_left() > 100_000, "{meter:?}");

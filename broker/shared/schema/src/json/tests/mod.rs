@@ -11,7 +11,7 @@ use broker_sql::Meter;
 use crate::format::{CompileError, Format};
 
 fn compiled(source: &str) -> Result<Box<dyn Format>, CompileError> {
-    super::compile(&SchemaText { source: source.into(), file: None })
+    super::compile(&SchemaText { source: source.into(), file: None }, Default::default())
 }
 
 /// A million steps.

@@ -35,7 +35,7 @@ fn mistake(version: SchemaVersion) -> String {
 /// `yes`, or `perhaps: ` or `no: ` with the change.
 fn backward(old: SchemaVersion, new: SchemaVersion) -> String {
     let change = |text: &str| text.split([':', ';']).nth(1).unwrap().to_owned();
-    match compile(&[old, new]).unwrap().compatibility(None) {
+    match compile(&[SchemaVersion { retired: true, ..old }, new]).unwrap().compatibility(None) {
         Ok(warnings) => {
             warnings.first().map_or("yes".into(), |it| format!("perhaps:{}", change(it)))
         }
@@ -73,7 +73,7 @@ impl Codec {
     }
 
     fn coding<'a>(&self, meter: &'a Meter) -> CodecCall<'a> {
-        CodecCall { schema: "s", message: self.message, topic: "t", meter }
+        CodecCall { schema: "s", id: 0, message: self.message, topic: "t", meter }
     }
 
     /// `fits`, or the reason.

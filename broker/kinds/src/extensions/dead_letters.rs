@@ -1,0 +1,117 @@
+//! Finds the acknowledged messages on which a hook keeps failing, and dead-letters them.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use broker_core::feed::{EXTENSION_DEAD_PREFIX, Publication, PublishOutcome, Stamp};
+use broker_core::hook_retry::{FailureKind, Suspect};
+use broker_core::types::Millis;
+use broker_extension::{Event, Field, RetriedBy};
+use broker_process::poison_free_lock::lock;
+use broker_redact::Sensitive;
+
+use super::extension::{Extension, Outcome};
+use super::hook_result::message_of;
+
+/// Further failing messages are retried without being tracked.
+const SUSPECTS_MAX: usize = 50_000;
+/// A message is forgotten after this time without a failure.
+const MEMORY_MILLIS: u64 = 600_000;
+
+/// The failing messages of one hook.
+#[derive(Default)]
+pub(super) struct Suspects {
+    by_hash: Mutex<BTreeMap<u64, Suspect>>,
+    is_tracking: AtomicBool,
+    passes: AtomicU64,
+    /// Whether the last call succeeded. Further successes then write no shared memory.
+    is_passing: AtomicBool,
+}
+
+fn hash(event: &Event) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    [Field::ClientId, Field::Topic, Field::Payload].map(|field| event.get(field)).hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Suspects {
+    /// The event's key for [`Self::pass`], if it may have failed before.
+    #[inline]
+    pub(super) fn key(&self, event: &Event) -> Option<u64> {
+        (event.retried_by != RetriedBy::Client && self.is_tracking.load(Relaxed))
+            .then(|| hash(event))
+    }
+
+    #[inline]
+    pub(super) fn pass(&self, key: Option<u64>) {
+        if !self.is_passing.load(Relaxed) && !self.is_passing.swap(true, Relaxed) {
+            self.passes.fetch_add(1, Relaxed);
+        }
+        if let Some(key) = key {
+            lock(&self.by_hash).remove(&key);
+        }
+    }
+
+    /// Records a failure, and returns whether the message is poison.
+    fn fail(&self, now: Millis, event: &Event, kind: FailureKind) -> bool {
+        let (key, mut all) = (hash(event), lock(&self.by_hash));
+        self.is_passing.store(false, Relaxed);
+        self.is_tracking.store(true, Relaxed);
+        let passes = self.passes.load(Relaxed);
+        (all.len() < SUSPECTS_MAX || all.contains_key(&key))
+            && all.entry(key).or_insert(Suspect::new(now, passes)).fail(now, passes, kind)
+    }
+
+    pub(super) fn expire(&self, now: Millis) {
+        let mut all = lock(&self.by_hash);
+        all.retain(|_, suspect| now.since(suspect.failed_at) < MEMORY_MILLIS);
+        self.is_tracking.store(!all.is_empty(), Relaxed);
+    }
+}
+
+impl Extension {
+    /// The outcome of a failed call that is retried until it has a verdict.
+    pub(super) async fn retry_or_dead_letter(
+        &self,
+        event: &Event,
+        kind: FailureKind,
+        why: &Sensitive,
+    ) -> Outcome {
+        let suspects = &self.suspects[event.hook() as usize];
+        let is_poison = suspects.fail(self.platform.site.meta.now(), event, kind);
+        if is_poison
+            && (event.retried_by == RetriedBy::Integration || self.dead_letter(event, why).await)
+        {
+            lock(&suspects.by_hash).remove(&hash(event));
+            return Outcome::Poison;
+        }
+        Outcome::Failed(kind)
+    }
+
+    /// Returns whether the message is stored. It is not announced on a topic, which would bypass the hook.
+    pub(super) async fn dead_letter(&self, event: &Event, why: &Sensitive) -> bool {
+        let (site, client_id) =
+            (&self.platform.site, event.text(Field::ClientId).unwrap_or_default());
+        let Some(message) = message_of(event, site.meta.now()) else { return false };
+        let note = serde_json::json!({"reason": why.reveal()}).to_string();
+        let stamp = Stamp {
+            note: Some(note),
+            ..Stamp::of(site.meta.now(), client_id, event.text(Field::Username))
+        };
+        let letter = Publication {
+            feed: Some(format!("{EXTENSION_DEAD_PREFIX}{}", self.name())),
+            stamp,
+            message,
+        };
+        let stored = site.feeds.publish([&letter]);
+        let is_stored = stored.await.is_ok_and(|outcomes| outcomes == [PublishOutcome::Yes]);
+        self.setup.hint(match is_stored {
+true => "a message on which a hook keeps failing became a dead letter",
+false => "cannot store a dead letter, so its message waits: discard older ones, or finish the upgrade",
+});
+        is_stored
+    }
+}

@@ -1,0 +1,199 @@
+//! Schemas and payloads in the forms that other projects publish.
+
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use broker_config::SchemaSpec;
+use broker_schema::{Schema, Schemas, fill};
+use broker_sql::{CodecCall, Codecs, Meter};
+use flate2::write::{GzEncoder, ZlibEncoder};
+use serde_json::{Value, json};
+
+const TOPIC: &str = "spBv1.0/g/NDATA/n";
+
+fn compile(
+    mut version: Value,
+    options: Value,
+    files: &[(&str, String)],
+) -> Result<Schemas, String> {
+    version["version"] = 1.into();
+    let spec = json!({"name": "s", "topics": ["#"], "versions": [version], "json": options});
+    let mut spec: SchemaSpec = serde_json::from_value(spec).unwrap();
+    let find = |path: &Path| files.iter().find(|(name, _)| path == Path::new(name));
+    fill(&mut spec.versions[0], &|path| find(path).is_some(), &mut |path| {
+        Ok(find(path).unwrap().1.clone().into())
+    })?;
+    Ok(Schemas::new([Arc::new(Schema::compile(&spec).map_err(|error| error.to_string())?)]))
+}
+
+fn inline(schema: Value, options: Value) -> Schemas {
+    compile(json!({"json_schema": {"source": schema.to_string()}}), options, &[]).unwrap()
+}
+
+/// The payload as JSON, or why it is invalid.
+fn decode(schemas: &Schemas, payload: impl AsRef<[u8]>) -> Result<String, String> {
+    schemas.all()[0].check(TOPIC, payload.as_ref()).map_err(|error| error.to_string())?;
+    schemas.decode(TOPIC, payload.as_ref()).map(|decoded| decoded.value.to_json())
+}
+
+#[test]
+fn references_reach_other_files_in_every_draft_and_never_the_network() {
+    let drafts = [
+        "http://json-schema.org/draft-04/schema#",
+        "http://json-schema.org/draft-07/schema#",
+        "https://json-schema.org/draft/2020-12/schema",
+    ];
+    for (outer, inner) in drafts.into_iter().flat_map(|outer| drafts.map(|inner| (outer, inner))) {
+        for address in [
+            "../common.json",
+            "file:../common.json",
+            "https://models.example/v1/common.json",
+            "https://models.example/none.json",
+        ] {
+            let root = json!({"$schema": outer, "properties": {"u": {"$ref": format!("{address}#/definitions/u")}}});
+            let unit = json!({"anyOf": [{"$ref": "#/definitions/c"}, {"type": "array", "items": {"$ref": "air/schema.json"}}]});
+            let common =
+                json!({"$schema": inner, "definitions": {"u": unit, "c": {"enum": ["C"]}}});
+            let files =
+                [("m/air/schema.json", root.to_string()), ("m/common.json", common.to_string())];
+            let schemas = compile(json!({"json_schema": {"file": files[0].0}}), json!({}), &files);
+            let payloads =
+                [r#"{"u":"C"}"#, r#"{"u":"F"}"#, r#"{"u":[{"u":"C"}]}"#, r#"{"u":[{"u":1}]}"#];
+            match schemas.map(|it| payloads.map(|payload| decode(&it, payload).is_ok())) {
+                Err(error) if address.contains("none") => {
+                    assert!(error.contains("not fetched"), "{error}")
+                }
+                verdicts => assert_eq!(
+                    verdicts,
+                    Ok([true, false, true, false]),
+                    "{outer} {inner} {address}"
+                ),
+            }
+        }
+    }
+}
+
+#[test]
+fn imports_resolve_from_the_root_of_the_tree_and_bytes_are_always_base64() {
+    let files = [
+        ("api/up/up.proto", "import 'common/raw.proto'; message Up { Raw raw = 1; }"),
+        ("api/common/raw.proto", "message Raw { bytes data = 1; }"),
+    ];
+    let files = files.map(|(name, text)| (name, format!("syntax = 'proto3'; {text}")));
+    let schemas = compile(json!({"protobuf": {"file": files[0].0}}), json!({}), &files).unwrap();
+    assert_eq!(
+        decode(&schemas, b"\x0a\x06\x0a\x041234").unwrap(),
+        r#"{"raw":{"data":"MTIzNA=="}}"#
+    );
+}
+
+#[test]
+fn ordinary_patterns_load_and_cost_what_they_take() {
+    for (pattern, good, bad) in [
+        ("^.{1,255}$", "é".repeat(255), "é".repeat(256)),
+        (r"^[\w-.]+$", "a-b.c".into(), "a,b".into()),
+        ("^a[^]*$", "a\n".into(), "b".into()),
+        (r"^{[[a]}$", "{[}".into(), "{b}".into()),
+        (r"\bon\b", "é on".into(), "one".into()),
+    ] {
+        let schemas = inline(json!({"items": {"pattern": pattern}}), json!({}));
+        assert_eq!(
+            decode(&schemas, json!(vec![good; 100]).to_string()).map(drop),
+            Ok(()),
+            "{pattern}"
+        );
+        assert!(
+            decode(&schemas, json!([bad]).to_string())
+                .unwrap_err()
+                .contains("does not match the pattern")
+        );
+    }
+}
+
+#[test]
+fn formats_can_be_ignored_and_text_needs_no_quotes() {
+    for is_ignored in [false, true] {
+        let schemas = inline(json!({"format": "date-time"}), json!({"ignore_formats": is_ignored}));
+        assert_eq!(decode(&schemas, r#""2026-01-01T10:00:00""#).is_ok(), is_ignored);
+        assert!(decode(&schemas, "1\0").unwrap_err().contains("NUL"));
+    }
+    let schemas = inline(json!({"enum": ["ON", "1", 21.5]}), json!({"encoding": "text"}));
+    let decoded =
+        ["ON", "1", "21.5\0", "OFF"].map(|payload| decode(&schemas, payload).unwrap_or_default());
+    assert_eq!(decoded, [r#""ON""#, r#""1""#, "21.5", ""]);
+}
+
+#[test]
+fn cbor_is_validated_decoded_and_encoded() {
+    let schemas = inline(json!({"properties": {"t": {"maximum": 2}}}), json!({"encoding": "cbor"}));
+    let payload = b"\xbf\x61t\xf9\x3e\x00\x21\x83\xf5\xc1\x20\x5f\x41a\x41b\xff\xff";
+    assert_eq!(decode(&schemas, payload).unwrap(), r#"{"t":1.5,"-2":[true,-1,"YWI="]}"#);
+    let call =
+        CodecCall { schema: "s", id: 0, message: None, topic: TOPIC, meter: &Meter::for_gate(0) };
+    let encoded = schemas.encode(&call, &schemas.decode(TOPIC, payload).unwrap().value).unwrap();
+    assert_eq!(decode(&schemas, encoded), decode(&schemas, payload));
+    for (payload, reason) in [
+        (&b"\xa1\x61t\x03"[..], "maximum"),
+        (b"\xa2\x01\x01\x611\x01", "duplicate"),
+        (b"\x01\x01", "after"),
+        (b"\x9a\xff\xff\xff\xff", "well-formed"),
+        (&[0x81; 100], "nested"),
+    ] {
+        assert!(decode(&schemas, payload).unwrap_err().contains(reason), "{reason}");
+    }
+}
+
+#[test]
+fn compressed_sparkplug_payloads_are_checked_by_their_content_within_the_budget() {
+    let schemas = compile(json!({"sparkplug_b": {}}), json!({}), &[]).unwrap();
+    let envelopes = |content: &[u8]| {
+        let (mut zlib, mut gzip) = (
+            ZlibEncoder::new(Vec::new(), Default::default()),
+            GzEncoder::new(Vec::new(), Default::default()),
+        );
+        zlib.write_all(content).and(gzip.write_all(content)).unwrap();
+        [zlib.finish().unwrap(), gzip.finish().unwrap()].map(|body| {
+            [
+                &b"\x22\x12SPBV1.0_COMPRESSED\x2a"[..],
+                &[body.len() as u8 | 0x80, (body.len() >> 7) as u8],
+                &body,
+            ]
+            .concat()
+        })
+    };
+    let data =
+        [&b"\x08\x01\x12\x07\x10\x01\x65"[..], &21.3_f32.to_le_bytes(), b"\x18\x01"].concat();
+    for (content, text) in [
+        (&data[..], ":21.3}"),
+        (&data[..11], "seq is missing"),
+        (&envelopes(&data)[0], "nested"),
+        (&vec![0; 5 << 20], "too many steps"),
+    ] {
+        for envelope in envelopes(content) {
+            let (Ok(result) | Err(result)) = decode(&schemas, envelope);
+            assert!(result.contains(text), "{result}");
+        }
+    }
+}
+
+#[test]
+fn active_avro_versions_that_read_the_same_bytes_differently_are_reported() {
+    let version = |number, names: &str| {
+        let fields = Vec::from_iter(
+            names.chars().map(|name| json!({"name": name, "type": "int", "default": 0})),
+        );
+        json!({"version": number, "avro": {"source": json!({"type": "record", "name": "R", "fields": fields}).to_string()}})
+    };
+    for (names, count) in [("ba", 1), ("ac", 1), ("abc", 0), ("a", 0)] {
+        let spec = serde_json::from_value(
+            json!({"name": "s", "versions": [version(1, "ab"), version(2, names)]}),
+        )
+        .unwrap();
+        assert_eq!(
+            Schema::compile(&spec).unwrap().compatibility(None).unwrap().len(),
+            count,
+            "{names}"
+        );
+    }
+}

@@ -1,0 +1,127 @@
+//! Hooks in combination with schemas, other hooks and faulty clients.
+
+use broker_admin_api::path;
+use mqtt_client::Options;
+use serde_json::Value;
+use test_kit::guest::{cases, hook};
+
+use super::peer::{durable, will};
+use super::{Rig, Service};
+
+const MASK: &str = "(call $write PAYLOAD 'masked') PASS";
+
+fn schema(filter: &str, keys: &str) -> String {
+    format!("\n[[schema]]\nname = 's'\ntopics = ['{filter}']\n{keys}\n")
+}
+
+#[test]
+fn a_moved_message_passes_the_schemas_and_earlier_hooks_of_its_new_topic() {
+    let numbers =
+        schema("to/#", "versions = [{ version = 1, json_schema.source = 'type: number' }]");
+    let rig = Rig::started(&[
+        ("a", &hook("publish", "(call $write PAYLOAD '{PAYLOAD}0') PASS"), "topics = ['to/#']"),
+        (
+            "b",
+            &hook("publish", "(call $write TOPIC 'to/1') PASS"),
+            &format!("topics = ['from']\nallow.publish = ['to/#']{numbers}"),
+        ),
+    ]);
+    let (mut reader, mut pump) = (rig.reader("reader", "to/#"), rig.peer("pump"));
+    assert_eq!(["text", "7"].map(|payload| pump.publish("from", payload).0), [0x99, 0]);
+    assert_eq!(reader.message(), "to/1 70");
+    for payload in ["text", "8"] {
+        drop(rig.peer_with(&Options::new("mortal").will(will("from", payload, 0))));
+    }
+    assert_eq!(reader.message(), "to/1 80");
+}
+
+/// A Sparkplug device birth in which alias 1 is a metric with a one-letter name.
+fn birth(name: char) -> String {
+    format!("\x08\x01\x12\x09\x0a\x01{name}\x10\x01\x20\x04\x58\x01\x18\x01")
+}
+
+#[test]
+fn the_stored_birth_is_the_one_that_hosts_got() {
+    let aware = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]");
+    let rig = Rig::started(&[("mask", &hook("publish", MASK), &aware)]);
+    let mut host = rig.reader("host", "$sparkplug/#");
+    rig.peer("node").pass("spBv1.0/g/DBIRTH/n/d", &birth('a'), 1);
+    assert_eq!(host.message(), "$sparkplug/certificates/spBv1.0/g/DBIRTH/n/d masked");
+}
+
+#[test]
+fn queued_sparkplug_data_keeps_the_names_of_its_own_birth_across_a_restart() {
+    let tables = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]")
+        + "[[rule]]\nname = 'r'\nsql = 'SELECT spb_decode(payload) AS data FROM \"spBv1.0/+/DDATA/#\"'\n\
+           actions = [{ republish = { topic = 'names', qos = 1, payload = '${data.metrics[1].name}' } }]\n";
+    let mut rig = Rig::started(&[(
+        "down",
+        &hook("publish", "unreachable"),
+        &format!("topics = ['names']{tables}"),
+    )]);
+    rig.peer_with(&durable("reader")).subscribed("names").leave();
+    let mut node = rig.peer("node");
+    for name in ['a', 'b', 'c'] {
+        node.pass("spBv1.0/g/DBIRTH/n/d", &birth(name), 0);
+        node.pass("spBv1.0/g/DDATA/n/d", "\x08\x01\x12\x04\x10\x01\x58\x01\x18\x01", 1);
+    }
+    rig.write(&tables);
+    rig.restart();
+    assert_eq!(
+        rig.peer_with(&durable("reader")).sorted_messages(),
+        ["names a", "names b", "names c"]
+    );
+}
+
+#[test]
+fn many_faulty_clients_do_not_switch_a_hook_off_for_another() {
+    for name in ["publish", "deliver"] {
+        let module = hook(name, &cases("PAYLOAD", &[("bad", "unreachable")], MASK));
+        let rig = Rig::started(&[("mask", &module, "on_failure = 'continue'")]);
+        let mut reader = rig.reader("reader", "t");
+        for number in 0..60 {
+            rig.peer(&format!("faulty-{}", number % 10)).pass("t", "bad", 1);
+            assert_eq!(reader.message(), "t bad");
+        }
+        rig.peer("good").pass("t", "secret", 1);
+        assert_eq!(reader.message(), "t masked", "{name}");
+    }
+}
+
+#[test]
+fn the_retry_of_a_message_without_a_verdict_is_no_repeat() {
+    let service = Service::start();
+    let module = hook(
+        "publish",
+        &format!("(if (i32.ne {} 200) (then unreachable)) PASS", service.post("''")),
+    );
+    let rig = Rig::started(&[(
+        "ask",
+        &module,
+        &(service.grant() + &schema("t", "behaviour.forbid_repeats = true")),
+    )]);
+    let (_reader, mut pump) = (rig.reader("reader", "t"), rig.peer("pump"));
+    for (status, code) in [(503, 0x83), (200, 0)] {
+        pump.send("t", "same", 1);
+        service.next().answer(status, "");
+        assert_eq!(pump.acknowledgement().0, code);
+    }
+    assert_eq!(pump.publish("t", "same").0, 0x99);
+}
+
+#[test]
+fn a_dead_letter_is_replayed_through_the_corrected_hook() {
+    let rig = Rig::started(&[(
+        "x",
+        &hook("deliver", &cases("PAYLOAD", &[("bad", "unreachable")], "PASS")),
+        "",
+    )]);
+    let (mut reader, mut pump) = (rig.reader("reader", "#"), rig.peer("pump"));
+    ["bad", "good"].into_iter().for_each(|payload| pump.pass("t", payload, 1));
+    assert_eq!(reader.message(), "t good");
+    rig.edit(&rig.table("x", &hook("deliver", MASK), ""));
+    rig.until_runs("x", &hook("deliver", MASK));
+    let replayed: Value =
+        rig.call("POST", path::DEAD_LETTERS_REPLAY, r#"{"kind": "extension", "name": "x"}"#);
+    assert_eq!((replayed["taken"].as_u64(), reader.message()), (Some(1), "t masked".into()));
+}

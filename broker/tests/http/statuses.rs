@@ -1,0 +1,64 @@
+//! A 2xx status means that the message was accepted.
+
+use std::io::{BufReader, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use test_kit::http::HttpMessage;
+
+use super::{Curl, check, listener};
+use crate::rules::fixture::Single;
+
+const STREAM: &str =
+    "\n[[stream]]\nname = 's'\ntopics = ['t']\nretention.bytes = 65536\nwhen_full = 'refuse'\n";
+
+#[test]
+fn a_full_stream_refuses_qos_0_alone_and_in_batches() {
+    let Some((table, address)) = listener("") else { return };
+    let (_broker, curl, large) =
+        (Single::started(&(table + STREAM)), Curl::plain(address), "x".repeat(40_000));
+    let line = format!(r#"{{"topic": "t", "payload": "{large}"}}"#);
+    check(&curl.post("/topics", &format!("{line}\n{line}")), 207, "429");
+    check(&curl.post("/topics/t", &large), 429, "");
+    check(&curl.post("/topics", &format!("no JSON\n{line}")), 429, "400");
+    check(&curl.post("/topics", "no JSON"), 400, "");
+}
+
+#[test]
+fn a_listener_suits_load_balancers_and_query_encoders() {
+    let Some((table, address)) = listener("http = { always_200 = true, idle_timeout_seconds = 1 }")
+    else {
+        return;
+    };
+    let (_broker, curl) = (Single::started(&table), Curl::plain(address));
+    check(&curl.get("/healthz"), 200, "OK");
+    check(
+        &curl.post("/topics/t?retain=true&contentType=application/ld+json%3B+v%3D1", "x"),
+        200,
+        "no matching",
+    );
+    let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    stream.write_all(b"GET /retained/t HTTP/1.1\r\nhost: h\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).expect("the idle connection is closed");
+    assert!(response.contains("application/ld+json; v=1"), "{response}");
+}
+
+#[test]
+fn chunked_batches_reserve_memory_as_they_arrive() {
+    let Some((table, address)) = listener("") else { return };
+    let (_broker, line) =
+        (Single::started(&table), format!(r#"{{"topic": "t", "payload": "{:20000}"}}"#, ""));
+    let streams = [(); 20].map(|()| {
+        let mut stream = TcpStream::connect(address).unwrap();
+        write!(stream, "POST /topics HTTP/1.1\r\nhost: h\r\ntransfer-encoding: chunked\r\n\r\n")
+            .unwrap();
+        write!(stream, "{:x}\r\n{line}\r\n", line.len()).unwrap();
+        check(&Curl::plain(address).post("/topics/t", "x"), 202, "");
+        stream
+    });
+    for mut stream in streams {
+        stream.write_all(b"0\r\n\r\n").unwrap();
+        check(&HttpMessage::read(&mut BufReader::new(stream)).unwrap(), 200, "");
+    }
+}
