@@ -1,6 +1,7 @@
 //! The schema workload, with messages on every ingress path. One schema is permanent and diverts
 //! invalid messages. The other is added, changed and removed, and rejects them.
 
+mod hooks;
 mod validation;
 
 use std::collections::BTreeSet;
@@ -11,11 +12,15 @@ use broker_cluster::feeds::Feeds;
 use broker_core::cluster_state::Feature;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, PublishOutcome, Stamp};
+use broker_core::hooks::{HookEvent, HookResult, Hooks};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
+use broker_core::validation::Decision;
 use broker_policy::records::{Opaque, Owner};
 use broker_policy::{Edit, Record, RecordKey};
 
+pub(crate) use hooks::FlakyHooks;
+use hooks::REJECTED_DIVISOR;
 pub(crate) use validation::gate_of;
 
 use crate::client::{Numbers, inspect, report};
@@ -59,6 +64,8 @@ struct State {
     is_subscribed: bool,
     promised: BTreeSet<u64>,
     arrived: BTreeSet<u64>,
+    /// A message that has arrived although the publish hook rejects it.
+    unchecked: Option<u64>,
 }
 
 impl Ledger {
@@ -80,7 +87,7 @@ impl Ledger {
 
     /// Records an acknowledgement. A message for the permanent schema must then be delivered.
     pub(crate) fn acknowledged(&self, message: &MessageId) {
-        if &*message.topic == STEADY {
+        if &*message.topic == STEADY && !message.seq.is_multiple_of(REJECTED_DIVISOR) {
             self.with(|state| state.promised.insert(message.seq));
         }
     }
@@ -91,6 +98,9 @@ impl Ledger {
 
     pub(crate) fn arrived(&self, message: MessageId) {
         self.with(|state| state.arrived.insert(message.seq));
+        if FlakyHooks.sees(&message.topic) && message.seq.is_multiple_of(REJECTED_DIVISOR) {
+            self.with(|state| state.unchecked = Some(message.seq));
+        }
         self.history.note(Event::Arrived { message });
     }
 
@@ -103,6 +113,9 @@ impl Ledger {
             let mut nodes = cluster.nodes().into_iter();
             let waiting = nodes.find(|node| node.meta.state().unjudged_numbers().is_some());
             lost.map(|seq| format!("{STEADY}:{seq} was acknowledged and has not arrived"))
+                .or(self
+                    .with(|state| state.unchecked)
+                    .map(|seq| format!("{STEADY}:{seq} has bypassed its hook")))
                 .or(waiting.map(|node| format!("{} has a message without a verdict", node.id)))
         };
         within(PATIENCE, missing).await
@@ -115,7 +128,12 @@ pub(crate) fn entry_of(node: &Node) -> Feeds<Simulated> {
     let gates = Arc::new(move || {
         let gate = gate_of(&policy.borrow().policy);
         Ok(gate.map(|mut gate| -> broker_cluster::feeds::Validator {
-            Box::new(move |it, _| gate.decide(it))
+            Box::new(move |it, _| {
+                let decision = gate.decide(it);
+                let ask = |made: &Publish<'_>| FlakyHooks::call(it.now, HookEvent::Publish(made));
+                let result = Decision::outcome(decision.as_deref(), it.now, it.publish, ask);
+                Decision::ruled(decision, result.unwrap_or(HookResult::Pass), it, Some(&mut gate))
+            })
         }))
     });
     Feeds::new(node.meta.clone()).with_gates(gates)

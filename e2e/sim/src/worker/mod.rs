@@ -122,6 +122,7 @@ pub(crate) fn start(mut parts: WorkerParts) {
         true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
     };
     engine.set_gate(gate_of(&parts.policy));
+    engine.set_hooks(parts.features.schemas.then(|| Box::new(crate::schemas::FlakyHooks) as _));
     let worker = Worker {
         parts,
         engine,
