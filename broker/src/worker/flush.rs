@@ -67,6 +67,7 @@ impl Worker {
         self.forward();
         self.tell_applied();
         self.engine.borrow_mut().stamp_taps(|| self.now());
+        self.engine.borrow_mut().measure_queues();
         let engine = self.engine.borrow();
         self.handle.counters.publish(engine.counters());
         let waiting = self.hub.waiting()

@@ -33,8 +33,9 @@ fn check_rule(is_durable: bool) {
     let mut slow = if is_durable { broker.alone.resume("slow") } else { broker.client("slow") };
     slow.subscribe("out", 1);
     let mut missing = fill(&mut broker.client("pump"));
-    let used = || number(broker.alone.metrics, r#"durable_queue_used_percent{limit="session"}"#);
-    eventually("the metric shows a full queue", || !is_durable || used() >= 100);
+    let kind = if is_durable { "durable" } else { "memory" };
+    let metric = format!(r#"{kind}_queue_used_percent{{limit="session"}}"#);
+    eventually("the metric shows a full queue", || number(broker.alone.metrics, &metric) >= 100);
     while !missing.is_empty() {
         let payload = slow.acknowledged_message();
         missing.retain(|it| *it != payload);

@@ -168,6 +168,10 @@
   series: ['0,1,2 durable_queue_used_percent{limit="session"} 0+5x30']
   minute: 13
   fires: [MqttSessionQueueFilling]
+- name: a clean session's queue is filling
+  series: ['0,1,2 durable_queue_used_percent{limit="session"} 0x30', '1 memory_queue_used_percent{limit="session"} 60x30']
+  minute: 13
+  fires: [MqttSessionQueueFilling]
 - name: all queues are less than half full
   series: ['0,1,2 durable_queue_used_percent{limit="session"} 40x30']
   minute: 13

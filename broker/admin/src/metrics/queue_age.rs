@@ -1,4 +1,4 @@
-//! Metric for the age of durable session queues.
+//! Metrics for the length and age of session queues.
 
 use std::time::{Duration, Instant};
 
@@ -51,6 +51,16 @@ impl Metrics {
             "Use of the queue limits by the fullest durable session, and by all sessions.",
             "limit",
             &[("session", session), ("total", total)],
+        )?;
+        let workers = self.readings();
+        let fullest =
+            |at: usize| workers.iter().map(|it| it.engine.queue_used_percent[at]).fold(0, u64::max);
+        page.family(
+            Kind::Gauge,
+            "memory_queue_used_percent",
+            "Use of the queue limits by the fullest in-memory session, and by the fullest worker.",
+            "limit",
+            &[("session", fullest(0)), ("total", fullest(1))],
         )?;
         let OldestQueued { connected, away } = sampler.oldest;
         page.family(

@@ -67,6 +67,8 @@ pub struct Counters {
     pub queued_messages: u64,
     /// The size of the queued messages.
     pub queued_bytes: u64,
+    /// Use of the queue limits by the fullest session, and by all sessions.
+    pub queue_used_percent: [u64; 2],
     /// Pending `$delayed` messages.
     pub delayed_messages: u64,
     /// The size of the pending `$delayed` messages.

@@ -212,14 +212,15 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         self.note_queue_change(slot);
-        let limits = self.config.drop_limits(self.counters, publish.qos, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
+        let limits = self.config.drop_limits(self.counters, session, publish.qos, &delivery);
         let bytes = delivery.message.bytes() as u64;
         if let Some(limits) = limits
             && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits)
         {
             self.counters.queued_messages += 1;
             self.counters.queued_bytes += bytes;
+            self.sessions.note_queue_growth(slot, queue_limits(self.config));
             self.outputs().tap(move |tap| tap.queued(slot, publish));
         } else {
             self.drop_message(slot, DropReason::QueueFull);

@@ -18,6 +18,8 @@ pub(crate) struct Sessions {
     serial: u32,
     /// With `whenFull: Refuse`, the sessions whose queues may have become full or have room again.
     pub(crate) changed_queues: BTreeSet<SessionSlot>,
+    /// The session whose queue was the fullest when it last grew.
+    pub(crate) fullest_queue: SessionSlot,
 }
 
 impl Sessions {

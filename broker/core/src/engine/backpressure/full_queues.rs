@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
+use crate::engine::shared_subscriptions::MOVED_MAX;
 use crate::engine::{Counters, DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
-use crate::session::{QueueLimits, Session, SessionSlot, Subscription, share_tag};
+use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Subscription, share_tag};
 use crate::state::{ALL_MARKERS, marker};
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
@@ -42,12 +43,19 @@ impl EngineConfig {
     pub(in crate::engine) fn drop_limits(
         &self,
         totals: &Counters,
+        session: &Session,
         published: QoS,
-        bytes: usize,
+        delivery: &Delivery,
     ) -> Option<QueueLimits> {
-        let limits = queue_limits(self);
+        let (limits, bytes) = (queue_limits(self), delivery.message.bytes());
         if !self.sessions.refuses() || published == QoS::AtMostOnce {
-            return self.may_queue_in_total(totals, bytes).then_some(limits);
+            // Messages that move to a group member have already left their previous queue.
+            let may_have_moved = published != QoS::AtMostOnce
+                && delivery.share.is_some()
+                && session.queue.len() < MOVED_MAX;
+            let has_room = self.may_queue_in_total(totals, bytes)
+                || may_have_moved && self.has_reserve(totals, bytes);
+            return has_room.then_some(limits);
         }
         let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
         self.has_reserve(totals, bytes)
@@ -99,6 +107,8 @@ impl Engine {
             while work < 2 * CHECKED_MAX && self.drop_first_if_expired(now, slot).is_some() {
                 work += 1;
             }
+            // At the total limit, messages are queued although no acknowledgement will send them.
+            self.pump(now, slot);
             self.update_markers(slot);
         }
     }

@@ -4,6 +4,7 @@ mod full_queues;
 mod keep_alive;
 mod log_backlog;
 mod memory;
+mod queue_use;
 
 pub(super) use full_queues::FullQueues;
 pub(super) use log_backlog::LogBacklog;

@@ -24,7 +24,7 @@ const MEMBERS_MAX: usize = 256;
 const ENTRIES_MAX: usize = 65_536;
 /// The messages per move to an in-memory member, if it has fewer or more free slots.
 const MOVED_MIN: usize = 16;
-const MOVED_MAX: usize = 256;
+pub(in crate::engine) const MOVED_MAX: usize = 256;
 
 /// The progress through an engine's group members.
 #[derive(Debug, Default)]
@@ -97,11 +97,18 @@ impl Engine {
         (connection.is_open() && is_subscribed).then_some(())?;
         let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
         let room = session.in_flight.room(connection.send_window);
-        let is_busy = room == 0 || is_behind || !session.queue.is_empty();
         let is_durable = member.subscriber.is_served_by_state;
+        let lacks_memory = !is_durable && !self.config.may_queue_in_total(&self.counters, 1);
+        let is_busy = room == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
+        // At the total limit, messages are queued although no acknowledgement will send them.
+        let is_stalled =
+            !session.queue.is_empty() && session.in_flight.unacknowledged() == 0 && !is_behind;
         if session.durable.is_none() && !self.keeps_order() && is_busy != member.subscriber.is_busy
         {
             self.router.set_busy(member.group, slot, is_busy);
+        }
+        if is_stalled {
+            self.pump(now, slot);
         }
         match is_busy {
             false => self.take_backlog(now, member, room),

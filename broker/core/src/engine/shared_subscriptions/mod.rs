@@ -12,7 +12,7 @@ mod decline;
 mod member_ranking;
 mod sticky;
 
-pub(super) use balance::Balancer;
+pub(super) use balance::{Balancer, MOVED_MAX};
 
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;

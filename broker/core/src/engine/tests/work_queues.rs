@@ -177,3 +177,19 @@ fn after_a_crash_only_the_qos_2_messages_within_a_members_window_stay_with_it() 
         assert_eq!(work(&mut bus, new), Vec::from_iter(3..=9));
     }
 }
+
+#[test]
+fn a_backlog_waits_while_the_worker_of_an_in_memory_member_is_at_the_total_limit() {
+    for bytes_max in [0, 100, 1_000] {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        let (_, at) = join(&mut bus, 0, returning("a"));
+        bus.rigs[0].lose(at);
+        publish_jobs(&mut bus);
+        bus.rigs[1].engine.config.queued_bytes_share = bytes_max;
+        let new = join(&mut bus, 1, connect("b"));
+        let mut done = work(&mut bus, new);
+        bus.rigs[1].engine.config.queued_bytes_share = 1 << 20;
+        done.extend(work(&mut bus, new));
+        assert_eq!(sorted(done), Vec::from_iter(0..100), "{bytes_max}");
+    }
+}

@@ -306,10 +306,11 @@ fn messages() -> [Alert; 3] {
         Alert {
             name: "MqttSessionQueueFilling",
             severity: WARNING,
-            expression: "max by (limit) (mqtt_broker_durable_queue_used_percent{$brokers}) > 50"
+            expression: "max by (limit) (mqtt_broker_durable_queue_used_percent{$brokers}) > 50 \
+                or max by (limit) (mqtt_broker_memory_queue_used_percent{$brokers}) > 50"
                 .into(),
             pending_seconds: MINUTE,
-            summary: "A durable session's queue, or the space for all of them, is over half full.",
+            summary: "A session's queue, or the space for all of them, is over half full.",
         },
         Alert {
             name: "MqttQueueAging",
