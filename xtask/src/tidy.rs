@@ -36,7 +36,7 @@ const PURE: [&str; 16] = [
 
 /// Directories, and the names that their code must not use: I/O, or modules of a higher layer.
 const LAYERS: [(&str, &[&str]); 32] = [
-    ("broker/kinds/src/integrations", &["crate::extensions", "crate::registry", "crate::Kinds"]),
+    ("broker/kinds/src/integrations", &["crate::registry", "crate::Kinds"]),
     ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::registry"]),
     ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::registry"]),
     ("broker/shared/problems/src", PURE_FILE),

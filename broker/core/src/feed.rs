@@ -137,6 +137,15 @@ pub enum PublishOutcome {
 }
 
 impl PublishOutcome {
+    /// The reason for which a full stream refuses a message.
+    pub const STREAM_FULL: &str = "stream of its topic: it is full";
+
+    /// Whether a schema or an extension has rejected the message.
+    #[must_use]
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Self::Refused(reason) if reason.reveal() != Self::STREAM_FULL)
+    }
+
     /// Why nothing was published, if the publisher should try again.
     #[must_use]
     pub const fn temporary_error(&self) -> Option<FeedError> {

@@ -11,6 +11,11 @@ const SUSPECT_MILLIS: u64 = 8_000;
 /// The same, if the hook has never succeeded. It leaves time for a rollback.
 const UNPROVEN_MILLIS: u64 = 300_000;
 
+/// The same, if only messages that need no web service pass.
+const PARTIAL_OUTAGE_MILLIS: u64 = 30_000;
+/// The same without any evidence. Failing messages may fill a receiver's whole in-flight window.
+const OUTAGE_MILLIS: u64 = 3_600_000;
+
 /// The retry schedule of one message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Retry {
@@ -89,37 +94,51 @@ pub enum FailureKind {
     External,
 }
 
+/// Counters that grow when a hook succeeds after a failure. They are 0 if it never has succeeded.
+#[derive(Debug, Clone, Copy)]
+pub struct Passes {
+    /// For any call.
+    pub any: u64,
+    /// For calls to which a web service has responded.
+    pub with_service: u64,
+}
+
 /// The evidence that a hook fails because of one message.
 #[derive(Debug, Clone, Copy)]
 pub struct Suspect {
     since: Millis,
     /// When it last failed.
     pub failed_at: Millis,
-    passes: u64,
+    passes: Passes,
     /// How often another message has passed between two failures.
-    witnesses: u8,
+    witnesses: Passes,
 }
 
 impl Suspect {
-    /// `passes` grows whenever the hook succeeds after a failure, and is 0 if it never has succeeded.
+    /// Starts at the first failure.
     #[must_use]
-    pub const fn new(now: Millis, passes: u64) -> Self {
-        Self { since: now, failed_at: now, passes, witnesses: 0 }
+    pub const fn new(now: Millis, passes: Passes) -> Self {
+        Self { since: now, failed_at: now, passes, witnesses: Passes { any: 0, with_service: 0 } }
     }
 
     /// Records a failure, and returns whether to dead-letter the message.
-    pub fn fail(&mut self, now: Millis, passes: u64, kind: FailureKind) -> bool {
-        self.witnesses = self.witnesses.saturating_add((passes > self.passes).into());
+    pub fn fail(&mut self, now: Millis, passes: Passes, kind: FailureKind) -> bool {
+        self.witnesses.any += u64::from(passes.any > self.passes.any);
+        self.witnesses.with_service += u64::from(passes.with_service > self.passes.with_service);
         (self.failed_at, self.passes) = (now, passes);
         let age = now.since(self.since);
         match kind {
             // A receiver with one in-flight slot never has another message to compare with.
             FailureKind::Module => {
-                self.witnesses >= 2
-                    || age >= if passes > 0 { SUSPECT_MILLIS } else { UNPROVEN_MILLIS }
+                self.witnesses.any >= 2
+                    || age >= if passes.any > 0 { SUSPECT_MILLIS } else { UNPROVEN_MILLIS }
             }
             // Concurrent calls can provide one false witness at each end of an outage.
-            FailureKind::External => self.witnesses >= 3 && age >= SUSPECT_MILLIS,
+            FailureKind::External => match self.witnesses {
+                Passes { with_service: 3.., .. } => age >= SUSPECT_MILLIS,
+                Passes { any: 3.., .. } => age >= PARTIAL_OUTAGE_MILLIS,
+                _ => age >= OUTAGE_MILLIS,
+            },
         }
     }
 }
@@ -143,6 +162,7 @@ mod tests {
             let (number, _, suspect) = &mut queue[attempt.index];
             let has_passed = !fails(now, *number);
             passes += u64::from(has_passed);
+            let passes = Passes { any: passes, with_service: passes };
             let is_poison = !has_passed
                 && suspect.get_or_insert(Suspect::new(now, passes)).fail(now, passes, kind);
             match is_poison || has_passed && !attempt.is_probe {
@@ -154,8 +174,8 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_of_any_length_keeps_every_message_in_order() {
-        for end in [5, 4_000, 9_000, 3_600_000] {
+    fn an_outage_under_an_hour_keeps_every_message_in_order() {
+        for end in [5, 4_000, 9_000, 3_500_000] {
             let ended = drain(&["t"; 70], FailureKind::External, |now, _| now.0 < end);
             assert_eq!(ended, [Vec::from_iter(0..70), vec![]], "{end}");
         }

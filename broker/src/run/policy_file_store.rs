@@ -24,6 +24,9 @@ use broker_cluster::records::{Edited, Records, RecordsError};
 use broker_kinds::integrations::Integrations;
 use broker_process::logging::ErrorChain;
 
+/// Timeouts to wait for a policy, because a large module can take minutes on a busy machine.
+const ENFORCE_ATTEMPTS: usize = 30;
+
 /// A clone shares the files.
 #[derive(Clone)]
 pub(super) struct FileStore {
@@ -134,12 +137,15 @@ impl FileStore {
     }
 
     async fn enforced(&self, serial: u64) -> Result<(), StandaloneError> {
-        self.records
-            .enforced(serial)
-            .await
-            .is_empty()
-            .then_some(())
-            .ok_or(StandaloneError::NotEnforced)
+        for _ in 0..ENFORCE_ATTEMPTS {
+            if self.records.enforced(serial).await.is_empty() {
+                return Ok(());
+            }
+            tracing::warn!(
+                "the policy is not enforced yet: schemas or extensions are still loading"
+            );
+        }
+        Err(StandaloneError::NotEnforced)
     }
 
     /// Takes a document out of the state, first applying any manual edit so that no command

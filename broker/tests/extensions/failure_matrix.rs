@@ -50,15 +50,15 @@ impl Site {
             tables += &format!(
                 "\n[[bridge]]\nname = '{direction}'\ntopics = [{{ direction = '{direction}', filter = 't/#' }}]\n"
             );
-            tables += &format!(
-                "remote = {{ address = 'mqtt://{}', username = 'bridge' }}\n",
-                remote.alone.address
-            );
+            tables += &format!("remote = {{ address = 'mqtt://{}' }}\n", remote.alone.address);
         }
         tables += &(relay("entry", "raw", "t/rule") + &relay("exit", "t/#", "copy"));
         tables += "[[stream]]\nname = 's'\ntopics = ['t/#']\nretention.bytes = 1048576\n";
         let mut rig = Rig::new();
-        rig.replace("[policy]", "[limits]\nmemory_bytes_max = 1000000000\n[policy]");
+        rig.replace(
+            "[policy]",
+            "[limits]\nmemory_bytes_max = 1000000000\n[policy]\nallow_replay = true",
+        );
         rig.start_with(&tables);
         Some(Self { rig, remotes, curl: Curl::plain(address), tables })
     }

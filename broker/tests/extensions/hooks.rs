@@ -196,9 +196,11 @@ fn clients_of_mqtt_3_meet_the_same_hooks_with_the_codes_that_they_know() {
     let (mut reader, mut pump) = (rig.old_peer("reader").subscribed("t"), rig.old_peer("pump"));
     assert_eq!(reader.subscribe("#").0, 0x80);
     for qos in 0..=2 {
-        ["hot", "bug", "fine"].into_iter().for_each(|payload| pump.pass("t", payload, qos));
+        ["hot", "fine"].into_iter().for_each(|payload| pump.pass("t", payload, qos));
         assert_eq!(reader.message(), "t v4 to v4");
     }
+    pump.send("t", "bug", 2);
+    pump.assert_closed();
     rig.peer("new").pass("t", "fine", 1);
     assert_eq!(reader.message(), "t v5 to v4");
 }

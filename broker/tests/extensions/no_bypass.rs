@@ -7,6 +7,7 @@ use test_kit::guest::{cases, hook};
 
 use super::peer::{durable, will};
 use super::{Rig, Service};
+use crate::support::eventually;
 
 const MASK: &str = "(call $write PAYLOAD 'masked') PASS";
 
@@ -124,4 +125,48 @@ fn a_dead_letter_is_replayed_through_the_corrected_hook() {
     let replayed: Value =
         rig.call("POST", path::DEAD_LETTERS_REPLAY, r#"{"kind": "extension", "name": "x"}"#);
     assert_eq!((replayed["taken"].as_u64(), reader.message()), (Some(1), "t masked".into()));
+}
+
+#[test]
+fn a_deliver_hook_covers_the_stored_copy_of_a_birth() {
+    let aware = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]");
+    let rig = Rig::started(&[("mask", &hook("deliver", MASK), &aware)]);
+    rig.peer("node").pass("spBv1.0/g/DBIRTH/n/d", &birth('a'), 1);
+    assert!(rig.reader("host", "$sparkplug/#").message().ends_with("/d masked"));
+}
+
+#[test]
+fn delayed_messages_keep_their_order_after_a_failure() {
+    let service = Service::start();
+    let module = hook(
+        "publish",
+        &format!("(if (i32.ne {} 200) (then unreachable)) PASS", service.post("'{PAYLOAD}'")),
+    );
+    let rig = Rig::started(&[("ask", &module, &service.grant())]);
+    let (mut reader, mut pump) = (rig.reader("reader", "t"), rig.peer("pump"));
+    ["1", "2"].into_iter().for_each(|payload| pump.pass("$delayed/1/t", payload, 1));
+    for (payload, status) in [("1", 503), ("1", 200), ("2", 200)] {
+        service.asked(payload).answer(status, "");
+    }
+    assert_eq!(reader.messages(), ["t 1", "t 2"]);
+}
+
+#[test]
+fn a_replay_transforms_a_dead_letter_once_and_removes_a_rejected_one() {
+    let append = hook("publish", "(call $write PAYLOAD '{PAYLOAD}0') PASS");
+    let failing = hook("publish", &cases("PAYLOAD", &[("good0", "PASS")], "unreachable"));
+    let corrected = hook("publish", &cases("PAYLOAD", &[("20", "REFUSE")], "PASS"));
+    let rig = Rig::started(&[("a", &append, ""), ("b", &failing, "")]);
+    let (mut reader, mut pump) = (rig.reader("reader", "t/#"), rig.peer("pump"));
+    ["1", "2"].into_iter().for_each(|it| pump.pass(&format!("$delayed/1/t/{it}"), it, 1));
+    let request = r#"{"kind": "extension", "name": "b"}"#;
+    eventually("both are dead letters", || {
+        pump.pass("other", "good", 1);
+        rig.call::<Value>("POST", path::DEAD_LETTERS_LIST, request)["total"] == 2
+    });
+    rig.edit(&(rig.table("a", &append, "") + &rig.table("b", &corrected, "")));
+    rig.until_runs("b", &corrected);
+    let replayed: Value = rig.call("POST", path::DEAD_LETTERS_REPLAY, request);
+    assert_eq!((replayed["taken"].as_u64(), reader.message()), (Some(2), "t/1 10".into()));
+    reader.assert_quiet();
 }

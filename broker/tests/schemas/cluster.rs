@@ -14,7 +14,7 @@ use super::{BAD, GOOD, TEMPERATURE, TOO_HOT, assert_holds, assert_passes, assert
 use crate::console::ask;
 use crate::console::clients::resume;
 use crate::support::broker::Broker;
-use crate::support::client::{DISCONNECT, PUBLISH};
+use crate::support::client::{DISCONNECT, PUBACK, PUBLISH, publish_qos1};
 use crate::support::eventually;
 use crate::support::node::policy;
 
@@ -201,7 +201,10 @@ fn a_record_that_does_not_compile_lets_no_bad_message_through_before_or_after_a_
     broker.process.stop();
     broker.restart();
     let mut pump = eventually("it serves", || broker.try_log_in("pump", "pump"));
-    assert_refused(&mut pump, "t", GOOD, "can't compile the schema");
+    pump.send(&publish_qos1("t", GOOD, false));
+    let answer = pump.expect(PUBACK);
+    assert_eq!(answer.body.get(2), Some(&0x83));
+    assert_holds(&answer, &["can't compile the schema"]);
     assert_passes(&mut pump, "other", BAD);
 }
 

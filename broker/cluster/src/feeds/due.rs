@@ -1,8 +1,8 @@
 //! The leader validates the wills and delayed messages of the replicated state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use broker_core::engine::CommitLevel;
@@ -10,7 +10,9 @@ use broker_core::feed::FeedError;
 use broker_core::hook_retry::Retry;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, Unvalidated};
 use broker_core::validation::Purpose;
+use futures::StreamExt;
 use openraft::AsyncRuntime;
+use tokio::sync::watch;
 
 use super::validation::Validated;
 use super::{BATCH_BYTES, Feeds};
@@ -20,41 +22,54 @@ use crate::Environment;
 const DUE_AT_ONCE: usize = 1_024;
 /// A batch ends after this time, so that a slow hook does not delay the verdicts that it has given.
 const BATCH_MILLIS_MAX: u64 = 250;
+/// Concurrent validations while hooks are slow, and their number before the next serial batch.
+const CONCURRENCY: usize = 8;
+const CONCURRENT_BATCH: usize = 64;
 /// Retry delay after a failed batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// One pass over the pending messages. A will without a verdict stays for the next pass.
-#[derive(Default)]
-struct Pass {
-    /// The number of the last visited message.
-    after: u64,
-    /// The clients with such a will. Their later messages wait for it.
-    blocked: BTreeSet<String>,
-    /// The schedule of the next pass.
-    retry: Retry,
-}
+/// Later messages wait behind a client's will, or behind its delayed message on the same topic.
+type Blocked = BTreeSet<(String, Option<String>)>;
 
-/// The visited messages, with their results.
-type Results = Vec<(Unvalidated, Option<Validated>)>;
+/// Messages with their verdicts.
+type Verdicts = Vec<(u64, Option<Validated>)>;
+
+fn is_blocked(blocked: &Blocked, one: &Unvalidated) -> bool {
+    !blocked.is_empty()
+        && [None, Some(one.message.topic().to_owned())]
+            .into_iter()
+            .any(|topic| blocked.contains(&(one.stamp.client_id.clone(), topic)))
+}
 
 impl<E: Environment> Feeds<E> {
     /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
+    ///
+    /// A message without a verdict stays pending. Retries run separately, and delay only its client.
     pub async fn evaluate_due(self) {
         while self.meta.time_known().await.is_err() {}
-        let (mut leadership, mut pass) = (self.meta.leadership(), Pass::default());
+        let (visited, retries) = watch::channel(0);
+        futures::future::join(self.validate_new(visited), self.retry_pending(retries)).await;
+    }
+
+    /// Visits each message once, and publishes the last number in `visited`.
+    async fn validate_new(&self, visited: watch::Sender<u64>) {
         loop {
-            let due = self.next_due(&mut pass).await;
-            if leadership.borrow_and_update().leader != Some(self.meta.node_id()) {
-                drop((due, std::mem::take(&mut pass)));
-                if leadership.changed().await.is_err() {
-                    // The task that monitors the Raft group reports its shutdown.
-                    return std::future::pending().await;
-                }
-                continue;
-            }
-            match self.settle(std::mem::take(&mut pass), due).await {
-                Ok(next) if next.blocked.is_empty() => {}
-                Ok(next) => pass = next,
+            self.lead().await;
+            let after = *visited.borrow();
+            let due = poll_fn(|context| {
+                let due = self.pending(after, Some(context.waker()));
+                if due.is_empty() { Poll::Pending } else { Poll::Ready(due) }
+            })
+            .await;
+            let last = due.last().map_or(after, |it| it.number);
+            match self
+                .settle_all(
+                    due.into_iter().filter(|it| !it.has_predecessor).collect(),
+                    &mut Blocked::new(),
+                )
+                .await
+            {
+                Ok(()) => _ = visited.send_replace(last),
                 Err(error) => {
                     tracing::debug!(%error, "cannot validate wills and delayed messages yet");
                     E::Runtime::sleep(RETRY_PAUSE).await;
@@ -63,66 +78,121 @@ impl<E: Environment> Feeds<E> {
         }
     }
 
-    /// Waits for new messages, or for the next pass.
-    async fn next_due(&self, pass: &mut Pass) -> Vec<Unvalidated> {
+    /// Makes passes over the visited messages that are still pending, with backoff.
+    async fn retry_pending(&self, mut visited: watch::Receiver<u64>) {
+        let mut retry = Retry::default();
         loop {
-            let after = pass.after;
-            let due = poll_fn(|context| {
-                let due = self.store.unjudged(
-                    self.meta.now(),
-                    after,
-                    (DUE_AT_ONCE, BATCH_BYTES),
-                    context.waker(),
+            self.lead().await;
+            let (end, mut after, mut blocked) = (*visited.borrow_and_update(), 0, Blocked::new());
+            while self.store.unjudged_numbers().is_some_and(|(first, _)| first <= end) {
+                let due = VecDeque::from_iter(
+                    self.pending(after, None).into_iter().take_while(|it| it.number <= end),
                 );
-                if due.is_empty() { Poll::Pending } else { Poll::Ready(due) }
-            });
-            if pass.blocked.is_empty() {
-                return due.await;
+                let Some(last) = due.back() else { break };
+                after = last.number;
+                if self.settle_all(due, &mut blocked).await.is_err() {
+                    break;
+                }
             }
-            let delay = Duration::from_millis(pass.retry.due.since(self.meta.now()));
-            match E::Runtime::timeout(delay, due).await {
-                Ok(due) => return due,
-                Err(_) => *pass = Pass { retry: pass.retry, ..Pass::default() },
+            if after == 0 {
+                retry = Retry::default();
+                let _ = visited.changed().await;
             }
+            retry.fail(self.meta.now());
+            E::Runtime::sleep(Duration::from_millis(retry.due.since(self.meta.now()))).await;
         }
     }
 
+    /// Waits until this broker is leader.
+    async fn lead(&self) {
+        if self
+            .meta
+            .leadership()
+            .wait_for(|it| it.leader == Some(self.meta.node_id()))
+            .await
+            .is_err()
+        {
+            // The task that monitors the Raft group reports its shutdown.
+            std::future::pending::<()>().await;
+        }
+    }
+
+    fn pending(&self, after: u64, waker: Option<&Waker>) -> Vec<Unvalidated> {
+        self.store.unjudged(self.meta.now(), after, (DUE_AT_ONCE, BATCH_BYTES), waker)
+    }
+
+    /// Validates messages in order. If that is slow, those of different clients run concurrently.
+    async fn settle_all(
+        &self,
+        mut due: VecDeque<Unvalidated>,
+        blocked: &mut Blocked,
+    ) -> Result<(), FeedError> {
+        while !due.is_empty() {
+            (due, *blocked) = self.settle(due, std::mem::take(blocked)).await?;
+            due.retain(|it| !is_blocked(blocked, it));
+            let (mut clients, mut calls) = (BTreeSet::new(), Vec::new());
+            while calls.len() < CONCURRENT_BATCH
+                && let Some(one) = due.pop_front_if(|it| clients.insert(it.stamp.client_id.clone()))
+            {
+                calls.push(self.settle([one].into(), Blocked::new()));
+            }
+            let mut calls = futures::stream::iter(calls).buffer_unordered(CONCURRENCY);
+            while let Some(settled) = calls.next().await {
+                blocked.extend(settled?.1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Validates the first messages, and returns the rest.
+    async fn settle(
+        &self,
+        mut due: VecDeque<Unvalidated>,
+        mut blocked: Blocked,
+    ) -> Result<(VecDeque<Unvalidated>, Blocked), FeedError> {
+        if self.meta.leadership().borrow().leader != Some(self.meta.node_id()) {
+            return Err(FeedError::Unavailable);
+        }
+        let feeds = self.clone();
+        let visited =
+            E::blocking(move || Ok((feeds.visit(&mut due, &mut blocked), due, blocked))).await;
+        let (verdicts, due, blocked) = visited.map_err(|_| FeedError::Unavailable)?;
+        self.commit_verdicts(verdicts?).await.map(|()| (due, blocked))
+    }
+
     /// May block on an extension.
-    fn visit(&self, mut pass: Pass, due: Vec<Unvalidated>) -> Result<(Pass, Results), FeedError> {
+    fn visit(
+        &self,
+        due: &mut VecDeque<Unvalidated>,
+        blocked: &mut Blocked,
+    ) -> Result<Verdicts, FeedError> {
         let mut gate = self.gates.as_ref().map_or(Ok(None), |gates| gates())?;
-        let (mut results, end) = (Vec::new(), self.meta.now().plus(BATCH_MILLIS_MAX));
-        for one in due.into_iter().take_while(|_| self.meta.now() < end) {
-            pass.after = one.number;
-            if pass.blocked.contains(&one.stamp.client_id) {
+        let (mut verdicts, end) = (Vec::new(), self.meta.now().plus(BATCH_MILLIS_MAX));
+        while let Some(one) = due.pop_front_if(|_| self.meta.now() < end) {
+            if is_blocked(blocked, &one) {
                 continue;
             }
             let result = gate
                 .as_mut()
                 .and_then(|gate| self.evaluate_one(gate, Purpose::Due, (&one.stamp, &one.message)));
-            let is_waiting = !one.is_delayed && one.message.expires_at() > self.meta.now();
-            if is_waiting && result.as_ref().is_some_and(Validated::must_retry) {
-                if pass.blocked.is_empty() {
-                    pass.retry.fail(self.meta.now());
-                }
-                pass.blocked.insert(one.stamp.client_id);
+            if result.as_ref().is_some_and(Validated::must_retry)
+                && one.message.expires_at() > self.meta.now()
+            {
+                blocked.insert((
+                    one.stamp.client_id,
+                    one.is_delayed.then(|| one.message.topic().to_owned()),
+                ));
             } else {
-                results.push((one, result));
+                verdicts.push((one.number, result));
             }
         }
-        Ok((pass, results))
+        Ok(verdicts)
     }
 
-    async fn settle(&self, pass: Pass, due: Vec<Unvalidated>) -> Result<Pass, FeedError> {
-        let feeds = self.clone();
-        let visited = E::blocking(move || Ok(feeds.visit(pass, due))).await;
-        let (pass, results) = visited.map_err(|_| FeedError::Unavailable)??;
+    async fn commit_verdicts(&self, verdicts: Verdicts) -> Result<(), FeedError> {
         let (mut operations, mut places) = (Vec::new(), Vec::new());
-        for &(Unvalidated { number, is_delayed, .. }, ref result) in &results {
+        for &(number, ref result) in &verdicts {
             places.push((number, operations.len()));
-            if is_delayed && result.as_ref().is_some_and(Validated::must_retry) {
-                operations.push(Operation::ValidationFailed { number });
-                continue;
-            }
             let is_passed = result.as_ref().is_none_or(Validated::is_passed);
             let others = result.iter().flat_map(Validated::others).map(MessageForm::of).collect();
             operations.push(Operation::Validated { number, is_passed, others });
@@ -136,6 +206,6 @@ impl<E: Environment> Feeds<E> {
                 self.propose_operations(vec![dropped], CommitLevel::AppliedHere).await?;
             }
         }
-        Ok(pass)
+        Ok(())
     }
 }

@@ -287,9 +287,7 @@ fn accepted(outcome: OperationOutcome) -> PublishOutcome {
         OperationOutcome::Full => PublishOutcome::Full,
         OperationOutcome::QueueFull => PublishOutcome::QueueFull,
         OperationOutcome::NoFeed => PublishOutcome::NoFeed,
-        OperationOutcome::Refused => {
-            PublishOutcome::Refused("stream of its topic: it is full".into())
-        }
+        OperationOutcome::Refused => PublishOutcome::Refused(PublishOutcome::STREAM_FULL.into()),
         _ => PublishOutcome::Invalid,
     }
 }

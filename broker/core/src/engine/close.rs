@@ -100,6 +100,7 @@ impl Engine {
         if let Some(slot) = session {
             self.counters.clients_connected -= u64::from(!self.callers.contains_key(&id));
             self.leave_gate(now, id, slot);
+            self.return_held_leases(id, slot);
         }
         self.leave_hooks(id);
         self.readers.connection_ended(id);

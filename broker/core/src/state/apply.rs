@@ -210,7 +210,6 @@ impl<'a> Applier<'a> {
             Op::Delay(form) => self.delay(form),
             Op::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),
             Op::DeleteSubscription { client_id, filter } => self.revoke(client_id, filter),
-            Op::ValidationFailed { number } => self.retry_validation(number),
             Op::PublishDue { client_id: id, username, message } => {
                 self.adopt(id, username, message)
             }

@@ -364,11 +364,6 @@ pub enum Operation<'a> {
         /// When the limit has refilled.
         until: Millis,
     },
-    /// Postpones a delayed message whose validation has no verdict. Requires [`Feature::RefusingQueues`].
-    ValidationFailed {
-        /// As in `Validated`.
-        number: u64,
-    },
     /// Publishes an engine's will or delayed message once it is validated. Requires [`Feature::HookRetries`].
     PublishDue {
         /// The publisher's client ID.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_core::hook_retry::FailureKind;
 use broker_core::hooks::HookResult;
 use broker_core::types::Millis;
-use broker_extension::{CallOutcome, Event, Hook, Step};
+use broker_extension::{CallOutcome, Event, Hook, RetriedBy, Step};
 use tokio::task::unconstrained;
 
 use super::extension::{DeferredMessages, Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
@@ -143,6 +143,9 @@ impl Runner {
         is_over_budget: bool,
         steps: &mut u64,
     ) -> Result<Conclusion, Box<Job>> {
+        if self.event.retried_by != RetriedBy::Client && self.leases.len() > 1 {
+            self.event.keep_input();
+        }
         self.cursor.next = 0;
         self.cursor.skipped.clear();
         while let Some(at) = self.cursor.advance(&self.chain, &self.event) {

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use broker_core::feed::{EXTENSION_DEAD_PREFIX, Publication, PublishOutcome, Stamp};
-use broker_core::hook_retry::{FailureKind, Suspect};
+use broker_core::hook_retry::{FailureKind, Passes, Suspect};
 use broker_core::types::Millis;
 use broker_extension::{Event, Field, RetriedBy};
 use broker_process::poison_free_lock::lock;
@@ -27,13 +27,16 @@ pub(super) struct Suspects {
     by_hash: Mutex<BTreeMap<u64, Suspect>>,
     is_tracking: AtomicBool,
     passes: AtomicU64,
+    responses: AtomicU64,
     /// Whether the last call succeeded. Further successes then write no shared memory.
     is_passing: AtomicBool,
 }
 
+/// Identifies a message across retries.
 fn hash(event: &Event) -> u64 {
     let mut hasher = DefaultHasher::new();
-    [Field::ClientId, Field::Topic, Field::Payload].map(|field| event.get(field)).hash(&mut hasher);
+    let message = [Field::Topic, Field::Payload].map(|field| event.input_field(field));
+    (event.get(Field::ClientId), message).hash(&mut hasher);
     hasher.finish()
 }
 
@@ -55,12 +58,17 @@ impl Suspects {
         }
     }
 
+    pub(super) fn service_responded(&self) {
+        self.responses.fetch_add(1, Relaxed);
+    }
+
     /// Records a failure, and returns whether the message is poison.
     fn fail(&self, now: Millis, event: &Event, kind: FailureKind) -> bool {
         let (key, mut all) = (hash(event), lock(&self.by_hash));
         self.is_passing.store(false, Relaxed);
         self.is_tracking.store(true, Relaxed);
-        let passes = self.passes.load(Relaxed);
+        let passes =
+            Passes { any: self.passes.load(Relaxed), with_service: self.responses.load(Relaxed) };
         (all.len() < SUSPECTS_MAX || all.contains_key(&key))
             && all.entry(key).or_insert(Suspect::new(now, passes)).fail(now, passes, kind)
     }
@@ -91,12 +99,14 @@ impl Extension {
         Outcome::Failed(kind)
     }
 
-    /// Returns whether the message is stored. It is not announced on a topic, which would bypass the hook.
+    /// Stores the message as it was before any transformation, and returns false if it must wait.
+    /// It is not announced on a topic, which would bypass the hook.
     pub(super) async fn dead_letter(&self, event: &Event, why: &Sensitive) -> bool {
         let (site, client_id) =
             (&self.platform.site, event.text(Field::ClientId).unwrap_or_default());
-        let Some(message) = message_of(event, site.meta.now()) else { return false };
-        let note = serde_json::json!({"reason": why.reveal()}).to_string();
+        let Some(message) = message_of(&event.to_input(), site.meta.now()) else { return false };
+        let note = serde_json::json!({"reason": why.reveal(), "note": event.hook().to_string()})
+            .to_string();
         let stamp = Stamp {
             note: Some(note),
             ..Stamp::of(site.meta.now(), client_id, event.text(Field::Username))
@@ -106,12 +116,17 @@ impl Extension {
             stamp,
             message,
         };
-        let stored = site.feeds.publish([&letter]);
-        let is_stored = stored.await.is_ok_and(|outcomes| outcomes == [PublishOutcome::Yes]);
-        self.setup.hint(match is_stored {
-true => "a message on which a hook keeps failing became a dead letter",
-false => "cannot store a dead letter, so its message waits: discard older ones, or finish the upgrade",
-});
-        is_stored
+        let Ok(outcomes) = site.feeds.publish([&letter]).await else { return false };
+        let is_stored = outcomes == [PublishOutcome::Yes];
+        // Waiting messages would fill the recipients' in-flight windows, and block every topic.
+        let is_dropped = !is_stored && !site.meta.session_limits().refuses;
+        self.setup.hint(if is_stored {
+            "a message on which a hook keeps failing became a dead letter"
+        } else if is_dropped {
+            "dropped a failing message: discard older dead letters, or finish the upgrade"
+        } else {
+            "a failing message waits for room: discard older dead letters"
+        });
+        is_stored || is_dropped
     }
 }

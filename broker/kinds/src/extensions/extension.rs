@@ -15,6 +15,7 @@ use broker_extension::{
 use broker_process::critical_tasks::panic_message;
 use broker_process::poison_free_lock::lock;
 use broker_redact::Sensitive;
+use broker_sql::sparkplug::CERTIFICATES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -30,6 +31,8 @@ use crate::queue_consumer::loop_guard;
 pub(super) const SLICE_FUEL: u64 = 100_000;
 /// Maximum calls waiting for an instance. Further calls are skipped.
 const WAITING_MAX: usize = 100_000;
+/// With `onFailure: Continue`, how long a client without failures waits for an instance.
+const PATIENCE: Duration = Duration::from_secs(30);
 /// The name prefix of an extension's queue and identity provider.
 pub(super) const PREFIX: &str = "extension/";
 
@@ -69,8 +72,8 @@ pub struct Extension {
 pub(super) struct Lease {
     guest: Option<Guest>,
     charge: CacheCharge,
-    /// Whether a web service has failed during the current call.
-    has_service_failed: bool,
+    /// Whether a web service has failed during the current call; `None` without a request.
+    has_service_failed: Option<bool>,
     extension: Arc<Extension>,
     _slot: OwnedSemaphorePermit,
 }
@@ -167,9 +170,13 @@ impl Extension {
     #[inline]
     pub(super) fn takes(&self, event: &Event) -> bool {
         let hook = event.hook();
-        if !self.has(hook)
-            || hook.has_message() && !event.text(Field::Topic).is_some_and(|it| self.setup.sees(it))
-        {
+        // A stored Sparkplug birth is a copy of the message on its original topic.
+        let sees = |topic: &str| {
+            self.setup.sees(topic)
+                || hook == Hook::Deliver
+                    && topic.strip_prefix(CERTIFICATES).is_some_and(|it| self.setup.sees(it))
+        };
+        if !self.has(hook) || hook.has_message() && !event.text(Field::Topic).is_some_and(sees) {
             return false;
         }
         let is_own = event.author.as_deref() == Some(self.name());
@@ -223,7 +230,7 @@ impl Extension {
     fn lease(self: &Arc<Self>, slot: OwnedSemaphorePermit) -> Lease {
         let (guest, charge) = lock(&self.idle).pop().unzip();
         let charge = charge.unwrap_or_else(|| self.platform.memory.new_charge());
-        Lease { guest, charge, has_service_failed: false, extension: Arc::clone(self), _slot: slot }
+        Lease { guest, charge, has_service_failed: None, extension: Arc::clone(self), _slot: slot }
     }
 
     /// Waits within the time limit for memory, and for an instance unless the call is `running`.
@@ -257,7 +264,11 @@ impl Extension {
             };
             Some((lease, step, (share, memory)))
         };
-        timeout(self.timeout(), acquire).await.ok()?
+        // A skipped call would let the message pass unchecked because of other clients.
+        let is_patient = !is_failing && self.lets_pass(&Outcome::Unavailable);
+        timeout(if is_patient { self.timeout().max(PATIENCE) } else { self.timeout() }, acquire)
+            .await
+            .ok()?
     }
 
     /// Starts an instance, unless the lease has one.
@@ -305,7 +316,7 @@ impl Extension {
                 }
                 Step::Requests(request) => {
                     let response = self.web.fetch(&self.setup.spec, &request).await;
-                    lease.has_service_failed |= !response
+                    *lease.has_service_failed.get_or_insert(false) |= !response
                         .as_ref()
                         .is_ok_and(|it| matches!(it.status.as_u16(), 200..=400 | 413 | 422));
                     if let Some(guest) = &mut lease.guest {
@@ -332,6 +343,9 @@ impl Extension {
         let Some((mut lease, step, permits)) = self.acquire(begun.running.take(), is_failing).await
         else {
             event.undo();
+            if !is_failing && self.lets_pass(&Outcome::Unavailable) {
+                self.setup.journal.demote(self.setup.now_ms(), event);
+            }
             // Contention is not this call's fault, so it does not count towards a pause.
             self.setup.journal.skip();
             self.setup.hint(
@@ -350,7 +364,11 @@ impl Extension {
         let ending =
             timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
         // Release the instance before waiting, as its messages may pass through other extensions.
-        let (fuel, is_external) = (lease.fuel(), lease.has_service_failed || ending.is_err());
+        let (fuel, is_external) =
+            (lease.fuel(), lease.has_service_failed == Some(true) || ending.is_err());
+        if lease.has_service_failed.is_some() && !is_external {
+            self.suspects[event.hook() as usize].service_responded();
+        }
         drop((lease, permits));
         let mut kind = Some(if is_external { FailureKind::External } else { FailureKind::Module });
         let answer = match ending {

@@ -11,6 +11,7 @@ use broker_core::hooks::{
 use broker_core::types::{ClientId, ConnectionId, QoS};
 use broker_core::validation::{Decision, Gate, Memory, Purpose};
 use broker_extension::{Attributes, Event, Field, Hook, Number, RetriedBy};
+use broker_sql::sparkplug::CERTIFICATES;
 use futures::executor::block_on;
 use tokio::sync::{mpsc, oneshot};
 
@@ -122,13 +123,17 @@ impl Hooks for WorkerHooks {
             [] => vec!["#".to_owned()],
             topics => topics.to_vec(),
         });
+        let may_match_birth =
+            |it: &String| ["spBv1.0/", "+/", "#"].iter().any(|start| it.starts_with(start));
+        let births =
+            filters.clone().filter(may_match_birth).map(|it| format!("{CERTIFICATES}{it}"));
         EnabledHooks {
             authenticate: chain.has(Hook::Authenticate),
             connect: chain.has(Hook::Connect),
             subscribe: chain.has(Hook::Subscribe),
             unsubscribe: chain.has(Hook::Unsubscribe),
             disconnect: chain.has(Hook::Disconnect),
-            deliver: filters.collect(),
+            deliver: filters.chain(births).collect(),
             memory: chain.extensions.iter().any(|it| it.setup.spec.allow.attributes),
         }
     }
@@ -230,6 +235,9 @@ pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Chain) -> Vali
             event.set(Field::Username, arrival.username);
             let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
             (event.hops, event.author) = (stamp.hops, author.map(str::to_owned));
+            if decision.is_some() {
+                event.set_input(arrival.publish);
+            }
             event.retried_by = match arrival.purpose {
                 Purpose::Due => RetriedBy::Broker,
                 _ if stamp.feed.is_some() => RetriedBy::Integration,

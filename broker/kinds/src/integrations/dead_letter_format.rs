@@ -3,6 +3,8 @@
 //! A dead letter is stored unchanged in a separate feed, with the reason in its metadata (stamp). A
 //! copy, the *announcement*, is published on the dead-letter topic.
 
+use std::collections::HashMap;
+
 use broker_admin_api::DeadLetter;
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
@@ -124,19 +126,42 @@ pub(super) fn replay(key: &Key, kept: &Queued) -> Publication {
     Publication { feed: Some(key.feed()), stamp, message: kept.message.clone() }
 }
 
+/// Whether an extension's dead letter has failed in the `deliver` hook.
+pub(super) fn is_delivery(kept: &Queued) -> bool {
+    Cause::of(kept).note == Some(broker_extension::Hook::Deliver.to_string())
+}
+
+/// The publications that replay an extension's dead letters, and the index of each letter's
+/// publication. The letters of one message's recipients share one.
+pub(super) fn replay_hooks(key: &Key, letters: &[Queued]) -> (Vec<Publication>, Vec<usize>) {
+    let (mut publications, mut repeats, mut places) = (Vec::new(), HashMap::new(), HashMap::new());
+    let places = Vec::from_iter(letters.iter().map(|kept| {
+        let (recipient, frame) =
+            (is_delivery(kept).then_some(&kept.stamp.client_id), kept.message.frame());
+        let repeat = repeats.entry((recipient, frame)).or_insert(0);
+        *repeat += 1;
+        *places.entry((frame, *repeat)).or_insert_with(|| {
+            publications.push(replay_hook(key, kept));
+            publications.len() - 1
+        })
+    }));
+    (publications, places)
+}
+
 /// Requeues an extension's event, or publishes its message again. That is never retained, because
 /// the topic may have a newer value.
-pub(super) fn replay_hook(key: &Key, kept: &Queued) -> Publication {
+fn replay_hook(key: &Key, kept: &Queued) -> Publication {
     let Queued { stamp, message, .. } = kept;
     let feed = message.topic().starts_with(EVENTS_PREFIX).then(|| key.feed());
     let live = message
         .publish()
         .and_then(|it| Message::new(&Publish { retain: false, ..it }, message.expires_at()).ok());
-    Publication {
-        feed,
-        stamp: Stamp { id: 0, note: None, ..stamp.clone() },
-        message: live.unwrap_or_else(|| message.clone()),
-    }
+    let stamp = match is_delivery(kept) {
+        // Its stamp names the recipient.
+        true => Stamp::of(stamp.received_at, &key.name, None),
+        false => Stamp { id: 0, note: None, ..stamp.clone() },
+    };
+    Publication { feed, stamp, message: live.unwrap_or_else(|| message.clone()) }
 }
 
 /// Converts a dead letter to its admin API form.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind};
+use broker_cluster::feeds::Feeds;
 use broker_core::feed::{FeedError, PublishOutcome, Queued};
 use broker_process::blocking::spawn_blocking;
 
@@ -111,13 +112,7 @@ impl Integrations {
     /// Requeues the dead letters that fit without evicting messages. Returns their numbers.
     async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
         if key.kind == IntegrationKind::Extension {
-            let (feeds, letters) = (
-                self.site.feeds.clone(),
-                Vec::from_iter(page.iter().map(|kept| dead_letter_format::replay_hook(key, kept))),
-            );
-            // Validation may block on an extension.
-            let publishing = spawn_blocking(move || feeds.publish(&letters)).await;
-            return Ok(accepted(page, publishing.map_err(|_| FeedError::Unavailable)?.await?));
+            return self.replay_hooks(key, page).await;
         }
         let mut queue =
             super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
@@ -133,6 +128,34 @@ impl Integrations {
             });
         let fitting: Vec<_> = fitting.collect();
         Ok(accepted(page, self.site.feeds.publish(&fitting).await?))
+    }
+
+    /// Publishes an extension's dead letters again.
+    async fn replay_hooks(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
+        let mut numbers = Vec::new();
+        for is_delivery in [false, true] {
+            let part = Vec::from_iter(
+                page.iter()
+                    .filter(|it| dead_letter_format::is_delivery(it) == is_delivery)
+                    .cloned(),
+            );
+            let (letters, places) = dead_letter_format::replay_hooks(key, &part);
+            // A delivery has already been validated and transformed. Validation may block.
+            let feeds = if is_delivery {
+                Feeds::new(self.site.meta.clone())
+            } else {
+                self.site.feeds.clone()
+            };
+            let publishing = spawn_blocking(move || feeds.publish(&letters)).await;
+            let outcomes = publishing.map_err(|_| FeedError::Unavailable)?.await?;
+            let outcomes = places.iter().map(|at| match &outcomes[*at] {
+                // The corrected hook has given its verdict.
+                it if it.is_rejection() => PublishOutcome::Yes,
+                other => other.clone(),
+            });
+            numbers.extend(accepted(&part, outcomes.collect()));
+        }
+        Ok(numbers)
     }
 
     fn find(&self, request: &DeadLetterRequest) -> Result<(Key, u64), DeadLetterError> {

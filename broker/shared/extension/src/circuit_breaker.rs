@@ -14,6 +14,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const MEMORY_MILLIS: u64 = 60_000;
 /// Further causes replace an earlier one.
 const CAUSES_MAX: usize = 10_000;
+const LOWER_HALF: u64 = u32::MAX as u64;
 
 /// The recent failures of one hook.
 #[derive(Debug, Default)]
@@ -32,7 +33,8 @@ struct Circuit {
     until: u64,
 }
 
-/// A hash of the client, address or topic to which a failure is attributed.
+/// A hash of the client, address or topic to which a failure is attributed. For `publish`, the
+/// upper half identifies the client, and the lower half the topic.
 pub(crate) fn cause(event: &Event) -> u64 {
     let (mut hasher, topic) = (DefaultHasher::new(), event.get(Field::Topic));
     let client = (event.get(Field::ClientId), event.get(Field::Username));
@@ -42,7 +44,12 @@ pub(crate) fn cause(event: &Event) -> u64 {
         // An unauthenticated client can choose any client ID.
         (Hook::Authenticate, Some(address)) => address.ip().hash(&mut hasher),
         // A gateway, bridge or backend publishes for many devices.
-        (Hook::Publish, _) => (client, topic).hash(&mut hasher),
+        (Hook::Publish, _) => {
+            client.hash(&mut hasher);
+            let upper = hasher.finish() & !LOWER_HALF;
+            topic.hash(&mut hasher);
+            return upper | hasher.finish() & LOWER_HALF;
+        }
         _ => client.hash(&mut hasher),
     }
     hasher.finish()
@@ -58,8 +65,9 @@ impl CircuitBreaker {
         self.by_cause.is_empty()
     }
 
+    /// Whether the cause, or the same client on another topic, has failed.
     pub(crate) fn has_failed(&self, cause: u64) -> bool {
-        self.by_cause.contains_key(&cause)
+        self.by_cause.range(cause & !LOWER_HALF..=cause | LOWER_HALF).next().is_some()
     }
 
     /// Whether a call may start.
@@ -78,7 +86,7 @@ impl CircuitBreaker {
 
     /// Records a failure and returns any new pause. In-flight calls do not extend a pause.
     pub(crate) fn fail(&mut self, now: u64, cause: u64, may_pause: bool) -> Option<Duration> {
-        if self.by_cause.len() >= CAUSES_MAX && !self.has_failed(cause) {
+        if self.by_cause.len() >= CAUSES_MAX && !self.by_cause.contains_key(&cause) {
             self.by_cause.pop_first();
         }
         self.consecutive = self.consecutive.saturating_add(1);

@@ -58,6 +58,8 @@ pub struct Event {
     pub editor: Option<String>,
     /// Who repeats the call if it fails.
     pub retried_by: RetriedBy,
+    /// The original message, if earlier steps may have changed it.
+    input: Option<Values>,
 }
 
 impl Event {
@@ -75,6 +77,7 @@ impl Event {
             author: None,
             editor: None,
             retried_by: RetriedBy::Client,
+            input: None,
         })
     }
 
@@ -85,7 +88,7 @@ impl Event {
         self.bytes.shrink_to(KEPT_BYTES_MAX);
         (self.hook, self.values, self.before, self.hops) = (hook, EMPTY, None, 0);
         (self.address, self.attributes, self.author, self.editor) = (None, None, None, None);
-        self.retried_by = RetriedBy::Client;
+        (self.retried_by, self.input) = (RetriedBy::Client, None);
     }
 
     /// The hook that receives the event.
@@ -168,6 +171,34 @@ impl Event {
         self.set_number(Number::Retain, Some(publish.retain));
         self.set_number(Number::Expiry, properties.message_expiry_seconds);
         self.set_number(Number::PayloadFormat, properties.payload_is_utf8);
+    }
+
+    /// Records the original message, before a schema transformed it.
+    pub fn set_input(&mut self, publish: &Publish<'_>) {
+        let current = std::mem::replace(&mut self.values, EMPTY);
+        self.set_message(publish);
+        self.input = Some(std::mem::replace(&mut self.values, current));
+    }
+
+    /// Records the current message as the original, unless there is one.
+    #[inline]
+    pub fn keep_input(&mut self) {
+        self.input.get_or_insert(self.values);
+    }
+
+    /// A field of the original message.
+    #[must_use]
+    pub fn input_field(&self, field: Field) -> Option<&[u8]> {
+        let (start, end) = self.input.as_ref().unwrap_or(&self.values).spans[field as usize];
+        (start > 0).then(|| &self.bytes[start as usize..end as usize])
+    }
+
+    /// An event with the original message.
+    #[must_use]
+    pub fn to_input(&self) -> Box<Self> {
+        let mut input = Self::new(self.hook);
+        (input.bytes, input.values) = (self.bytes.clone(), self.input.unwrap_or(self.values));
+        input
     }
 
     /// The QoS; `None` if it is absent or above 2.

@@ -83,6 +83,11 @@ impl SharedState {
         lock(&self.notes).skipped += 1;
     }
 
+    /// Treats the event's client like one whose call has failed, without pausing it.
+    pub fn demote(&self, now_ms: u64, event: &Event) {
+        self.update(event.hook(), |breaker| _ = breaker.fail(now_ms, cause(event), false));
+    }
+
     /// Counts a finished call. Threads with different `stripe`s do not contend.
     #[inline]
     pub fn count(&self, stripe: usize, nanos: u64, fuel: u64, is_refusal: bool) {

@@ -1,11 +1,15 @@
-//! Publish and deliver hooks whose service is down at regular intervals. Pure.
+//! Publish and deliver hooks that are slow at times, fail on some messages, and have regular outages.
+
+use std::time::Duration;
 
 use broker_core::codec::ReasonCode;
-use broker_core::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks};
+use broker_core::hooks::{EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket};
 use broker_core::types::Millis;
 use broker_core::validation::{HookReason, Memory};
+use tokio::sync::mpsc;
 
 use super::{DIVERTED, STEADY};
+use crate::environment::{sleep, spawn};
 
 /// The publish hook rejects the multiples of this number.
 pub(super) const REJECTED_DIVISOR: u64 = 7;
@@ -14,27 +18,32 @@ const PUBLISH_PERIOD_MILLIS: u64 = 7_001;
 const DELIVER_PERIOD_MILLIS: u64 = 9_001;
 const OUTAGE_MILLIS: u64 = 1_500;
 
+/// The hooks fail on the multiples of this number for twice as long, while others pass.
+const FAILING_DIVISOR: u64 = 5;
+
+pub(super) fn is_hooked(topic: &str) -> bool {
+    [STEADY, DIVERTED].contains(&topic)
+}
+
+/// A worker's hooks, with the channel for their deferred results.
 #[derive(Debug)]
-pub(crate) struct FlakyHooks;
+pub(crate) struct FlakyHooks(pub(crate) mpsc::Sender<(Ticket, HookResult)>);
 
 impl FlakyHooks {
     pub(super) fn call(now: Millis, event: HookEvent<'_>) -> HookResult {
         let reason = |code| Box::new(HookReason { text: "the hook".into(), code });
-        let (period, number) = match event {
-            HookEvent::Publish(it) if Self.sees(it.topic) => {
-                (PUBLISH_PERIOD_MILLIS, String::from_utf8_lossy(it.payload).parse::<u64>().ok())
-            }
-            HookEvent::Deliver(_) => (DELIVER_PERIOD_MILLIS, None),
+        let (publish, period, rejects) = match event {
+            HookEvent::Publish(it) if is_hooked(it.topic) => (it, PUBLISH_PERIOD_MILLIS, true),
+            HookEvent::Deliver(it) => (it, DELIVER_PERIOD_MILLIS, false),
             _ => return HookResult::Pass,
         };
-        match number {
-            _ if now.0 % period < OUTAGE_MILLIS => {
-                HookResult::Failed(reason(ReasonCode::ImplementationSpecificError))
-            }
-            Some(number) if number.is_multiple_of(REJECTED_DIVISOR) => {
-                HookResult::Refused(reason(ReasonCode::PayloadFormatInvalid))
-            }
-            _ => HookResult::Pass,
+        let number: u64 = String::from_utf8_lossy(publish.payload).parse().unwrap_or(1);
+        if now.0 % period < OUTAGE_MILLIS << u8::from(number.is_multiple_of(FAILING_DIVISOR)) {
+            HookResult::Failed(reason(ReasonCode::ImplementationSpecificError))
+        } else if rejects && number.is_multiple_of(REJECTED_DIVISOR) {
+            HookResult::Refused(reason(ReasonCode::PayloadFormatInvalid))
+        } else {
+            HookResult::Pass
         }
     }
 }
@@ -45,10 +54,20 @@ impl Hooks for FlakyHooks {
     }
 
     fn sees(&self, topic: &str) -> bool {
-        [STEADY, DIVERTED].contains(&topic)
+        is_hooked(topic)
     }
 
     fn ask(&mut self, call: &HookCall<'_>, _: Option<&mut Memory>) -> (Option<HookResult>, u64) {
-        (Some(Self::call(call.now, call.subject)), 1)
+        let (result, ticket, results) =
+            (Self::call(call.now, call.subject), call.ticket, self.0.clone());
+        if !call.now.0.is_multiple_of(3) {
+            return (Some(result), 1);
+        }
+        let delay = Duration::from_millis(call.now.0 % 100);
+        spawn(async move {
+            sleep(delay).await;
+            let _ = results.send((ticket, result)).await;
+        });
+        (None, 1)
     }
 }

@@ -12,7 +12,7 @@ use broker_cluster::feeds::Feeds;
 use broker_core::cluster_state::Feature;
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, PublishOutcome, Stamp};
-use broker_core::hooks::{HookEvent, HookResult, Hooks};
+use broker_core::hooks::{HookEvent, HookResult};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_core::validation::Decision;
@@ -98,7 +98,7 @@ impl Ledger {
 
     pub(crate) fn arrived(&self, message: MessageId) {
         self.with(|state| state.arrived.insert(message.seq));
-        if FlakyHooks.sees(&message.topic) && message.seq.is_multiple_of(REJECTED_DIVISOR) {
+        if hooks::is_hooked(&message.topic) && message.seq.is_multiple_of(REJECTED_DIVISOR) {
             self.with(|state| state.unchecked = Some(message.seq));
         }
         self.history.note(Event::Arrived { message });

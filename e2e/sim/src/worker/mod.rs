@@ -122,7 +122,6 @@ pub(crate) fn start(mut parts: WorkerParts) {
         true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
     };
     engine.set_gate(gate_of(&parts.policy));
-    engine.set_hooks(parts.features.schemas.then(|| Box::new(crate::schemas::FlakyHooks) as _));
     let worker = Worker {
         parts,
         engine,
@@ -141,6 +140,10 @@ impl Worker {
     }
 
     async fn run(mut self) {
+        let (hooks, mut hook_results) = tokio::sync::mpsc::channel(1);
+        self.engine.set_hooks(
+            self.parts.features.schemas.then(|| Box::new(crate::schemas::FlakyHooks(hooks)) as _),
+        );
         let life = self.parts.life.clone();
         while !life.is_over() {
             self.end_pass();
@@ -167,6 +170,9 @@ impl Worker {
                     if let Some(message) = message {
                         self.take_client(message);
                     }
+                }
+                Some((ticket, result)) = hook_results.recv() => {
+                    self.engine.ruled(self.now(), ticket, result);
                 }
                 () = sleep(due) => self.handle_timeout(),
                 () = std::future::poll_fn(|context| self.engine.poll_streams(context)) => {

@@ -17,10 +17,10 @@ use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
 use crate::hook_retry::{Attempt, Retry, next_attempt};
 use crate::hooks::{HookEvent, HookResult, Ticket};
-use crate::session::{InFlight, ReaderTag};
+use crate::session::{InFlight, ReaderTag, SessionSlot};
 use crate::state::LeaseEnd;
 use crate::topic::matches;
-use crate::types::{Millis, QoS, SubscriptionId};
+use crate::types::{ConnectionId, Millis, QoS, SubscriptionId};
 
 /// The cost of releasing a held message, in steps, excluding its hooks.
 const RELEASE_STEPS: u64 = 1_000;
@@ -189,6 +189,19 @@ impl Engine {
         self.pump(now, session);
     }
 
+    /// Whether a stream's message for this connection awaits a hook.
+    pub(in crate::engine) fn holds_stream_message(&mut self, slot: ConnectionSlot) -> bool {
+        self.connections.hooked_mut(slot).is_some_and(|it| it.held.iter().any(is_of_stream))
+    }
+
+    /// Returns a closing connection's unsent messages to their consumer groups, without using an attempt.
+    pub(in crate::engine) fn return_held_leases(&mut self, id: ConnectionId, session: SessionSlot) {
+        let held = self.connections.hooked_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
+        for packet_id in held.filter(|it| is_of_stream(it)).filter_map(|it| it.header.packet_id) {
+            self.readers.delivered(session, packet_id, LeaseEnd::Passed);
+        }
+    }
+
     /// Removes the attempted message unless it must stay, and requeues the connection.
     fn take_attempted(
         &mut self,
@@ -226,8 +239,9 @@ impl Engine {
 
 /// A stream reader's messages stay in order across topics.
 fn order_key(held: &HeldDelivery) -> &str {
-    match held.share.as_ref().is_some_and(|tag| ReaderTag::is(tag)) {
-        true => "",
-        false => held.message.topic(),
-    }
+    if is_of_stream(held) { "" } else { held.message.topic() }
+}
+
+fn is_of_stream(held: &HeldDelivery) -> bool {
+    held.share.as_ref().is_some_and(|tag| ReaderTag::is(tag))
 }

@@ -51,11 +51,13 @@ impl Engine {
             return Ok(());
         };
         if let Some(will) = flow.earlier_will {
-            match self.durable.store().and_then(|store| store.unvalidated(will)) {
+            match self
+                .durable
+                .store()
+                .and_then(|store| store.is_unvalidated_on(will, publish.topic))
+            {
                 None => (flow.earlier_will, flow.needs_barrier) = (None, true),
-                Some(will)
-                    if will.topic() != publish.topic
-                        && now.since(connected_at) > WILL_MILLIS_MAX => {}
+                Some(false) if now.since(connected_at) > WILL_MILLIS_MAX => {}
                 Some(_) => return Err(self.retry_soon(now, id)),
             }
         }

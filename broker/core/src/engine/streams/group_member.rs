@@ -52,6 +52,8 @@ pub(super) struct Member {
     leases: VecDeque<Lease>,
     /// When the oldest lease last ended. Clients work in order, so the next timeout starts then.
     progress_at: Millis,
+    /// Whether a message awaited a hook at the last turn. That time does not count.
+    was_held: bool,
     /// The offsets of timed-out deliveries. They occupy in-flight slots, which bounds them.
     overdue: Vec<(PacketId, u64)>,
     /// Those that the client has answered since the last turn, and how.
@@ -68,6 +70,7 @@ impl Member {
             last_lease: 0,
             leases: VecDeque::new(),
             progress_at: Millis(0),
+            was_held: false,
             overdue: Vec::new(),
             late: Vec::new(),
         }
@@ -181,6 +184,10 @@ impl Engine {
             }
             if !turn.batch.is_empty() {
                 self.propose_fill(turn, reader, None);
+            }
+            let is_held = self.holds_stream_message(turn.connection);
+            if std::mem::replace(&mut member.was_held, is_held) || is_held {
+                member.progress_at = now;
             }
             if !member.check_time(now, standing.ack_timeout_millis) {
                 next = WaitFor::Stuck;

@@ -238,3 +238,14 @@ fn few_delayed_messages_wait_for_a_hook_result_at_a_time() {
     }
     assert_eq!(rig.received(to).len(), 100);
 }
+
+#[test]
+fn a_broker_without_a_quorum_runs_the_hook_of_a_will_itself() {
+    let (mut rig, open, to, _) = hooked(Rig::durable());
+    let client = rig.connect(Connect { will: Some(will("in/1", 0)), ..connect("gone") });
+    rig.answers.sessions = false;
+    rig.store().wills().set_keeping(crate::state::WillStorage::CutOff);
+    rig.lose(client);
+    open.rule(&mut rig, HookResult::Pass);
+    assert_eq!(topics(&mut rig, to), "in/1");
+}

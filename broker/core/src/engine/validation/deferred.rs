@@ -7,13 +7,14 @@ use broker_admin_api::TraceVerdict;
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::Engine;
+use crate::engine::close::WILL;
 use crate::engine::publish::{Publisher, Scope, expiry};
 use crate::engine::trace::Source;
 use crate::feed::Stamp;
 use crate::hooks::{HookResult, Ticket};
 use crate::router::{Author, Message};
-use crate::state::{MessageForm, Operation};
-use crate::types::{ClientId, Millis};
+use crate::state::{MessageForm, Operation, WillStorage};
+use crate::types::{ClientId, Millis, QoS};
 use crate::validation::{Decision, MessageAction, Purpose, ValidationInput};
 
 /// Maximum messages awaiting a hook result. Further delayed messages stay in their store.
@@ -48,7 +49,7 @@ impl Engine {
         let author = Author { client_id, username };
         // Only the replicated state orders a slow will before its client's next messages.
         let is_hooked = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(publish.topic));
-        if is_hooked && kind == crate::engine::close::WILL && self.store_due(now, publish, author) {
+        if is_hooked && kind == WILL && !self.is_cut_off() && self.store_due(now, publish, author) {
             return;
         }
         let date = self.durable.date(now);
@@ -137,6 +138,9 @@ impl Engine {
         };
         let Decision { verdict, also, failures, .. } = &*decision;
         self.report(failures, &Stamp::of(now, author.client_id, author.username), Some(publish));
+        // A commit after the partition could follow the client's newer messages.
+        let is_best_effort =
+            source.0 == WILL && publish.qos == QoS::AtMostOnce && self.is_cut_off();
         match verdict {
             MessageAction::Pass => self.enter(now, publish, publisher, source, Some(author)),
             MessageAction::Changed(made) => {
@@ -146,7 +150,7 @@ impl Engine {
                 let author = Some(author).filter(|_| made.topic == publish.topic);
                 self.enter(now, &made, publisher, source, author);
             }
-            MessageAction::Retry if self.store_due(now, publish, author) => {}
+            MessageAction::Retry if !is_best_effort && self.store_due(now, publish, author) => {}
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => {
                 let (verdict, why) =
                     (self.count_refusal(&decision), || decision.reason().to_string());
@@ -154,6 +158,11 @@ impl Engine {
             }
         }
         self.publish_further(now, also, author);
+    }
+
+    /// Whether this broker serves without a quorum.
+    fn is_cut_off(&self) -> bool {
+        self.durable.store().is_some_and(|it| it.wills().keeping() == WillStorage::CutOff)
     }
 
     /// Passes a message to the replicated state, which keeps it until it has a verdict. Returns false
@@ -191,7 +200,7 @@ impl Engine {
         source: Source<'_>,
         author: Option<Author<'_>>,
     ) {
-        let was_will = self.durable.set_routing_will(source.0 == crate::engine::close::WILL);
+        let was_will = self.durable.set_routing_will(source.0 == WILL);
         let mut proposals = self.proposals();
         if publish.retain {
             let message = proposals.to_retain(publish, author);

@@ -14,8 +14,8 @@ use crate::router::Message;
 use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::{ClientId, Millis};
 
-/// The interval between attempts to validate a delayed message.
-const RETRY_MILLIS: u64 = 5_000;
+/// A client with more pending messages is assumed to have one on every topic.
+const SEARCHED_MAX: usize = 64;
 
 /// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
@@ -26,8 +26,10 @@ pub struct Unvalidated {
     pub stamp: Stamp,
     /// The message. Its publisher was authorised when it became due.
     pub message: Arc<Message>,
-    /// Whether [`Operation::ValidationFailed`](crate::state::Operation::ValidationFailed) can postpone it.
+    /// Whether it is a delayed message rather than a will.
     pub is_delayed: bool,
+    /// Whether an earlier message of its client, before the requested range, still awaits validation.
+    pub has_predecessor: bool,
 }
 
 impl ReplicatedState {
@@ -39,25 +41,35 @@ impl ReplicatedState {
         now: Millis,
         after: u64,
         (count_max, bytes_max): (usize, usize),
-        waker: &Waker,
+        waker: Option<&Waker>,
     ) -> Vec<Unvalidated> {
         let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
         for &(number, ref held) in
             control.delayed.unjudged().behind(&|(number, _)| *number <= after).take(count_max)
         {
+            let key = (held.client_id.clone(), u64::MAX - after);
+            let has_predecessor = control
+                .delayed
+                .by_client
+                .behind(&|(it, ())| *it < key)
+                .next()
+                .is_some_and(|((owner, _), ())| *owner == key.0);
             let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
             found.push(Unvalidated {
                 number,
                 stamp,
                 message: Arc::clone(&held.message),
                 is_delayed: held.delayed_as.is_some(),
+                has_predecessor,
             });
             bytes += held.message.bytes();
             if bytes >= bytes_max {
                 break;
             }
         }
-        control.evaluate = found.is_empty().then(|| waker.clone());
+        if let Some(waker) = waker {
+            control.evaluate = found.is_empty().then(|| waker.clone());
+        }
         found
     }
 
@@ -81,9 +93,19 @@ impl ReplicatedState {
         (owner == client_id).then_some(u64::MAX - inverted)
     }
 
-    /// The message with this number, while it awaits validation.
-    pub(crate) fn unvalidated(&self, number: u64) -> Option<Arc<Message>> {
-        self.control().delayed.unjudged().value(&number).map(|held| Arc::clone(&held.message))
+    /// Whether the message with this number, or an earlier one of its client, may await validation on
+    /// `topic`. `None` once that message has a verdict.
+    pub(crate) fn is_unvalidated_on(&self, number: u64, topic: &str) -> Option<bool> {
+        let delayed = &self.control().delayed;
+        let key = (delayed.unjudged().value(&number)?.client_id.clone(), u64::MAX - number);
+        let is_before = |(it, ()): &((ClientId, u64), ())| *it < key;
+        let own = delayed.by_client.behind(&is_before).take_while(|((id, _), ())| *id == key.0);
+        let held =
+            own.filter_map(|((_, inverted), ())| delayed.unjudged().value(&(u64::MAX - inverted)));
+        Some(
+            held.enumerate()
+                .any(|(count, it)| count == SEARCHED_MAX || it.message.topic() == topic),
+        )
     }
 }
 
@@ -109,20 +131,6 @@ impl Applier<'_> {
         }
     }
 
-    pub(in crate::state) fn retry_validation(&mut self, number: u64) -> OperationOutcome {
-        let Some(held) = self.control.delayed.take_unjudged(number) else {
-            return OperationOutcome::Stale;
-        };
-        if let Some(number) = held.delayed_as {
-            self.control.delayed.insert(
-                Millis((self.now.0 + 1).next_multiple_of(RETRY_MILLIS)),
-                number,
-                held,
-            );
-        }
-        OperationOutcome::Done
-    }
-
     pub(in crate::state) fn evaluated(
         &mut self,
         number: u64,
@@ -132,6 +140,8 @@ impl Applier<'_> {
         let Some(held) = self.control.delayed.take_unjudged(number) else {
             return OperationOutcome::Stale;
         };
+        self.applied.drops.expired +=
+            u64::from(!is_passed && held.message.expires_at() <= self.now);
         let original = is_passed.then(|| Message::clone(&held.message));
         let messages =
             Vec::from_iter(original.into_iter().chain(others.iter().map(MessageForm::message)));

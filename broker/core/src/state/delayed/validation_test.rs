@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Wake, Waker};
+use std::task::Wake;
 
 use broker_policy::records::{Opaque, Owner};
 use broker_policy::{Edit, Policy, Record};
@@ -63,7 +63,7 @@ fn delay_within(
 }
 
 fn waiting(machine: &Machine) -> Vec<Unvalidated> {
-    machine.store.unjudged(machine.now, 0, (usize::MAX, usize::MAX), Waker::noop())
+    machine.store.unjudged(machine.now, 0, (usize::MAX, usize::MAX), None)
 }
 
 const fn passed(number: u64) -> Operation<'static> {
@@ -135,7 +135,9 @@ fn a_delayed_message_waits_for_a_schema_that_came_after_it_and_keeps_its_room() 
     assert_eq!(delay(&mut machine, "late/a"), OperationOutcome::Done);
     put_schema(&mut machine, r#"{"name": "s", "topics": ["late/#"]}"#);
     let flag = Arc::new(Flag(false.into()));
-    assert!(machine.store.unjudged(machine.now, 0, (1, 1), &Arc::clone(&flag).into()).is_empty());
+    assert!(
+        machine.store.unjudged(machine.now, 0, (1, 1), Some(&Arc::clone(&flag).into())).is_empty()
+    );
     machine.now = machine.now.plus_seconds(1);
     machine.one(Operation::Expire { sessions_max: 9 });
     assert!(flag.0.load(Ordering::Relaxed), "the judge is woken");
@@ -222,13 +224,16 @@ fn wills_fill_a_refusing_queue_to_twice_its_limit() {
 }
 
 #[test]
-fn a_delayed_message_is_validated_again_after_a_failure() {
+fn a_pending_will_is_found_behind_a_newer_message_on_another_topic() {
     let mut machine = machine(CHECKED);
-    delay(&mut machine, "checked/a");
+    die(&mut machine, "checked/status", "offline");
+    assert_eq!(delay_within(&mut machine, "checked/other", "later", 9), OperationOutcome::Done);
     machine.now = machine.now.plus_seconds(1);
     machine.step();
-    machine.one(Operation::ValidationFailed { number: waiting(&machine)[0].number });
-    assert!(waiting(&machine).is_empty());
-    (0..5).for_each(|_| pass_a_second(&mut machine));
-    assert_eq!(machine.payloads("reader"), ["delayed"]);
+    assert_eq!(waiting(&machine).len(), 2);
+    let last = machine.store.last_unvalidated_of("device").unwrap();
+    assert_eq!(
+        ["checked/status", "checked/third"].map(|it| machine.store.is_unvalidated_on(last, it)),
+        [Some(true), Some(false)]
+    );
 }

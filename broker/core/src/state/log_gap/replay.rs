@@ -145,9 +145,7 @@ fn narrow_unbounded(
         Op::Feed(FeedOperation::Remove { numbers, .. }) => {
             numbers.to_mut().retain(|number| *number <= last_id);
         }
-        Op::DeleteDelayed { number, .. }
-        | Op::Validated { number, .. }
-        | Op::ValidationFailed { number } => {
+        Op::DeleteDelayed { number, .. } | Op::Validated { number, .. } => {
             return *number <= last_delayed;
         }
         // After a lost PUBREL, a new message would also count as a duplicate.

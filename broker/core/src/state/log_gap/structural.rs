@@ -51,7 +51,6 @@ impl Operation<'_> {
             Self::Acknowledge { .. }
             | Self::Receive { .. }
             | Self::Validated { .. }
-            | Self::ValidationFailed { .. }
             | Self::DropExpired { .. }
             | Self::QuotaDebt { .. }
             | Self::Feed(Feed::Remove { .. } | Feed::RetainedDone { .. } | Feed::Fill { .. })

@@ -53,3 +53,14 @@ impl Drop for Charge<'_> {
         self.memory.batch_bytes.fetch_sub(self.bytes, Relaxed);
     }
 }
+
+#[test]
+fn evaluations_and_batches_of_all_rules_share_one_budget() {
+    let memory = RuleMemory::new(Some(512 << 20));
+    let _permits = [(); 2].map(|()| memory.evaluation());
+    assert!(memory.evaluations.try_acquire().is_err());
+    let mut batches = Vec::from_iter((0..16).map(|_| memory.charge(4 << 20)));
+    assert!(memory.is_spent());
+    batches.pop();
+    assert!(!memory.is_spent());
+}
