@@ -1,6 +1,6 @@
 //! Generates an AsyncAPI 3.0 document for the topics that have schemas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker_config::{PayloadEncoding, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion};
 use serde_json::{Map, Value, json};
@@ -124,7 +124,9 @@ fn json_payload(id: &str, source: &str) -> Option<(String, Value)> {
     let is_plain = pointers == count_keys(&root, "$ref")
         && (pointers == 0 || has_one_base)
         && root.is_object()
-        && root.get("$ref").is_none();
+        && root.get("$ref").is_none()
+        && (draft(&root) != "draft-07"
+            || jsonschema::draft7::meta::is_valid(&root) && !has_member(&root, &is_unusual_enum));
     let format = format!("application/schema+json;version={}", draft(&schema));
     relocate(&mut schema, &format!("#/components/messages/{id}/payload/schema"));
     is_plain.then_some((format, schema))
@@ -132,7 +134,7 @@ fn json_payload(id: &str, source: &str) -> Option<(String, Value)> {
 
 fn avro_payload(source: &str) -> Option<(String, Value)> {
     let schema = Document::read(source).ok()?.value;
-    let is_plain = schema["type"] == "record" && count_keys(&schema, "$ref") == 0;
+    let is_plain = schema["type"] == "record" && !has_member(&schema, &is_unusual_avro);
     is_plain.then(|| ("application/vnd.apache.avro+json;version=1.9.0".to_owned(), schema))
 }
 
@@ -155,14 +157,7 @@ fn draft(schema: &Value) -> &'static str {
 }
 
 fn count_keys(value: &Value, key: &str) -> usize {
-    match value {
-        Value::Object(members) => members
-            .iter()
-            .map(|(name, member)| usize::from(name == key) + count_keys(member, key))
-            .sum(),
-        Value::Array(items) => items.iter().map(|item| count_keys(item, key)).sum(),
-        _ => 0,
-    }
+    count_members(value, &|name, _| name == key)
 }
 
 /// Prefixes pointers with the schema's location: tools resolve them from the document root.
@@ -180,6 +175,50 @@ fn relocate(value: &mut Value, place: &str) {
         }
         Value::Array(items) => items.iter_mut().for_each(|item| relocate(item, place)),
         _ => {}
+    }
+}
+
+/// Whether a member is valid Avro, but not in the parser's stricter grammar.
+fn is_unusual_avro(key: &str, value: &Value) -> bool {
+    let is_name = |name: &Value| {
+        name.as_str().is_some_and(|it| {
+            it.starts_with(|c: char| !c.is_ascii_digit())
+                && it.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        })
+    };
+    match key {
+        "$ref" => true,
+        "name" => !is_name(value),
+        "aliases" => value.as_array().is_none_or(|all| !all.iter().all(is_name)),
+        "namespace" | "doc" => !value.is_string(),
+        "order" => !matches!(value.as_str(), Some("ascending" | "descending" | "ignore")),
+        "type" | "items" | "values" => {
+            *value == json!([]) || value.is_object() && !value["type"].is_string()
+        }
+        _ => false,
+    }
+}
+
+/// The parser's draft 7 needs enums to be non-empty and unique.
+fn is_unusual_enum(key: &str, value: &Value) -> bool {
+    let all = value.as_array().filter(|_| key == "enum");
+    all.is_some_and(|all| {
+        BTreeSet::from_iter(all.iter().map(Value::to_string)).len() < all.len().max(1)
+    })
+}
+
+fn has_member(value: &Value, is_wanted: &dyn Fn(&str, &Value) -> bool) -> bool {
+    count_members(value, is_wanted) > 0
+}
+
+fn count_members(value: &Value, is_wanted: &dyn Fn(&str, &Value) -> bool) -> usize {
+    match value {
+        Value::Object(members) => members
+            .iter()
+            .map(|(key, it)| usize::from(is_wanted(key, it)) + count_members(it, is_wanted))
+            .sum(),
+        Value::Array(items) => items.iter().map(|item| count_members(item, is_wanted)).sum(),
+        _ => 0,
     }
 }
 

@@ -5,10 +5,10 @@
 
 use std::cmp::Reverse;
 
-use broker_config::{Behaviour, FailureAction};
+use broker_config::{Behaviour, FailureAction, PayloadEncoding};
 use broker_redact::Sensitive;
 use broker_sql::sparkplug::CERTIFICATES;
-use broker_sql::{Context, EvalError, Message, Meter};
+use broker_sql::{Context, EvalError, Message, Meter, Value};
 use smallvec::SmallVec;
 
 use crate::outcome::outcome_of;
@@ -329,8 +329,18 @@ impl CheckResults<'_> {
             decoded => decoded.transpose().map_err(|violation| EvalError::new(violation.reason())),
         };
         let context = Context { rule: schema.name(), schemas: Some(self.schemas), ..*context };
-        let change =
-            made.as_message(original, |now| transform.run(now, &context, meter, decode))?;
+        // SQL reads a scalar payload as text, so CBOR and a final NUL must not reach it.
+        let early =
+            (schema.spec().json.encoding != PayloadEncoding::Json).then(decode).transpose()?;
+        let scalar = early
+            .iter()
+            .flatten()
+            .find(|it| !matches!(it, Value::Map(_) | Value::Array(_)))
+            .map(Value::to_bytes);
+        let change = made.as_message(original, |now| {
+            let now = Message { payload: scalar.as_deref().unwrap_or(now.payload), ..*now };
+            transform.run(&now, &context, meter, || early.clone().map_or_else(decode, Ok))
+        })?;
         change.map(|change| made.changed(change).map_err(EvalError::new)).transpose()
     }
 

@@ -148,7 +148,7 @@ impl Scope<'_> {
         let walker = self.input.walker();
         match access {
             Access::Steps(steps) => walker.get(value, steps),
-            Access::Index(index) => match self.evaluate(index)? {
+            Access::Index(index) => match walker.meter.bytes_as_text(self.evaluate(index)?)? {
                 Value::Int(index) => walker.get(value, &[Step::Index(index)]),
                 Value::Text(key) => walker.get(value, &[Step::Key(key)]),
                 Value::Undefined | Value::Null => Ok(Value::Undefined),

@@ -209,6 +209,11 @@ impl Meter {
         self.allocate(bytes.len()).map(|()| Value::Bytes(bytes.into()))
     }
 
+    /// Converts declared bytes to a string if they are UTF-8. Other values are unchanged.
+    pub(crate) fn bytes_as_text(&self, value: Value) -> Result<Value> {
+        if let Value::Bytes(bytes) = &value { self.text(bytes) } else { Ok(value) }
+    }
+
     /// Allocates a map key.
     pub fn key(&self, key: &str) -> Result<Arc<str>> {
         self.allocate(key.len()).map(|()| key.into())

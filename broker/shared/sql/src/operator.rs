@@ -125,11 +125,13 @@ fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
 /// The `=` operator. A string is coerced when compared with a number, boolean or `null`.
 fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
     match (left, right) {
-        (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
-        | (word @ (Value::Bool(_) | Value::Null), Value::Text(text)) => {
-            Ok(**text == word.to_json())
+        (text, word @ (Value::Bool(_) | Value::Null))
+        | (word @ (Value::Bool(_) | Value::Null), text)
+            if let Some(text) = text.as_bytes() =>
+        {
+            Ok(text == word.to_json().as_bytes())
         }
-        (Value::Text(_), _) | (_, Value::Text(_)) => {
+        (Value::Text(_) | Value::Bytes(_), _) | (_, Value::Text(_) | Value::Bytes(_)) => {
             Ok(compare(left, right).is_some_and(Ordering::is_eq))
         }
         _ => alike(left, right, Numbers::ByValue, meter),
@@ -187,8 +189,8 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     match (left, right) {
         (Value::Undefined, Value::Undefined) | (Value::Null, Value::Null) => Some(Ordering::Equal),
         (Value::Bool(left), Value::Bool(right)) => Some(left.cmp(right)),
-        (Value::Text(text), _) => number::compare(&number::from_text(text)?, right),
-        (_, Value::Text(text)) => number::compare(left, &number::from_text(text)?),
+        _ if let Some(text) = left.as_str() => number::compare(&number::from_text(text)?, right),
+        _ if let Some(text) = right.as_str() => number::compare(left, &number::from_text(text)?),
         _ => number::compare(left, right),
     }
 }

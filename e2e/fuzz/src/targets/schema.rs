@@ -8,7 +8,8 @@ use std::sync::{Arc, LazyLock};
 
 use base64::Engine as _;
 use broker_config::{
-    Compatibility, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema,
+    Compatibility, PayloadEncoding, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion,
+    SparkplugSchema,
 };
 use broker_schema::{Schema, Schemas};
 use broker_sql::{CodecCall, Codecs, MESSAGE_BYTES_MAX, Meter};
@@ -159,11 +160,16 @@ impl Format {
         assert_eq!(self.own().all()[0].check(TOPICS[0], &payloads[0]), Ok(Some(1)));
         let on_topics =
             (0..6).zip(payloads.iter().cycle()).map(|(topic, it)| [&[topic], &it[..]].concat());
-        let definitions = [
+        let others = [
             format!("={}", self.definition).into_bytes(),
             [vec![b'#'], bytes(DESCRIPTOR_SET)].concat(),
+            // CBOR, text and a compressed Sparkplug payload.
+            bytes("63 bf 616e f93e00 6173 7f6161ff 6161 8201c181f6 ff"),
+            b"t{\"n\":1}\0".to_vec(),
+            [&b"\0\x22\x12SPBV1.0_COMPRESSED"[..], &bytes("2a0c 789ce3609460040000580023")]
+                .concat(),
         ];
-        on_topics.chain(definitions).collect()
+        on_topics.chain(others).collect()
     }
 
     fn check(&self, own: &Schemas, input: &[u8]) {
@@ -173,6 +179,16 @@ impl Format {
             [b'#', set @ ..] => {
                 let descriptor_set = base64::engine::general_purpose::STANDARD.encode(set);
                 of_protobuf(ProtobufSchema { descriptor_set, ..ProtobufSchema::default() })
+            }
+            [kind @ (b'c' | b't'), payload @ ..] => {
+                let mut spec = own.all()[0].spec().clone();
+                spec.json.encoding =
+                    if *kind == b'c' { PayloadEncoding::Cbor } else { PayloadEncoding::Text };
+                return agree(
+                    &Schemas::new(Schema::compile(&spec).map(Arc::new)),
+                    TOPICS[0],
+                    payload,
+                );
             }
             [topic, payload @ ..] => {
                 return agree(own, TOPICS[usize::from(*topic) % TOPICS.len()], payload);

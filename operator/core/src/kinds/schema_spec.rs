@@ -120,14 +120,20 @@ fn definition(value: &Value, find: FindConfigMap<'_>) -> Result<config::SchemaTe
     Ok(config::SchemaText { source, file: None })
 }
 
-/// A ConfigMap as the files of a JSON Schema. `a/b.json` maps to the key `a_b.json`, or else `b.json`.
+/// A ConfigMap as the files of a JSON Schema. Its keys are paths with `_` for `/`.
 struct Entries(ConfigMapData);
 
 impl SchemaFiles for Entries {
+    /// Tries the directory of `from`, then its ancestors, then ever shorter ends of the path.
     fn find(&mut self, from: &str, path: &str) -> Option<String> {
-        let whole = path.trim_start_matches(['.', '/']).replace('/', "_");
-        let last = path.rsplit('/').next().filter(|last| *last != from).map(str::to_owned);
-        [whole].into_iter().chain(last).find(|key| self.0.contains_key(key))
+        let key = |path: &str| path.trim_start_matches(['.', '/']).replace('/', "_");
+        let whole = key(path);
+        let dirs = from.rmatch_indices('_').skip(path.matches("../").count());
+        let near = dirs.map(|(at, _)| format!("{}{whole}", &from[..=at]));
+        let ends = path.match_indices('/').map(|(at, _)| key(&path[at..]));
+        let mut keys = near.chain([whole.clone()]).chain(ends);
+        // `b.json` in `a_b.json` rarely means that file itself.
+        keys.find(|key| self.0.contains_key(key) && (key != from || *key == whole))
     }
 
     fn names(&self) -> Vec<String> {

@@ -3,7 +3,7 @@
 use broker_config::SchemaVersion;
 use operator_api::admit::Admission;
 use operator_api::latest::MqttSchema;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::schema_spec;
 
@@ -48,6 +48,43 @@ fn a_definition_is_a_value_with_its_nulls_or_a_text_or_an_entry() {
         let version = version(&format!("jsonSchema: {definition}, avro: {definition}")).unwrap();
         assert_eq!(version.json_schema, version.avro);
         assert_eq!(version.avro.unwrap().source, source);
+    }
+}
+
+#[test]
+fn a_json_schema_embeds_the_entry_that_its_reference_means() {
+    let entries = [
+        ("air_units.json", None),
+        ("units.json", None),
+        ("v3_units.json", None),
+        ("schema.json", None),
+        ("common.json", Some("https://a.example/v1/common.json")),
+        ("renamed.json", Some("https://a.example/v3/common.json")),
+    ];
+    let definition = json!({"configMapRef": {"name": "all", "key": "air_schema.json"}});
+    let spec = json!({"clusterRef": {"name": "a"}, "versions": [{"version": 1, "jsonSchema": definition}]});
+    let manifest = json!({"metadata": {"name": "a"}, "spec": spec});
+    let object: MqttSchema = Admission::of::<MqttSchema>().admit(&manifest, None).unwrap();
+    for (address, expected) in [
+        ("units.json", Some("air_units.json")),
+        ("../units.json", Some("units.json")),
+        ("../v3/units.json", Some("v3_units.json")),
+        ("schema.json", Some("schema.json")),
+        ("https://a.example/v3/units.json", Some("v3_units.json")),
+        ("https://a.example/v1/common.json", Some("common.json")),
+        ("https://a.example/v2/common.json", None),
+        ("https://a.example/v3/common.json", Some("renamed.json")),
+        ("https://mirror.example/main/common.json", Some("common.json")),
+    ] {
+        let find = |_: &str| {
+            let entries = entries.iter().map(|(key, id)| (*key, json!({"title": key, "$id": id})));
+            let all = entries.chain([("air_schema.json", json!({"$ref": address}))]);
+            Some(all.map(|(key, schema)| (key.to_owned(), schema.to_string().into())).collect())
+        };
+        let made = schema_spec(&object, &find).unwrap().versions.remove(0).json_schema.unwrap();
+        let made: Value = made.source.parse().unwrap();
+        let embedded = made["$defs"].as_object().and_then(|all| all.values().next());
+        assert_eq!(embedded.and_then(|it| it["title"].as_str()), expected, "{address}");
     }
 }
 

@@ -27,13 +27,15 @@ const BASE: &str = "dunlin://schema/root";
 const DRAFTS: &str = "is not a known draft; use https://json-schema.org/draft/2020-12/schema, or \
     the URI of draft 2019-09, 7, 6 or 4";
 const DANGLING: &str = "does not resolve to a schema. URLs are not fetched: put the target in the \
-                        same ConfigMap or directory";
+                        same ConfigMap or directory, under that name";
 
 /// A schema's cost estimates and warnings.
 #[derive(Debug, Default)]
 pub(super) struct Analysis {
     pub(super) subschemas: usize,
     pub(super) prices: Costs,
+    /// Whether a string at the root is valid only by a keyword that applies to strings.
+    pub(super) constrains_strings: bool,
     pub(super) doubts: Vec<String>,
     pub(super) patterns: BTreeMap<String, Arc<Pattern>>,
 }
@@ -100,8 +102,35 @@ impl Analysis {
         for schema in &order {
             chains.length(schema, 0).map_err(|(part, fault)| document.mistake_in(part, &fault))?;
         }
-        Ok(Self { subschemas: order.len(), prices, doubts, patterns: patterns.known })
+        let constrains_strings = constrains_strings(root, &in_place, &mut BTreeMap::new());
+        let patterns = patterns.known;
+        Ok(Self { subschemas: order.len(), prices, constrains_strings, doubts, patterns })
     }
+}
+
+/// Every alternative must do so, because one such as `maximum: 5` accepts all strings.
+/// [`Chains`] has bounded the recursion.
+fn constrains_strings(
+    schema: &Value,
+    in_place: &InPlace<'_>,
+    known: &mut BTreeMap<*const Value, bool>,
+) -> bool {
+    let key = std::ptr::from_ref(schema);
+    if let Some(result) = known.get(&key) {
+        return *result;
+    }
+    let mut does = |part: &Value| constrains_strings(part, in_place, known);
+    let keywords = ["type", "enum", "const", "pattern", "format", "minLength", "maxLength"];
+    let references = in_place.get(&key).into_iter().flatten().filter(|(_, by)| by.is_string());
+    let all = schema["allOf"].as_array().into_iter().flatten();
+    let mut alternatives = ["anyOf", "oneOf"].into_iter().filter_map(|it| schema[it].as_array());
+    let result = *schema == false
+        || keywords.iter().any(|keyword| schema.get(keyword).is_some())
+        || references.map(|(target, _)| *target).chain(all).any(&mut does)
+        || alternatives.any(|parts| parts.iter().all(&mut does))
+        || ["then", "else"].iter().all(|keyword| schema.get(keyword).is_some_and(&mut does));
+    known.insert(key, result);
+    result
 }
 
 fn is_schema(value: &Value) -> bool {

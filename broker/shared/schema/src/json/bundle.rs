@@ -35,19 +35,18 @@ pub fn bundle(name: &str, source: String, files: &mut dyn SchemaFiles) -> Result
     let Some(Ok(root)) = source.contains("$ref").then(|| Document::read(&source)) else {
         return Ok(source);
     };
-    let mut bundler =
-        Bundler { files, names: vec![name.to_owned()], by_id: None, has_links: false };
+    let (names, read) = (vec![name.to_owned()], BTreeMap::new());
+    let mut bundler = Bundler { files, names, read, by_id: None, has_links: false };
     let mut root = bundler.link(0, root.value, &Value::Null);
     let (mut embedded, draft) = (Map::new(), root["$schema"].clone());
     while let Some(name) = bundler.names.get(embedded.len() + 1).cloned() {
         if embedded.len() == FILES_MAX {
             return Err(format!("it refers to more than {FILES_MAX} files: merge some"));
         }
-        let document = Document::read(&bundler.files.read(&name)?)
-            .map_err(|error| format!("in {name}: {error}"))?;
+        let schema = bundler.load(&name).clone()?;
         let number = embedded.len() + 1;
         let key = format!("{} ({number})", name.rsplit('/').next().unwrap_or_default());
-        embedded.insert(key, bundler.link(number, document.value, &draft));
+        embedded.insert(key, bundler.link(number, schema, &draft));
     }
     let Some(members) = root.as_object_mut().filter(|_| bundler.has_links) else {
         return Ok(source);
@@ -76,10 +75,17 @@ fn absolute(base: Option<&String>, address: &str) -> String {
         .map_or(address.to_owned(), |uri| uri.to_string())
 }
 
+/// Whether two URLs are in different directories of one host, as versions are. Mirrors differ in the host.
+fn is_other_version(url: &str, other: &str) -> bool {
+    let dirs = [url, other].map(|it| it.split_once("//")?.1.rsplit_once('/').map(|(dir, _)| dir));
+    matches!(dirs, [Some(a), Some(b)] if a != b && a.split('/').next() == b.split('/').next())
+}
+
 struct Bundler<'a> {
     files: &'a mut dyn SchemaFiles,
     /// The root and the referenced files. A file's position determines its new `$id`.
     names: Vec<String>,
+    read: BTreeMap<String, Result<Value, String>>,
     by_id: Option<BTreeMap<String, String>>,
     has_links: bool,
 }
@@ -126,25 +132,35 @@ impl Bundler<'_> {
         schema
     }
 
+    /// Reads and parses a file once.
+    fn load(&mut self, name: &str) -> &Result<Value, String> {
+        self.read.entry(name.to_owned()).or_insert_with(|| {
+            let document = Document::read(&self.files.read(name)?);
+            document.map(|it| it.value).map_err(|error| format!("in {name}: {error}"))
+        })
+    }
+
+    fn id_in(&mut self, name: &str) -> Option<String> {
+        id_of(self.load(name).as_ref().ok()?.as_object()?)
+    }
+
     /// Finds a file by its `$id`, by its path, or by the longest end of a URL's path.
     fn find(&mut self, from: usize, address: &str, id: &str) -> Option<usize> {
-        let (files, own) = (&mut *self.files, &self.names[from]);
-        let by_id = self.by_id.get_or_insert_with(|| {
-            let names = files.names().into_iter();
-            names
-                .filter_map(|name| {
-                    Some((
-                        id_of(Document::read(&files.read(&name).ok()?).ok()?.value.as_object()?)?,
-                        name,
-                    ))
-                })
-                .collect()
-        });
+        if self.by_id.is_none() {
+            let names = self.files.names().into_iter();
+            self.by_id = Some(names.filter_map(|name| Some((self.id_in(&name)?, name))).collect());
+        }
+        let own = self.names[from].clone();
         let path = address.strip_prefix("file:").unwrap_or(address);
         let mut ends = path.match_indices('/').map(|(at, _)| &path[at + 1..]);
-        let name = by_id.get(id).cloned().or_else(|| match path.contains("//") {
-            false => files.find(own, path),
-            true => ends.find_map(|end| files.find(own, end).filter(|name| name != own)),
+        let by_id = self.by_id.as_ref()?.get(id).cloned();
+        let name = by_id.or_else(|| match path.contains("//") {
+            false => self.files.find(&own, path),
+            true => ends.find_map(|end| {
+                self.files.find(&own, end).filter(|name| {
+                    *name != own && !self.id_in(name).is_some_and(|it| is_other_version(id, &it))
+                })
+            }),
         })?;
         self.has_links = true;
         if !self.names.contains(&name) {

@@ -1,7 +1,7 @@
 //! Converts between CBOR and rule values. Spec: RFC 8949.
 
 use broker_sql::{Map, Meter, Value};
-use ciborium_ll::{Decoder, Encoder, Header, simple};
+use ciborium_ll::{Decoder, Encoder, Header, simple, tag};
 
 use crate::avro_protobuf_helpers::{deeper, fault, from_float, or_json, utf8};
 use crate::format::ValidationError;
@@ -63,7 +63,7 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value> {
-        let meter = self.meter;
+        let (meter, is_single) = (self.meter, self.rest.starts_with(&[0xfa]));
         let integer = |number: i128| {
             meter.made(
                 number
@@ -76,13 +76,16 @@ impl Reader<'_> {
             Header::Negative(number) => integer(-1 - i128::from(number))?,
             Header::Float(number) => {
                 meter.step(20)?;
-                from_float(number)
+                if is_single { Value::from_single(number as f32) } else { from_float(number) }
             }
             Header::Simple(flag @ (simple::FALSE | simple::TRUE)) => {
                 Value::Bool(flag == simple::TRUE)
             }
             Header::Simple(simple::NULL | simple::UNDEFINED) => Value::Null,
             Header::Simple(_) | Header::Break => return Err(malformed()),
+            Header::Tag(tag::BIGPOS | tag::BIGNEG) => {
+                return Err(fault("has a bignum, which is not supported"));
+            }
             Header::Tag(_) => self.value(deeper(depth)?)?,
             Header::Bytes(length) => self.string(length, false)?,
             Header::Text(length) => self.string(length, true)?,

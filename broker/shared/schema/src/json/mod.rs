@@ -103,7 +103,8 @@ impl JsonSchema {
             PayloadEncoding::Text => {
                 let text = utf8(payload.strip_suffix(b"\0").unwrap_or(payload), meter)?;
                 let quoted = meter.text(text.as_bytes())?.to_json_within(meter)?;
-                let is_string = !payload::is_json(text) || self.validate(&quoted, meter, false)?;
+                let is_string = !payload::is_json(text)
+                    || self.survey.constrains_strings && self.validate(&quoted, meter, false)?;
                 if is_string { quoted.into() } else { text.as_bytes().into() }
             }
         })

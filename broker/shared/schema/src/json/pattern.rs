@@ -15,7 +15,7 @@ use super::document::each_subschema;
 use super::metered::{Metered, PaidNode};
 
 const SOURCE_BYTES_MAX: usize = 2_048;
-const COMPILED_BYTES_MAX: usize = 2 << 20;
+const COMPILED_BYTES_MAX: usize = 6 << 20;
 /// The library's state cache size. If all states fit, matching costs one step per byte.
 const CACHE_BYTES: usize = 1 << 20;
 
@@ -68,12 +68,20 @@ fn normalise(pattern: &str) -> String {
     while !rest.is_empty() && pattern.len() <= SOURCE_BYTES_MAX {
         let count = match rest.as_bytes() {
             [b'[', b'^', b']', ..] if !is_in_class => 3,
+            [b'[', b']', ..] if !is_in_class => 2,
             [b'\\', ..] => 2,
             _ => 1,
         };
         let token;
         (token, rest) = rest.split_at(rest.chars().take(count).map(char::len_utf8).sum());
         out += match (token, is_in_class) {
+            ("[]", _) => r"[^\s\S]",
+            _ if let Some(plain) = token
+                .strip_prefix('\\')
+                .filter(|it| !it.is_ascii() || ["<", ">", "e"].contains(it)) =>
+            {
+                plain
+            }
             ("[^]", _) => r"[\s\S]",
             ("-", true) if !rest.starts_with(']') && (is_class(previous) || is_class(rest)) => {
                 r"\-"
@@ -95,9 +103,16 @@ pub(super) fn compile(pattern: &str) -> Result<Pattern, String> {
     if pattern.len() > SOURCE_BYTES_MAX {
         return Err(format!("is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
     }
-    let translated = jsonschema_regex::to_rust_regex(pattern).ok();
+    // Word boundaries are ASCII in ECMAScript.
+    let ascii = |part: &str| part.replace(r"\b", r"(?-u:\b)").replace(r"\B", r"(?-u:\B)");
+    let translated = jsonschema_regex::to_rust_regex(pattern)
+        .ok()
+        .map(|text| Vec::from_iter(text.split(r"\\").map(ascii)).join(r"\\"));
     let Some(hir) = translated.and_then(|text| regex_syntax::parse(&text).ok()) else {
         return Err(match jsonschema_regex::is_valid_ecma_regex(pattern) {
+            true if pattern.to_lowercase().contains(r"\ud") => {
+                r"has a UTF-16 surrogate; write the character as \u{1F600}"
+            }
             true => {
                 "can't be matched in linear time; write it without look-around and backreferences"
             }
@@ -122,7 +137,7 @@ pub(super) fn compile(pattern: &str) -> Result<Pattern, String> {
 
 impl Pattern {
     pub(super) fn bytes(&self) -> usize {
-        self.nfa.memory_usage()
+        self.nfa.memory_usage() + self.dfa.as_ref().map_or(0, dense::DFA::memory_usage)
     }
 
     fn is_match(&self, text: &[u8], pay: impl Fn(usize)) -> bool {
@@ -207,5 +222,14 @@ fn positions(hir: &Hir) -> usize {
             positions(&repeated.sub).saturating_mul(count as usize)
         }
         HirKind::Concat(parts) | HirKind::Alternation(parts) => parts.iter().map(positions).sum(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_size_of_a_pattern_includes_its_dfa() {
+        // The DFA has a state for each of the 256 possible suffixes.
+        assert!(super::compile("a[ab]{8}c").unwrap().bytes() > 256 * 4 * 4);
     }
 }

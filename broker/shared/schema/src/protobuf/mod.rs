@@ -65,12 +65,12 @@ pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Compil
 
 /// Whether the definition is one file, and the payload its only message that no other contains.
 pub(crate) fn is_single_message(schema: &ProtobufSchema) -> bool {
-    let Ok((pool, mut declared)) = compile::compile(schema) else { return false };
+    let Ok((pool, _)) = compile::compile(schema) else { return false };
     let fields = Vec::from_iter(pool.all_messages().flat_map(|it| Vec::from_iter(it.fields())));
     let used = BTreeSet::from_iter(
         fields.iter().filter_map(|it| Some(it.kind().as_message()?.full_name().to_owned())),
     );
-    declared.retain(|it| !used.contains(it.full_name()));
+    let declared = Vec::from_iter(pool.all_messages().filter(|it| !used.contains(it.full_name())));
     let is_named =
         |it: &MessageDescriptor| ["", it.name(), it.full_name()].contains(&schema.message.as_str());
     pool.files().len() == 1 && matches!(&declared[..], [root] if is_named(root))

@@ -105,6 +105,15 @@ fn a_sparkplug_birth_declares_each_metric_in_full() {
 }
 
 #[test]
+fn the_members_of_a_template_inside_a_definition_need_no_values() {
+    let inner = r#"{"name":"i","datatype":19,"template_value":{"template_ref":"I","metrics":[{"name":"m","datatype":3}]}}"#;
+    let outer = format!(
+        r#"{BD_SEQ},{{"name":"T","datatype":19,"template_value":{{"is_definition":true,"metrics":[{inner}]}}}}"#
+    );
+    assert_eq!(verdict(NBIRTH, &with_metrics(1, &outer)), "fits");
+}
+
+#[test]
 fn sparkplug_data_may_use_aliases_and_its_tables_are_whole() {
     let cases = r#"
         {"alias":1,"float_value":1.5},{"alias":1,"float_value":2.5} => fits

@@ -20,7 +20,11 @@ fn compile(
     version["version"] = 1.into();
     let spec = json!({"name": "s", "topics": ["#"], "versions": [version], "json": options});
     let mut spec: SchemaSpec = serde_json::from_value(spec).unwrap();
-    let find = |path: &Path| files.iter().find(|(name, _)| path == Path::new(name));
+    let find = |path: &Path| {
+        files
+            .iter()
+            .find(|(name, _)| std::path::absolute(path).ok() == std::path::absolute(name).ok())
+    };
     fill(&mut spec.versions[0], &|path| find(path).is_some(), &mut |path| {
         Ok(find(path).unwrap().1.clone().into())
     })?;
@@ -71,6 +75,71 @@ fn references_reach_other_files_in_every_draft_and_never_the_network() {
                 ),
             }
         }
+    }
+}
+
+#[test]
+fn a_reference_reaches_only_the_schemas_near_its_file() {
+    let (plain, named) = (r#"{"title": "secret"}"#, r#"{"$id": "https://a.example/v1/c.json"}"#);
+    let draft = r#"{"$schema": "http://json-schema.org/draft-07/schema#"}"#;
+    let (refused, missing) = ("add $schema or $id", "not fetched");
+    for (file, address, target, content, expected) in [
+        ("/m/s.json", "file:c.json", "/m/c.json", plain, "loads"),
+        ("/m/s.json", "parts/c.json", "/m/parts/c.json", plain, "loads"),
+        ("/m/env/air/s.json", "https://b.example/all/c.json", "/m/all/c.json", named, "loads"),
+        ("/m/1/2/3/4/5/s.json", "c.json", "/m/c.json", draft, "loads"),
+        ("/m/1/2/3/4/5/6/s.json", "c.json", "/m/c.json", draft, missing),
+        ("/m/s.json", "https://a.example/v2/c.json", "/m/c.json", named, missing),
+        ("/m/s.json", "https://b.example/home/c.json", "/home/c.json", draft, missing),
+        ("/m/s.json", "../home/c.json", "/home/c.json", draft, missing),
+        ("/s.json", "home/c.json", "/home/c.json", draft, missing),
+        ("/m/s.json", ".docker/c.json", "/m/.docker/c.json", plain, refused),
+        ("/m/air/s.json", "https://b.example/c.json", "/m/c.json", plain, refused),
+        ("/m/air/s.json", "../c.json", "/m/c.json", r#"{"$schema": "tool.json"}"#, refused),
+    ] {
+        let files = [(file, json!({"$ref": address}).to_string()), (target, content.to_owned())];
+        let result = compile(json!({"json_schema": {"file": file}}), json!({}), &files);
+        let result = result.err().unwrap_or("loads".into());
+        assert!(result.contains(expected), "{file} {address}: {result}");
+    }
+}
+
+#[test]
+fn an_import_from_another_directory_must_be_a_proto_file() {
+    for (name, loads) in [("b.proto", true), ("b.txt", false)] {
+        let (source, path) = (format!("import '{name}'; message A {{}}"), format!("/m/{name}"));
+        let files = [("/m/a/a.proto", source), (&path, "message B {}".into())];
+        let result = compile(json!({"protobuf": {"file": files[0].0}}), json!({}), &files);
+        assert_eq!(result.is_ok(), loads, "{name}");
+    }
+}
+
+#[test]
+fn avro_and_sparkplug_bytes_are_base64_even_if_they_are_utf8() {
+    for (version, payload) in [
+        (json!({"avro": {"source": r#"{"type": "bytes"}"#}}), &b"\x081234"[..]),
+        (json!({"avro": {"source": "{type: fixed, name: F, size: 4}"}}), b"1234"),
+        (json!({"sparkplug_b": {}}), b"\x08\x01\x12\x09\x10\x01\x82\x01\x041234\x18\x01"),
+    ] {
+        let json = decode(&compile(version, json!({}), &[]).unwrap(), payload).unwrap();
+        assert!(json.contains(r#""MTIzNA==""#), "{json}");
+    }
+}
+
+#[test]
+fn text_that_is_json_is_a_string_only_if_the_schema_asks_for_one() {
+    let (string, small) = (json!({"type": "string"}), json!({"maximum": 5}));
+    for (schema, expected) in [
+        (json!({"anyOf": [small, {"minimum": 10}]}), None),
+        (json!({"anyOf": [small, {"const": "off"}]}), None),
+        (json!({"$ref": "#/$defs/a", "$defs": {"a": small, "b": string}}), None),
+        (json!({"allOf": [{"minimum": 5}]}), Some("7")),
+        (json!({"allOf": [string]}), Some(r#""7""#)),
+        (json!({"oneOf": [{"type": "null"}, string]}), Some(r#""7""#)),
+        (json!({"$ref": "#/$defs/a", "$defs": {"a": string}}), Some(r#""7""#)),
+    ] {
+        let decoded = decode(&inline(schema.clone(), json!({"encoding": "text"})), "7");
+        assert_eq!(decoded.ok().as_deref(), expected, "{schema}");
     }
 }
 
@@ -147,21 +216,19 @@ fn cbor_is_validated_decoded_and_encoded() {
 #[test]
 fn compressed_sparkplug_payloads_are_checked_by_their_content_within_the_budget() {
     let schemas = compile(json!({"sparkplug_b": {}}), json!({}), &[]).unwrap();
-    let envelopes = |content: &[u8]| {
+    let bodies = |content: &[u8]| {
         let (mut zlib, mut gzip) = (
             ZlibEncoder::new(Vec::new(), Default::default()),
             GzEncoder::new(Vec::new(), Default::default()),
         );
         zlib.write_all(content).and(gzip.write_all(content)).unwrap();
-        [zlib.finish().unwrap(), gzip.finish().unwrap()].map(|body| {
-            [
-                &b"\x22\x12SPBV1.0_COMPRESSED\x2a"[..],
-                &[body.len() as u8 | 0x80, (body.len() >> 7) as u8],
-                &body,
-            ]
-            .concat()
-        })
+        [zlib.finish().unwrap(), gzip.finish().unwrap()]
     };
+    let envelope = |body: Vec<u8>| {
+        let length = [body.len() as u8 | 0x80, (body.len() >> 7) as u8];
+        [&b"\x22\x12SPBV1.0_COMPRESSED\x2a"[..], &length, &body].concat()
+    };
+    let envelopes = |content: &[u8]| bodies(content).map(envelope);
     let data =
         [&b"\x08\x01\x12\x07\x10\x01\x65"[..], &21.3_f32.to_le_bytes(), b"\x18\x01"].concat();
     for (content, text) in [
@@ -174,6 +241,19 @@ fn compressed_sparkplug_payloads_are_checked_by_their_content_within_the_budget(
             let (Ok(result) | Err(result)) = decode(&schemas, envelope);
             assert!(result.contains(text), "{result}");
         }
+    }
+    let ([zlib, gzip], [_, unnamed]) = (bodies(&data), bodies(b"\x12\x00"));
+    let with_metric = |name: &[u8]| {
+        [b"\x12\x11\x0a\x09", name, b"\x7a\x04GZIP", &envelope(gzip.clone())].concat()
+    };
+    for (payload, text) in [
+        (envelope([gzip.clone(), unnamed].concat()), "metrics[1] has neither"),
+        (envelope(zlib.repeat(2)), "trailing bytes"),
+        (with_metric(b"algorithm"), ":21.3}"),
+        (with_metric(b"unchecked"), "malformed compression envelope"),
+    ] {
+        let (Ok(result) | Err(result)) = decode(&schemas, payload);
+        assert!(result.contains(text), "{result}");
     }
 }
 
@@ -194,6 +274,27 @@ fn active_avro_versions_that_read_the_same_bytes_differently_are_reported() {
             Schema::compile(&spec).unwrap().compatibility(None).unwrap().len(),
             count,
             "{names}"
+        );
+    }
+}
+
+#[test]
+fn asyncapi_embeds_only_the_definitions_that_its_parser_reads() {
+    for (format, source, is_embedded) in [
+        ("json_schema", "items: {$ref: '#'}", true),
+        ("json_schema", "{$anchor: a, items: {$ref: '#a'}}", false),
+        ("json_schema", "enum: [1, 1]", false),
+        ("avro", "{type: record, name: R, fields: []}", true),
+        ("avro", "{type: record, name: a.R, fields: []}", false),
+        ("protobuf", "message A { optional B b = 1; } message B {}", true),
+        ("protobuf", "message A {} message B {}", false),
+    ] {
+        let spec = serde_json::from_value(json!({"name": "s", "topics": ["t"], "versions": [{"version": 1, format: {"source": source}}]})).unwrap();
+        let message = &broker_schema::asyncapi("c", [&spec])["components"]["messages"]["s.v1"];
+        assert_eq!(
+            (message["payload"].is_object(), message["x-definition"] == source),
+            (is_embedded, !is_embedded),
+            "{source}"
         );
     }
 }

@@ -134,3 +134,10 @@ fn the_deepest_transformation_fits_the_stack_of_a_worker() {
         assert_ne!(thread.join().unwrap(), Disposition::Pass);
     }
 }
+
+#[test]
+fn a_payload_that_the_schema_declares_as_a_number_is_a_number() {
+    let number = "versions = [{ version = 1, json_schema.source = 'type: number' }]";
+    let schemas = set([schema("s", "in", &[number, &sql("SELECT payload * 2 AS t")])]);
+    assert_eq!(made(evaluate(&schemas, &message("in", "21.25"))).payload, br#"{"t":42.5}"#);
+}

@@ -101,7 +101,13 @@ fn contains(call: &Call) -> Result<Value> {
     let items = call.array(1)?;
     call.meter
         .step(2 * call.meter.weigh(&Value::Array(Arc::clone(&items)))? / size_of::<Value>())?;
-    Ok(items.iter().any(|item| item == call.value(0)).into())
+    let wanted = call.value(0);
+    Ok(items
+        .iter()
+        .any(|item| {
+            item == wanted || item.as_bytes().is_some_and(|it| Some(it) == wanted.as_bytes())
+        })
+        .into())
 }
 
 fn get(call: &Call, steps: &[Step]) -> Result<Value> {

@@ -75,7 +75,7 @@ fn boolean(call: &Call) -> Result<Value> {
 fn numeric(call: &Call) -> Result<Value> {
     match call.value(0) {
         Value::Bool(flag) => Ok(Value::Int((*flag).into())),
-        Value::Text(text) => {
+        value if let Some(text) = value.as_str() => {
             number::from_text(text).map_or_else(|| fail("the string is not a number"), Ok)
         }
         other => Ok(other.clone()),

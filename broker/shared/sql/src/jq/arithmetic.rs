@@ -7,14 +7,19 @@ use std::sync::Arc;
 use jaq_core::ops::Math;
 use jaq_core::{Error, ValR};
 
-use super::value::{owned_array, owned_map};
+use super::value::{bytes_as_text, owned_array, owned_map};
 use super::{Jq, meter};
 use crate::operator::Operator;
 use crate::{Map, Value, number};
 
 fn calculate(left: Value, math: Math, right: Value) -> ValR<Jq> {
     meter::step(4 + left.text_bytes());
-    Ok(match (left, math, meter::with(|meter| meter.read(right))) {
+    let mut operands = [left, meter::with(|meter| meter.read(right))];
+    if !operands.iter().any(Value::is_null) {
+        operands = operands.map(bytes_as_text);
+    }
+    let [left, right] = operands;
+    Ok(match (left, math, right) {
         (Value::Undefined | Value::Null, Math::Add, other)
         | (other, Math::Add, Value::Undefined | Value::Null) => Jq::of(other),
         (Value::Text(a), Math::Add, Value::Text(b)) => {

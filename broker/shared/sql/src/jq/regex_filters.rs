@@ -36,7 +36,7 @@ impl Compiled {
         if let Some((_, pattern)) = all.iter().find(|(known, _)| *known == key) {
             return Ok(Rc::clone(pattern));
         }
-        let [Value::Text(text), Value::Text(flags)] = &key else {
+        let [Some(text), Some(flags)] = key.each_ref().map(Value::as_str) else {
             return fail("a regular expression and its flags must be strings");
         };
         if !flags.chars().all(|flag| "gnimslxp".contains(flag)) {

@@ -76,7 +76,7 @@ impl Jq {
         meter::step(key.value.text_bytes());
         match (&self.value, &key.value) {
             (Value::Undefined | Value::Null, _) => Ok(None),
-            (Value::Map(map), Value::Text(key)) => Ok(map.get(key)),
+            (Value::Map(map), key) if let Some(key) = key.as_str() => Ok(map.get(key)),
             (Value::Array(items), _) => Ok(key.position(items.len())?.and_then(|at| items.get(at))),
             _ => Err(Error::index(self.clone(), key.clone())),
         }
@@ -101,6 +101,10 @@ fn span(range: Range<&Jq>, length: usize) -> ValR<std::ops::Range<usize>, Jq> {
     };
     let start = bound(range.start, 0)?;
     Ok(start..bound(range.end, length)?.max(start))
+}
+
+pub(super) fn bytes_as_text(value: Value) -> Value {
+    meter::with(|meter| meter.bytes_as_text(value))
 }
 
 /// Returns a mutable array, charging for the copy if it is shared.
@@ -130,10 +134,11 @@ impl jaq_core::ValT for Jq {
     }
 
     fn from_map<I: IntoIterator<Item = (Self, Self)>>(members: I) -> ValR<Self> {
-        let members = members.into_iter().map(|(key, value)| match key.value {
-            Value::Text(key) => Ok((key, value.value)),
-            _ => Err(Error::typ(key, "a key")),
-        });
+        let members =
+            members.into_iter().map(|(key, value)| match bytes_as_text(key.value.clone()) {
+                Value::Text(key) => Ok((key, value.value)),
+                _ => Err(Error::typ(key, "a key")),
+            });
         members.collect::<Result<Map, _>>().map(Self::made)
     }
 
@@ -166,7 +171,7 @@ impl jaq_core::ValT for Jq {
         let slice = match &self.value {
             Value::Undefined | Value::Null => Value::Null,
             Value::Array(items) => Self::joined(&[&items[span(range, items.len())?]]).value,
-            Value::Text(text) => {
+            value if let Some(text) = value.as_str() => {
                 let span = span(range, text.chars().count())?;
                 let at = |count| text.char_indices().nth(count).map_or(text.len(), |(at, _)| at);
                 Self::text(&text.as_bytes()[at(span.start)..at(span.end)]).value
@@ -211,7 +216,7 @@ impl jaq_core::ValT for Jq {
         if new.is_none() && self.member(key)?.is_none() {
             return Ok(self);
         }
-        if let Value::Text(key) = &key.value {
+        if let Value::Text(key) = &bytes_as_text(key.value.clone()) {
             let mut map =
                 if let Value::Map(map) = self.value { owned_map(map) } else { Map::new() };
             meter::step(if new.is_none() { 2 * map.len() } else { 0 });

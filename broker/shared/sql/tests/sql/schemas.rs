@@ -112,3 +112,20 @@ fn a_transformation_pays_its_callers_meter_and_decodes_only_if_it_reads_the_payl
     let error = transform.run(&message, &CONTEXT, &meter, || Ok(None)).unwrap_err();
     assert!(error.to_string().contains("it needs too many steps") && meter.has_refused());
 }
+
+#[test]
+fn declared_bytes_that_are_utf8_work_as_strings() {
+    let cases = r#"
+        json_decode('{"true":1}')[BYTES] => 1
+        BYTES = true => true
+        bool(BYTES) => true
+        upper(BYTES) => "TRUE"
+        contains(BYTES, ['true']) => true
+        jq('.[0] | .[1:3], . + "!", "<\(.)>", . * 2, . / "r"', [BYTES]) => ["ru","true!","<true>","truetrue",["t","ue"]]
+        jq('.[0] as $k | {($k): 1} | ., .[$k], has($k), (.[$k] = 2), del(.[$k])', [BYTES]) => [{"true":1},1,true,{"true":2},{}]
+        jq('.[0] as $k | "untrue" | test($k), ltrimstr("un") == $k', [BYTES]) => [true,true]
+        jq('.[0] | length, type, null + .', [BYTES]) => [4,"string","dHJ1ZQ=="]
+    "#;
+    let bytes = "map_get('body', spb_decode(payload))";
+    table(cases, |expression| value(&expression.replace("BYTES", bytes), b"\x2a\x04true"));
+}

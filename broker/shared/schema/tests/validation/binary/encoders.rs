@@ -31,7 +31,7 @@ fn assert_reads(codec: &Codec, base64: &str, json: &str) {
     let parse = |json: &str| serde_json::from_str::<Json>(json).expect(json);
     let mut expected = parse(json);
     // The samples have these bytes as text.
-    for name in ["price", "tag"] {
+    for name in ["price", "raw", "tag"] {
         if let Some(Json::String(bytes)) = expected.get_mut(name) {
             *bytes = STANDARD.encode(&bytes);
         }
