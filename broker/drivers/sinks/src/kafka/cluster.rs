@@ -12,6 +12,7 @@ use kafka_protocol::ResponseError::{self, LeaderNotAvailable, UnknownTopicOrPart
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use kafka_protocol::messages::{MetadataRequest, TopicName};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::{AnyCall, Call, Server, failure, too_old, violation};
@@ -53,16 +54,24 @@ pub(super) struct Cluster {
 /// The connections to one server.
 pub(super) struct Node {
     pool: Pool<Server>,
+    /// One per connection.
+    permits: Semaphore,
     quiet_until: Mutex<Instant>,
 }
 
 impl Node {
-    /// Returns `None` if the server does not support this API.
-    async fn offer<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
-        // Quota throttling does not count towards the timeout.
+    /// Waits for a free connection, and then for the end of quota throttling.
+    /// Call [`Self::throttle`] before dropping the permit, so that the next writer sees it.
+    pub(super) async fn reserve(&self) -> Result<SemaphorePermit<'_>> {
+        let permit = self.permits.acquire().await?;
         while let Some(end) = self.pause_ends() {
             sleep_until(end).await;
         }
+        Ok(permit)
+    }
+
+    /// Returns `None` if the server does not support this API.
+    async fn offer<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
         let question: Box<dyn AnyCall> = Box::new(call);
         let reply = self.pool.send_within(timeout, &question).await?;
         reply.map(|reply| reply.read::<C>()).transpose()
@@ -109,7 +118,8 @@ impl Cluster {
     fn node(&self, address: String, connections_max: u16) -> Arc<Node> {
         let server = Server { address, config: self.config.clone() };
         let pool = Pool::new(server, Some(connections_max));
-        Arc::new(Node { pool, quiet_until: Mutex::new(Instant::now()) })
+        let permits = Semaphore::new(connections_max.into());
+        Arc::new(Node { pool, permits, quiet_until: Mutex::new(Instant::now()) })
     }
 
     /// Returns a responsive bootstrap server.
@@ -221,4 +231,23 @@ impl Cluster {
 
 pub(super) fn topic_name(topic: &str) -> TopicName {
     TopicName(topic.to_owned().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_writer_that_waits_for_a_connection_honours_throttling_that_starts_meanwhile() {
+        for (milliseconds, may_send) in [(0, true), (600_000, false)] {
+            let node = Cluster::new(&KafkaSink::default(), AGE_MAX, 1).node(String::new(), 1);
+            let (first, mut second) = (node.reserve().await, Box::pin(node.reserve()));
+            assert!((&mut second).now_or_never().is_none());
+            node.throttle(milliseconds);
+            drop(first);
+            assert_eq!(second.now_or_never().is_some(), may_send);
+        }
+    }
 }

@@ -156,10 +156,7 @@ impl Producer {
         batch: &SequencedBatch,
     ) -> Result<(), ProduceError> {
         let Some(bytes) = lock(&batch.bytes).clone() else { return Ok(()) };
-        let timeout = self.timeout * (1 << DOUBLINGS_MAX.min(*lock(&batch.timeouts)));
-        let started = Instant::now();
-        let outcome = self.produce(place, &batch.cluster, bytes, timeout).await;
-        *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
+        let outcome = self.produce(place, batch, bytes).await;
         match outcome {
             Ok(()) => *lock(&batch.bytes) = None,
             Err(ProduceError::Refused(..)) => batch.keys.iter().for_each(|key| self.forget(*key)),
@@ -171,18 +168,19 @@ impl Producer {
     async fn produce(
         &self,
         (topic, number): TopicPartition<'_>,
-        cluster: &ClusterId,
+        batch: &SequencedBatch,
         bytes: Bytes,
-        timeout: Duration,
     ) -> Result<(), ProduceError> {
         let leaders = self.cluster.leaders(topic).await.map_err(ProduceError::Lasting)?;
-        if *cluster != self.cluster.id() {
+        if batch.cluster != self.cluster.id() {
             let code = Code::UnknownProducerId;
             return Err(ProduceError::Refused(code, failure(code, None).text().into()));
         }
         let leader = leaders.get(number as usize).cloned().flatten();
         let leader =
             leader.ok_or_else(|| ProduceError::Brief(failure(Code::LeaderNotAvailable, None)))?;
+        let _permit = leader.reserve().await.map_err(ProduceError::Lasting)?;
+        let timeout = self.timeout * (1 << DOUBLINGS_MAX.min(*lock(&batch.timeouts)));
         let partition =
             PartitionProduceData::default().with_index(number).with_records(Some(bytes));
         let data = TopicProduceData::default().with_name(topic_name(topic));
@@ -190,7 +188,10 @@ impl Producer {
             .with_acks(ALL_REPLICAS)
             .with_timeout_ms(timeout.as_millis() as i32)
             .with_topic_data(vec![data.with_partition_data(vec![partition])]);
-        let answer = leader.ask(timeout, request).await.map_err(ProduceError::Lasting)?;
+        let started = Instant::now();
+        let answer = leader.ask(timeout, request).await;
+        *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
+        let answer = answer.map_err(ProduceError::Lasting)?;
         leader.throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let result =
