@@ -65,8 +65,7 @@ impl HttpServer {
 
     /// Sends a request with these options of `curl`, and returns the response.
     pub fn ask(&self, path: &str, options: &str, body: &str) -> String {
-        let arguments =
-            format!("-sS --noproxy * --fail-with-body {options} http://{}{path}", self.address());
-        run(&mut self.0.site.command("curl", &arguments), body)
+        let arguments = format!("-sS --noproxy * --fail-with-body http://{}{path}", self.address());
+        run(self.0.site.command("curl", &arguments).args(options.split(' ')), body)
     }
 }

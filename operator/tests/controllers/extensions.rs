@@ -217,6 +217,39 @@ async fn an_image_is_pulled_with_a_token_and_its_tag_is_not_resolved_again() {
 }
 
 #[tokio::test]
+async fn only_a_rejected_login_leads_to_the_next_one_even_if_only_blobs_need_it() {
+    let registry = Server::start(|_, (path, login)| match login.as_str() {
+        _ if !path.contains("/blobs/") => None,
+        // `u:p` and `u:busy`.
+        "Basic dTpw" => None,
+        "Basic dTpidXN5" => Some(StatusCode::TOO_MANY_REQUESTS.into_response()),
+        _ => {
+            Some((StatusCode::UNAUTHORIZED, [(header::WWW_AUTHENTICATE, "Basic")]).into_response())
+        }
+    })
+    .await;
+    let (wasm, (world, running)) = (module("first"), start());
+    let digest = format!("sha256:{}", Digest::of(&wasm));
+    let manifest = json!({"layers": [{"mediaType": "application/wasm", "digest": digest}]});
+    registry.offer("/v2/iot/manifests/1", manifest.to_string().as_bytes());
+    registry.offer(&format!("/v2/iot/blobs/{digest}"), &wasm);
+    for password in ["busy", "wrong", "p"] {
+        let logins = json!({"auths": {(&registry.host): {"username": "u", "password": password}}});
+        put_secret(&world, password, &[(".dockerconfigjson", &logins.to_string())]);
+    }
+    let pull_with = |first: &str, second: &str| {
+        let (host, secrets) = (&registry.host, json!([{"name": first}, {"name": second}]));
+        apply(&world, KEY, &format!("module: {{image: '{host}/iot:1', pullSecrets: {secrets}}}"));
+    };
+    pull_with("busy", "wrong");
+    let message = until(&world, KEY, "Ready", "FetchFailed").await;
+    assert!(message.contains("429 Too Many Requests"), "{message}");
+    pull_with("wrong", "p");
+    runs(&world, &wasm).await;
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn the_status_adds_up_the_brokers_and_quotes_a_paused_module() {
     let (server, (world, running)) = (Server::start(|_, _| None).await, start());
     let (digest, hooks) = ("abc".to_owned(), vec!["publish".to_owned()]);

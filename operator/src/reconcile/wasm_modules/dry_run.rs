@@ -107,9 +107,11 @@ fn module_in(reader: impl Read) -> io::Result<Vec<u8>> {
 
 /// The module of a layer. That of a container image is an archive with a `.wasm` file.
 fn unpack(layer: Vec<u8>) -> Result<Vec<u8>, Problem> {
+    if layer.starts_with(b"\0asm") {
+        return Ok(layer);
+    }
     let reader: Box<dyn Read> = match &layer[..] {
         [0x1f, 0x8b, ..] => Box::new(GzDecoder::new(&layer[..])),
-        [0, b'a', b's', b'm', ..] => return Ok(layer.clone()),
         plain => Box::new(plain),
     };
     let mut archive = tar::Archive::new(reader.take(UNPACKED_BYTES_MAX));
@@ -133,15 +135,16 @@ mod tests {
         let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
         for name in names {
             let mut header = tar::Header::new_gnu();
-            header.set_size(name.len() as u64);
-            archive.append_data(&mut header, name, name.as_bytes()).unwrap();
+            let content = format!("\0asm{name}");
+            header.set_size(content.len() as u64);
+            archive.append_data(&mut header, name, content.as_bytes()).unwrap();
         }
         archive.into_inner().unwrap().finish().unwrap()
     }
 
     #[test]
     fn a_container_image_gives_its_wasm_file() {
-        assert_eq!(unpack(layer(&["config.json", "plugin.wasm"])).unwrap(), b"plugin.wasm");
+        assert_eq!(unpack(layer(&["config.json", "plugin.wasm"])).unwrap(), b"\0asmplugin.wasm");
         assert_eq!(unpack(layer(&["config.json"])).unwrap_err().reason, INVALID_MODULE);
         assert_eq!(unpack(vec![0x1f, 0x8b, 0]).unwrap_err().reason, INVALID_MODULE);
     }

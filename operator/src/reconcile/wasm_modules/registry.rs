@@ -32,15 +32,18 @@ pub(super) async fn pull(
         logins.iter().cloned().map(|(user, password)| RegistryAuth::Basic(user, password));
     let mut login = logins.next().unwrap_or(RegistryAuth::Anonymous);
     loop {
-        match (pull_as(image, &login, access).await, logins.next()) {
-            (Err(problem), Some(next)) if problem.reason != DIGEST_MISMATCH => login = next,
+        let proxy = Proxy::start(image, access).await?;
+        match (pull_as(image, &login, &proxy).await, logins.next()) {
+            // Registries also hide private repositories behind 404.
+            (Err(_), Some(next)) if matches!(proxy.last_status(), Some(401 | 403 | 404)) => {
+                login = next;
+            }
             (result, _) => return result,
         }
     }
 }
 
-async fn pull_as(image: &Image, login: &RegistryAuth, access: &Access) -> Result<Vec<u8>, Problem> {
-    let proxy = Proxy::start(image, access).await?;
+async fn pull_as(image: &Image, login: &RegistryAuth, proxy: &Proxy) -> Result<Vec<u8>, Problem> {
     let client = client(&proxy.address).await?;
     // The library's messages quote responses, which the status must not show.
     let explain = |error| match error {
@@ -64,8 +67,13 @@ async fn pull_as(image: &Image, login: &RegistryAuth, access: &Access) -> Result
             Next::Manifest(inner) => digest = Some(inner),
             Next::Layer(digest) => {
                 let (digest, mut layer) = (format!("sha256:{digest}"), Vec::new());
-                client.pull_blob(&reference, digest.as_str(), &mut layer).await.map_err(explain)?;
-                return Ok(layer);
+                let mut pulled = client.pull_blob(&reference, digest.as_str(), &mut layer).await;
+                // Some registries require a login only for blobs.
+                if pulled.is_err() && proxy.last_status() == Some(401) {
+                    client.auth(&tagged, login, RegistryOperation::Pull).await.map_err(explain)?;
+                    pulled = client.pull_blob(&reference, digest.as_str(), &mut layer).await;
+                }
+                return pulled.map(|()| layer).map_err(explain);
             }
         }
     }

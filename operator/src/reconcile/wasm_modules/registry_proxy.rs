@@ -35,6 +35,9 @@ struct Upstream {
     manifest: Url,
     access: Access,
     token_service: Mutex<Option<Url>>,
+    /// The registry's latest challenge, as the client gets it.
+    challenge: Mutex<Option<String>>,
+    last_status: Mutex<Option<u16>>,
     last_problem: Mutex<Option<Problem>>,
 }
 
@@ -44,11 +47,13 @@ impl Proxy {
         let name = image.digest.map_or(image.tag.clone(), |it| format!("sha256:{it}"));
         let url = |scheme| parse(&format!("{scheme}://{host}/v2/{repository}/manifests/{name}"));
         let is_plain = access.allows_plaintext || is_loopback(&url("http")?) && access.ca.is_none();
-        let (token_service, last_problem) = Default::default();
+        let (token_service, challenge, last_status, last_problem) = Default::default();
         let upstream = Arc::new(Upstream {
             manifest: url(if is_plain { "http" } else { "https" })?,
             access: access.clone(),
             token_service,
+            challenge,
+            last_status,
             last_problem,
         });
         let unbound = |error| failed(format!("cannot listen on loopback: {error}"));
@@ -58,6 +63,11 @@ impl Proxy {
         let routes = axum::Router::new().fallback(respond).with_state(Arc::clone(&upstream));
         server.spawn(async { _ = axum::serve(listener, routes).await });
         Ok(Self { address, upstream, _server: server })
+    }
+
+    /// The HTTP status of the last request, if it got a response.
+    pub(super) fn last_status(&self) -> Option<u16> {
+        *self.upstream.last_status.lock()
     }
 
     /// Why the last request failed, if it did.
@@ -91,17 +101,19 @@ impl Upstream {
         let bytes_max =
             JSON_BYTES_MAX + if uri.path().contains("/blobs/") { MODULE_BYTES_MAX } else { 0 };
         let reply =
-            Web::new(&self.manifest, &self.access).get(&url, accept, login, bytes_max).await?;
-        if uri.path() == "/v2/" {
-            // A redirect target must not be able to request the credentials.
-            let is_challenge =
-                reply.status == StatusCode::UNAUTHORIZED && reply.url.origin() == url.origin();
+            Web::new(&self.manifest, &self.access).get(&url, accept, login, bytes_max).await;
+        *self.last_status.lock() = reply.as_ref().ok().map(|reply| reply.status.as_u16());
+        let reply = reply?;
+        // A redirect target must not be able to request the credentials.
+        if reply.status == StatusCode::UNAUTHORIZED && reply.url.origin() == self.manifest.origin()
+        {
             let challenge =
                 reply.headers.get(header::WWW_AUTHENTICATE).and_then(|it| it.to_str().ok());
-            let challenge = is_challenge.then(|| {
-                [(header::WWW_AUTHENTICATE, self.redirect_realm(challenge.unwrap_or_default()))]
-            });
-            return Ok((challenge, ()).into_response());
+            *self.challenge.lock() = Some(self.redirect_realm(challenge.unwrap_or_default()));
+        }
+        if uri.path() == "/v2/" {
+            let challenge = self.challenge.lock().clone();
+            return Ok((challenge.map(|it| [(header::WWW_AUTHENTICATE, it)]), ()).into_response());
         }
         let digest = reply.headers.get(DIGEST).map(|digest| [(DIGEST, digest.clone())]);
         Ok((digest, reply.success("check the image name, and the credentials in pullSecrets")?)
