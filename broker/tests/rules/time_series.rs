@@ -27,14 +27,19 @@ fn recipe(section: &str, text: &str) -> &'static str {
         .unwrap()
 }
 
-/// Publishes the texts, with an invalid reading among them. Returns the expected rows.
-fn run(section: &str, server: &HttpServer, invalid: Value) -> Vec<Value> {
-    let [path, lines, sql] = [".example", "lines: ", "sql: "].map(|text| recipe(section, text));
-    let broker = Single::started(&format!(
+/// A broker with the section's sink, and this statement as the rule `r`.
+fn start(section: &str, server: &HttpServer, sql: &str) -> Single {
+    let [path, lines] = [".example", "lines: "].map(|text| recipe(section, text));
+    Single::started(&format!(
         "[[sink]]\nname = 'db'\nhttp = {{ url = 'http://{}{path}', lines = '{lines}', tls.mode = 'disable' }}\n\
          [[rule]]\nname = 'r'\nsql = {sql:?}\nactions = [{{ sink.name = 'db' }}]\n",
         server.address()
-    ));
+    ))
+}
+
+/// Publishes the texts, with an invalid reading among them. Returns the expected rows.
+fn run(section: &str, server: &HttpServer, invalid: Value) -> Vec<Value> {
+    let broker = start(section, server, recipe(section, "sql: "));
     let rows = Vec::from_iter(
         TEXTS
             .iter()
@@ -61,6 +66,22 @@ fn influxdb_stores_every_value_unchanged() {
     let response: Value = query("SELECT site, celsius, note FROM readings").parse().unwrap();
     let rows = response["results"][0]["series"][0]["values"].as_array().unwrap();
     assert_eq!(Vec::from_iter(rows.iter().map(|row| json!([row[1], row[2], row[3]]))), expected);
+}
+
+#[test]
+fn influxdb_keeps_the_points_of_two_devices_in_one_millisecond() {
+    let Some(server) = HttpServer::influxdb() else { return };
+    let query = |sql| server.ask("/query?db=iot", "--data-urlencode q@-", sql);
+    query("CREATE DATABASE iot");
+    let sql = recipe("InfluxDB", "sql: ").replace("timestamp FROM", "1 AS timestamp FROM");
+    let broker = start("InfluxDB", &server, &sql);
+    for device in ["a", "b"] {
+        let payload = br#"{"site": "north", "celsius": 21}"#;
+        assert_eq!(broker.client(device).publish_acknowledged("fleet/1", payload), 0);
+    }
+    broker.drained("r");
+    let response: Value = query("SELECT count(celsius) FROM readings").parse().unwrap();
+    assert_eq!(response["results"][0]["series"][0]["values"][0][1], 2);
 }
 
 #[test]
