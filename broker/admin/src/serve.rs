@@ -40,6 +40,10 @@ const CONSOLE_CONNECTIONS_MAX: usize = 96;
 /// Timeout for request headers; also closes idle connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 
+/// The same for the console. A proxy fails a request if its idle connection closes under it, and
+/// Google Cloud's load balancer keeps one for 600 seconds. Eviction bounds these connections.
+const CONSOLE_HEAD_TIMEOUT: Duration = Duration::from_secs(620);
+
 /// Adds the console's page, which the binary embeds, to the API. The admin port passes no `Console`.
 pub type Frontend = fn(axum::Router, Option<Console>) -> axum::Router;
 
@@ -85,8 +89,7 @@ pub async fn serve_console(
         is_tls: console.tls,
         router: front(routes(context.clone()), Some(console)),
         context,
-        // Proxies keep idle connections for a minute, and fail a request if one closes under it.
-        head_timeout: HEAD_TIMEOUT,
+        head_timeout: CONSOLE_HEAD_TIMEOUT,
         open: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
         proven: RequestPermits::new(CONSOLE_CONNECTIONS_MAX),
         certified: Semaphore::new(0),
