@@ -2,6 +2,7 @@
 //! message is delivered or dead-lettered, and has passed the hooks.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, RwLock};
@@ -136,7 +137,10 @@ fn expect(exit: &str, reader: &mut Peer, entries: &[&str], suffix: &str) {
     let expected = BTreeSet::from_iter(entries.iter().map(|entry| format!("{entry}{suffix}")));
     let mut received = BTreeSet::new();
     while received != expected {
-        received.insert(reader.message_with(|it| String::from_utf8_lossy(it.payload).into_owned()));
+        let read = || reader.message_with(|it| String::from_utf8_lossy(it.payload).into_owned());
+        let payload = catch_unwind(AssertUnwindSafe(read));
+        received
+            .insert(payload.unwrap_or_else(|_| panic!("{exit} lacks {:?}", &expected - &received)));
         assert!(received.is_subset(&expected), "{exit}: {received:?}");
     }
 }

@@ -338,6 +338,7 @@ impl Outputs<'_> {
         {
             return sent;
         }
+        self.frames.select(&mut outgoing.frames_key);
         let outgoing = &*outgoing;
         if outgoing.share.is_some()
             && let Some(sent) = self.send_tagged(now, slot, outgoing, header, ids)
@@ -432,7 +433,6 @@ impl Outputs<'_> {
         let mut outgoing = Outgoing::new(&publish, delivery.message.expires_at());
         outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
-        self.frames.clear();
         self.send_publish(now, connection, &mut outgoing, header, delivery.ids())
     }
 }

@@ -24,6 +24,8 @@ pub(super) struct Outgoing<'a> {
     pub(super) for_state: DurableRecipients,
     /// Whether a delivery hook applies.
     pub(super) exit: HookStage,
+    /// Identifies its cached frames; 0 before the first send.
+    pub(super) frames_key: u64,
 }
 
 /// Whether a message passes a hook on its way to a client.
@@ -48,6 +50,7 @@ impl<'a> Outgoing<'a> {
             kept: None,
             for_state,
             exit: HookStage::Unknown,
+            frames_key: 0,
         }
     }
 

@@ -12,6 +12,8 @@ use crate::types::{Millis, ProtocolVersion, QoS, SubscriptionId};
 /// mount point stripped from the topic.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
+    /// Identifies the current message.
+    key: u64,
     frames: [PublishFrame; 8],
     is_ready: [bool; 8],
     has_receiver: bool,
@@ -35,10 +37,13 @@ pub(super) struct AliasedTopic<'a> {
 }
 
 impl Frames {
-    /// Resets the cache for the next message.
-    pub(super) const fn clear(&mut self) {
-        self.is_ready = [false; 8];
-        self.has_receiver = false;
+    /// Resets the cache, unless it belongs to the message with this key.
+    #[inline(always)]
+    pub(super) const fn select(&mut self, key: &mut u64) {
+        if *key == 0 || *key != self.key {
+            self.key += 1;
+            (*key, self.is_ready, self.has_receiver) = (self.key, [false; 8], false);
+        }
     }
 
     /// Counts a receiver. The first is often the only one, so it bypasses the cache.

@@ -227,7 +227,6 @@ impl Engine {
     fn make_good(&mut self, now: Millis, slot: SessionSlot, note: &RetainedNote) {
         let Some(target) = self.sessions.target_of_new(slot, &note.topic) else { return };
         let found = self.read_retained(now, &note.topic);
-        self.frames.clear();
         if let Some(message) = found.map(Arc::new) {
             let Some(publish) = message.publish() else { return };
             self.sessions.note_given(slot, &publish);

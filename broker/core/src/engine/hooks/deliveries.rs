@@ -162,7 +162,6 @@ impl Engine {
             self.outputs().tap(|tap| tap.unsent(slot, &publish, lost));
             false
         } else {
-            self.frames.clear();
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
         // Another member gets the original, not what a hook made of it for this one.

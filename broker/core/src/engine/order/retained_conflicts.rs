@@ -98,7 +98,6 @@ impl Engine {
         let mut outgoing =
             Outgoing::new(&publish, message.as_ref().map_or(Millis::NEVER, |it| it.expires_at()));
         let route = self.router.take_route(&note.topic, &self.sessions);
-        self.frames.clear();
         // A subscriber with No Local may be the publisher.
         for target in route.targets.iter().filter(|it| it.own_messages != OwnMessages::Kept) {
             let target = Target { retain_as_published: true, ..target.clone() };

@@ -74,7 +74,6 @@ impl Engine {
         let session = self.connections.get(only).and_then(|connection| connection.session);
         let route = self.router.take_route(topic, &self.sessions);
         if let Some(target) = route.targets.iter().find(|target| Some(target.session) == session) {
-            self.frames.clear();
             self.deliveries().deliver_one(now, &mut Outgoing::new(&publish, Millis::NEVER), target);
         }
         self.router.put_route(route);

@@ -309,7 +309,6 @@ impl Deliveries<'_> {
             }
             return;
         }
-        self.frames.clear();
         outgoing.exit = if route.has_hooked_exit { HookStage::Unknown } else { HookStage::Plain };
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {

@@ -113,7 +113,6 @@ impl Engine {
         match position.and_then(|at| members.clone().nth(at)) {
             Some(target) => {
                 outgoing.share = tag;
-                self.frames.clear();
                 self.deliveries().deliver_one(now, outgoing, target);
             }
             None => self.connections.decline(now, tag.as_ref(), || outgoing.kept()),

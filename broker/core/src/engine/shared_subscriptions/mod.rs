@@ -91,7 +91,6 @@ impl Engine {
             self.counters.dropped.count(DropReason::Expired);
             return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
         }
-        self.frames.clear();
         let (key, offers) = share_tag::split(shared.filter);
         let group = route.groups.iter().find(|group| *group.key == *key);
         if offers.is_some() {
@@ -178,9 +177,6 @@ impl Sharing<'_> {
             self.counters.dropped.expired += route.groups.len() as u64;
             return true;
         }
-        if route.targets.is_empty() {
-            self.frames.clear();
-        }
         let (qos, hash) = (outgoing.publish.qos, self.deliveries().hash_of(publisher, route));
         let mut is_wanted = false;
         for group in &route.groups {
@@ -243,7 +239,6 @@ impl Sharing<'_> {
         key: &str,
         route: &Route,
     ) -> bool {
-        self.frames.clear();
         let qos = outgoing.publish.qos;
         let Some(group) = route.groups.iter().find(|group| *group.key == *key) else {
             let known = route.durable.groups.iter().find(|known| *known.key == *key);
@@ -280,7 +275,6 @@ impl Sharing<'_> {
         group: &SharedRoute,
         route: &Route,
     ) -> bool {
-        self.frames.clear();
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         let Some(choice) = self.choose(draw) else { return false };
         self.hand_to(now, outgoing, group, choice, 0);

@@ -166,7 +166,6 @@ impl Engine {
             it.in_flight.push(qos, delivery, Since::at(turn.now))
         });
         let header = PublishHeader { dup: false, qos, retain, packet_id };
-        self.frames.clear();
         let sent = self.outputs().send_publish(turn.now, turn.connection, &mut out, header, ids);
         if let Some(packet_id) = packet_id {
             if sent == Sent::TooLarge {

@@ -204,3 +204,17 @@ fn a_will_does_not_wait_for_its_delay_when_its_session_ends_with_the_connection(
         assert_eq!(rig.received(watcher), [GONE], "{next:?}");
     }
 }
+
+#[test]
+fn a_group_member_gets_each_of_the_wills_that_one_entry_publishes() {
+    let (mut leader, watcher) = watched(Rig::durable());
+    let member = leader.client("member");
+    leader.subscribe(member, "$share/g/will/#", AtMostOnce);
+    let (mut other, _) = watched(leader.peer(2));
+    for (name, topic) in [("a", "will/a"), ("b", "will/b"), ("c", "will/c")] {
+        other.connect(Connect { will: Some(will(topic, 0)), ..connect(name) });
+    }
+    lose_node_2(&mut leader);
+    let wills = leader.received(watcher);
+    assert_eq!((wills.len(), leader.received(member)), (3, wills));
+}
