@@ -334,6 +334,7 @@ impl Driver {
     pub fn observe(&mut self, survey: &BrokerStatuses, now: Instant) -> SyncState {
         self.reports = Reports::of(survey);
         self.list_source = ListSource::of(survey);
+        self.integrations.observe(survey);
         let Some(compiled) = &self.compiled else { return SyncState::Unknown };
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);

@@ -163,9 +163,7 @@ impl Compiler {
         let levels = answers().map(|one| one.cluster_feature_level);
         self.level_reached = levels.fold(self.level_reached, u32::max);
         self.level_lowest = answers().map(|one| one.feature_level).min().or(self.level_lowest);
-        if let Some(applied) = survey.applied() {
-            self.is_new_cluster = applied == RecordSet::default().revision();
-        }
+        self.observe(survey);
         if supports(self) == before || self.facts.is_empty() {
             return self.close_topics();
         }
@@ -178,6 +176,13 @@ impl Compiler {
             self.records.retain(|key, _| !self.facts.get(key).is_some_and(is_too_new));
         }
         true
+    }
+
+    /// Records whether the cluster is new, which it is until its first push.
+    pub(crate) fn observe(&mut self, survey: &BrokerStatuses) {
+        if let Some(applied) = survey.applied() {
+            self.is_new_cluster = applied == RecordSet::default().revision();
+        }
     }
 
     /// Why the cluster is below `level`; `None` if it is not, or no broker has responded.
