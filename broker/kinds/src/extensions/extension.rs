@@ -15,7 +15,6 @@ use broker_extension::{
 use broker_process::critical_tasks::panic_message;
 use broker_process::poison_free_lock::lock;
 use broker_redact::Sensitive;
-use broker_sql::sparkplug::CERTIFICATES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -170,12 +169,7 @@ impl Extension {
     #[inline]
     pub(super) fn takes(&self, event: &Event) -> bool {
         let hook = event.hook();
-        // A stored Sparkplug birth is a copy of the message on its original topic.
-        let sees = |topic: &str| {
-            self.setup.sees(topic)
-                || hook == Hook::Deliver
-                    && topic.strip_prefix(CERTIFICATES).is_some_and(|it| self.setup.sees(it))
-        };
+        let sees = |topic: &str| self.setup.covers(hook, topic);
         if !self.has(hook) || hook.has_message() && !event.text(Field::Topic).is_some_and(sees) {
             return false;
         }

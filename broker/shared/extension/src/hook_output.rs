@@ -119,7 +119,7 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
         Hook::Publish | Hook::Deliver => {
             check_message(setup, event)?;
             let (topic, allowed) = (utf8(topic, Field::Topic)?, &setup.spec.allow.publish);
-            if !setup.sees(topic) && !any_matches(allowed, topic) {
+            if !setup.covers(event.hook(), topic) && !any_matches(allowed, topic) {
                 let advice = "add the topic to allow.publish";
                 return Err(shown(topic).map(|to| {
                     format!("the extension may not move the message to {to}: {advice}")

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_config::ExtensionSpec;
 use broker_redact::{REDACTED, Sensitive};
+use broker_sql::sparkplug::CERTIFICATES;
 use mqtt_protocol::codec::DecodeLimits;
 use mqtt_protocol::topic::matches;
 
+use crate::abi::Hook;
 use crate::event::Event;
 use crate::shared_state::SharedState;
 
@@ -56,6 +58,15 @@ impl Setup {
             [] => !topic.starts_with('$'),
             filters => any_matches(filters, topic),
         }
+    }
+
+    /// As [`Self::sees`], but `deliver` also applies to the stored copies of Sparkplug births.
+    #[must_use]
+    #[inline]
+    pub fn covers(&self, hook: Hook, topic: &str) -> bool {
+        self.sees(topic)
+            || hook == Hook::Deliver
+                && topic.strip_prefix(CERTIFICATES).is_some_and(|it| self.sees(it))
     }
 
     /// Looks up a secret. Text is trimmed of the characters that editors add.

@@ -72,7 +72,7 @@ impl Engine {
         let may_move = || !store.streams().is_empty() && self.gating.covers(publish.topic);
         publish.qos == QoS::AtMostOnce
             && store.has_feature(Feature::ConfirmedPublishes)
-            && (publish.retain || self.durable.needs_commit(publish.topic) || may_move())
+            && (self.durable.needs_commit(publish.topic) || may_move())
     }
 
     fn take_keyed(
