@@ -8,7 +8,7 @@ use operator_core::policy::check_topic;
 
 use crate::Difference::{Gap, Wider};
 use crate::Report;
-use crate::acl_placeholders::{has_name, map_levels};
+use crate::acl_placeholders::{has_level, has_name, map_levels};
 
 /// Maximum number of topics per rule.
 const TOPICS_MAX: usize = 32;
@@ -36,9 +36,11 @@ pub(super) fn rules(
     // Deny wins at equal priority, so a Deny that follows an Allow starts a new tier.
     let mut tiers: BTreeMap<RuleAction, (i32, bool)> = BTreeMap::new();
     let mut actions: BTreeMap<_, Vec<RuleAction>> = BTreeMap::new();
-    for acl in &role.acls {
+    for acl in
+        role.acls.iter().flat_map(|acl| [Some(acl.clone()), with_placeholders(acl)]).flatten()
+    {
         let (action, is_default) = action(acl.acl_type, defaults);
-        let Some((topic, is_literal)) = topic(role, acl, username, is_default, report) else {
+        let Some((topic, is_literal)) = topic(role, &acl, username, is_default, report) else {
             continue;
         };
         if action == RuleAction::Subscribe && acl.allow {
@@ -73,6 +75,17 @@ pub(super) fn rules(
         }));
     }
     rules
+}
+
+/// A literal denial with `%u` or `%c` also applies to the name. `+` would miss a name with `/`.
+fn with_placeholders(acl: &Acl) -> Option<Acl> {
+    let has_placeholder = has_level(&acl.topic, "%u") || has_level(&acl.topic, "%c");
+    let acl_type = match acl.acl_type {
+        AclType::SubscribeLiteral => AclType::SubscribePattern,
+        AclType::UnsubscribeLiteral => AclType::UnsubscribePattern,
+        _ => return None,
+    };
+    (!acl.allow && has_placeholder).then(|| Acl { acl_type, ..acl.clone() })
 }
 
 /// The action, and whether it is allowed by default.
