@@ -12,6 +12,7 @@ mod lifecycle;
 mod logins;
 mod no_bypass;
 mod peer;
+mod presence;
 mod services;
 mod waiting;
 

@@ -57,3 +57,44 @@ fn a_clean_sessions_full_queue_refuses_a_publisher_on_another_broker() {
     }
     eventually("messages are accepted again", || publisher.publish_acknowledged("in", b"x") == 0);
 }
+
+/// A bridge for the topic `in`, with further keys of its `remote`.
+fn bridge(direction: &str, remote: &Single, keys: &str) -> String {
+    format!(
+        "[[bridge]]\nname = 'b'\ntopics = [{{ direction = '{direction}', filter = 'in', qos = 1 }}]\n\
+         remote = {{ address = 'mqtt://{}'{keys} }}\n\
+         queue = {{ messages_max = 10, when_full = 'refuse' }}\n",
+        remote.alone.address
+    )
+}
+
+#[test]
+fn a_bridges_full_queue_refuses_its_publisher_and_keeps_what_it_accepted() {
+    let remote = Single::started("");
+    let broker = Single::started(&bridge("out", &remote, ", suspended = true"));
+    let mut far = remote.client("far");
+    far.subscribe("in", 1);
+    let accepted = fill(&mut broker.client("pump"));
+    broker.edit(&bridge("out", &remote, ""));
+    accepted.into_iter().for_each(|payload| assert_eq!(far.acknowledged_message(), payload));
+}
+
+#[test]
+fn a_bridge_waits_for_a_full_session_queue() {
+    let remote = Single::started("");
+    let broker = Single::started(&format!(
+        "[sessions]\nqueued_messages_max = 4\ninflight_max = 1\nwhen_full = 'refuse'\n{}",
+        bridge("in", &remote, "")
+    ));
+    let (mut slow, mut far) = (broker.alone.resume("slow"), remote.client("far"));
+    slow.subscribe("in", 1);
+    eventually("the bridge subscribes", || far.publish_acknowledged("in", b"first") == 0);
+    let mut missing = Vec::from_iter((0..15).map(|it| it.to_string().into_bytes()));
+    missing.iter().for_each(|it| assert_eq!(far.publish_acknowledged("in", it), 0));
+    let used = || number(broker.alone.metrics, r#"durable_queue_used_percent{limit="session"}"#);
+    eventually("the queue is full", || used() >= 100);
+    while !missing.is_empty() {
+        let payload = slow.acknowledged_message();
+        missing.retain(|it| *it != payload);
+    }
+}

@@ -231,14 +231,15 @@ impl Client {
         acknowledgement.body.get(2).copied().unwrap_or(0)
     }
 
-    /// Acknowledges a QoS 1 PUBLISH without properties, and returns its payload.
+    /// Acknowledges a QoS 1 PUBLISH, and returns its payload.
     pub(crate) fn acknowledged_message(&mut self) -> Vec<u8> {
         let packet = self.expect(PUBLISH);
         assert_eq!(packet.first & 0x06, 0x02, "QoS 1: {packet:?}");
         let topic = 2 + usize::from(u16::from_be_bytes([packet.body[0], packet.body[1]]));
         self.send(&[0x40, 2, packet.body[topic], packet.body[topic + 1]]);
-        assert_eq!(packet.body[topic + 2], 0, "no properties are expected");
-        packet.body[topic + 3..].to_vec()
+        let properties = usize::from(packet.body[topic + 2]);
+        assert!(properties < 128, "the Property Length must fit in one byte");
+        packet.body[topic + 3 + properties..].to_vec()
     }
 
     /// A PUBLISH of QoS 0 as topic and payload.
