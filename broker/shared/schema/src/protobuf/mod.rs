@@ -73,7 +73,10 @@ pub(crate) fn is_single_message(schema: &ProtobufSchema) -> bool {
     let declared = Vec::from_iter(pool.all_messages().filter(|it| !used.contains(it.full_name())));
     let is_named =
         |it: &MessageDescriptor| ["", it.name(), it.full_name()].contains(&schema.message.as_str());
-    pool.files().len() == 1 && matches!(&declared[..], [root] if is_named(root))
+    // AsyncAPI's parser does not resolve qualified type names.
+    let is_qualified =
+        pool.all_messages().any(|it| schema.source.contains(&format!(".{}", it.name())));
+    !is_qualified && pool.files().len() == 1 && matches!(&declared[..], [root] if is_named(root))
 }
 
 impl Protobuf {

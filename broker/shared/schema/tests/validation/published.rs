@@ -288,6 +288,7 @@ fn asyncapi_embeds_only_the_definitions_that_its_parser_reads() {
         ("avro", "{type: record, name: a.R, fields: []}", false),
         ("protobuf", "message A { optional B b = 1; } message B {}", true),
         ("protobuf", "message A {} message B {}", false),
+        ("protobuf", "message A { message B {} optional A.B b = 1; }", false),
     ] {
         let spec = serde_json::from_value(json!({"name": "s", "topics": ["t"], "versions": [{"version": 1, format: {"source": source}}]})).unwrap();
         let message = &broker_schema::asyncapi("c", [&spec])["components"]["messages"]["s.v1"];
