@@ -73,6 +73,8 @@ pub struct HookCall<'a> {
     pub now: Millis,
     /// Whether the validation budget is spent, so that no extension may run on the worker now.
     pub is_over_budget: bool,
+    /// Whether a delivery is for a group, whose other members do not get the message.
+    pub is_shared: bool,
 }
 
 /// The connection details passed to hooks.

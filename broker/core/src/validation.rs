@@ -137,6 +137,16 @@ pub struct HookReason {
     pub text: Sensitive,
     /// The reason code for the client. `Success` hides the rejection.
     pub code: ReasonCode,
+    /// Whether the message has become a dead letter, so that no other group member may get it.
+    pub is_dead_letter: bool,
+}
+
+impl HookReason {
+    /// A reason that involves no dead letter.
+    #[must_use]
+    pub const fn new(text: Sensitive, code: ReasonCode) -> Self {
+        Self { text, code, is_dead_letter: false }
+    }
 }
 
 /// The action to take on a validated message.
@@ -231,8 +241,7 @@ impl Decision {
             HookResult::Pass | HookResult::Filter(..) => return decision,
             HookResult::Message(made) => {
                 let mut decision = decision.unwrap_or_default();
-                decision.remark =
-                    Some(HookReason { text: made.1.into(), code: ReasonCode::Success });
+                decision.remark = Some(HookReason::new(made.1.into(), ReasonCode::Success));
                 decision.replace(made.0, original, gate);
                 return Some(decision);
             }

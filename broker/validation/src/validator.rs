@@ -144,6 +144,7 @@ impl SchemaValidator {
             failures.iter().find(|it| self.schemas.all()[it.schema].problem().is_some())
         {
             let remark = Some(HookReason {
+                is_dead_letter: false,
                 text: broken.reveal().into(),
                 code: ReasonCode::ImplementationSpecificError,
             });

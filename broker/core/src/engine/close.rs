@@ -102,11 +102,13 @@ impl Engine {
             self.leave_gate(now, id, slot);
             self.return_held_leases(id, slot);
         }
+        let unsent = session.map(|slot| self.take_held_shared(id, slot)).unwrap_or_default();
         self.leave_hooks(id);
         self.readers.connection_ended(id);
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
             self.pause_readers(now, slot);
+            self.redispatch(now, unsent);
             self.depart(now, id, slot, will);
         }
     }

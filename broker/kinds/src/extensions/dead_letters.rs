@@ -105,8 +105,10 @@ impl Extension {
         let (site, client_id) =
             (&self.platform.site, event.text(Field::ClientId).unwrap_or_default());
         let Some(message) = message_of(&event.to_input(), site.meta.now()) else { return false };
-        let note = serde_json::json!({"reason": why.reveal(), "note": event.hook().to_string()})
-            .to_string();
+        let hook = event.hook().to_string();
+        let note =
+            serde_json::json!({"reason": why.reveal(), "note": hook, "is_shared": event.is_shared})
+                .to_string();
         let stamp = Stamp {
             note: Some(note),
             ..Stamp::of(site.meta.now(), client_id, event.text(Field::Username))

@@ -48,7 +48,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
         Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
         _ => ReasonCode::ImplementationSpecificError,
     };
-
+    let is_dead_letter = outcome == Outcome::Poison;
     let (code, text) = match outcome {
         Outcome::Answered(HookOutput::Refuse(code, reason)) => {
             (code, reason.at(format_args!("extension {name}")))
@@ -58,7 +58,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
         }
         _ => (failure, format!("extension {name} has failed").into()),
     };
-    HookReason { text, code }
+    HookReason { text, code, is_dead_letter }
 }
 
 /// The event's message. Its Message Expiry Interval counts from `now`.

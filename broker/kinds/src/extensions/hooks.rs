@@ -151,6 +151,7 @@ impl Hooks for WorkerHooks {
         fill(event, question.subject);
         event.set(Field::ClientId, Some(question.client_id));
         event.set(Field::Username, question.username);
+        event.is_shared = question.is_shared;
         if let Some(link) = question.connection {
             describe(chain, event, link, memory);
         }

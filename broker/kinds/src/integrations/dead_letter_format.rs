@@ -36,6 +36,9 @@ pub(super) struct Cause {
     action: Option<u32>,
     /// The note that the message gets when it is replayed.
     note: Option<String>,
+    /// Whether a `deliver` hook failed for a group, which has only this copy.
+    #[serde(skip_serializing)]
+    is_shared: bool,
 }
 
 impl Cause {
@@ -44,7 +47,13 @@ impl Cause {
         let printable = |c: char| if c.is_control() { ' ' } else { c };
         let reason =
             reason.map(|it| it.chars().map(printable).take(REASON_CHARACTERS_MAX).collect());
-        Self { reason: reason.reveal().into(), redacted: reason.to_string(), action, note }
+        Self {
+            reason: reason.reveal().into(),
+            redacted: reason.to_string(),
+            action,
+            note,
+            is_shared: false,
+        }
     }
 
     fn of(kept: &Queued) -> Self {
@@ -136,8 +145,8 @@ pub(super) fn is_delivery(kept: &Queued) -> bool {
 pub(super) fn replay_hooks(key: &Key, letters: &[Queued]) -> (Vec<Publication>, Vec<usize>) {
     let (mut publications, mut repeats, mut places) = (Vec::new(), HashMap::new(), HashMap::new());
     let places = Vec::from_iter(letters.iter().map(|kept| {
-        let (recipient, frame) =
-            (is_delivery(kept).then_some(&kept.stamp.client_id), kept.message.frame());
+        let is_copy = is_delivery(kept) && !Cause::of(kept).is_shared;
+        let (recipient, frame) = (is_copy.then_some(&kept.stamp.client_id), kept.message.frame());
         let repeat = repeats.entry((recipient, frame)).or_insert(0);
         *repeat += 1;
         *places.entry((frame, *repeat)).or_insert_with(|| {

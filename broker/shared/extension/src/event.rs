@@ -58,6 +58,8 @@ pub struct Event {
     pub editor: Option<String>,
     /// Who repeats the call if it fails.
     pub retried_by: RetriedBy,
+    /// Whether a delivery is for a group.
+    pub is_shared: bool,
     /// The original message, if earlier steps may have changed it.
     input: Option<Values>,
 }
@@ -77,6 +79,7 @@ impl Event {
             author: None,
             editor: None,
             retried_by: RetriedBy::Client,
+            is_shared: false,
             input: None,
         })
     }
@@ -88,7 +91,7 @@ impl Event {
         self.bytes.shrink_to(KEPT_BYTES_MAX);
         (self.hook, self.values, self.before, self.hops) = (hook, EMPTY, None, 0);
         (self.address, self.attributes, self.author, self.editor) = (None, None, None, None);
-        (self.retried_by, self.input) = (RetriedBy::Client, None);
+        (self.retried_by, self.is_shared, self.input) = (RetriedBy::Client, false, None);
     }
 
     /// The hook that receives the event.

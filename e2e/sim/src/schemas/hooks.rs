@@ -31,7 +31,7 @@ pub(crate) struct FlakyHooks(pub(crate) mpsc::Sender<(Ticket, HookResult)>);
 
 impl FlakyHooks {
     pub(super) fn call(now: Millis, event: HookEvent<'_>) -> HookResult {
-        let reason = |code| Box::new(HookReason { text: "the hook".into(), code });
+        let reason = |code| Box::new(HookReason::new("the hook".into(), code));
         let (publish, period, rejects) = match event {
             HookEvent::Publish(it) if is_hooked(it.topic) => (it, PUBLISH_PERIOD_MILLIS, true),
             HookEvent::Deliver(it) => (it, DELIVER_PERIOD_MILLIS, false),

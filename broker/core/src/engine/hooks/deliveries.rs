@@ -17,10 +17,10 @@ use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
 use crate::hook_retry::{Attempt, Retry, next_attempt};
 use crate::hooks::{HookEvent, HookResult, Ticket};
-use crate::session::{InFlight, ReaderTag, SessionSlot};
+use crate::session::{Delivery, InFlight, ReaderTag, SessionSlot, Since};
 use crate::state::LeaseEnd;
 use crate::topic::matches;
-use crate::types::{ConnectionId, Millis, QoS, SubscriptionId};
+use crate::types::{ConnectionId, Millis, PacketId, QoS, SubscriptionId};
 
 /// The cost of releasing a held message, in steps, excluding its hooks.
 const RELEASE_STEPS: u64 = 1_000;
@@ -164,8 +164,10 @@ impl Engine {
         } else {
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
+        let is_dead_letter = matches!(&hook_result, HookResult::Refused(it) if it.is_dead_letter);
         // Another member gets the original, not what a hook made of it for this one.
         if !is_sent
+            && !is_dead_letter
             && let Some(original) =
                 held.message.publish().filter(|_| held.message.expires_at() > now)
         {
@@ -174,18 +176,36 @@ impl Engine {
             self.outputs().decline(now, &original, header);
         }
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
-            self.readers.delivered(session, packet_id, LeaseEnd::Passed);
-            // An error means that the client acknowledged a message that it never received.
-            let _ = match header.qos {
-                // The client may have it from its last connection, and then waits for PUBREL.
-                QoS::ExactlyOnce if header.dup => {
-                    self.handle_pubrec(now, slot, &PublishAck::new(packet_id, ReasonCode::Success))
-                }
-                QoS::ExactlyOnce => self.settle(now, slot, packet_id, InFlight::refuse),
-                _ => self.settle(now, slot, packet_id, InFlight::acknowledge),
-            };
+            let end = if is_dead_letter { LeaseEnd::Done } else { LeaseEnd::Passed };
+            self.readers.delivered(session, packet_id, end);
+            self.complete_unsent(now, slot, header, packet_id);
         }
         self.pump(now, session);
+    }
+
+    /// Ends the exchange of a withheld message.
+    fn complete_unsent(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        header: PublishHeader,
+        packet_id: PacketId,
+    ) {
+        // An error means that the client acknowledged a message that it never received.
+        let _ = match header.qos {
+            // The client may have it from its last connection, and then waits for PUBREL.
+            QoS::ExactlyOnce if header.dup => {
+                self.handle_pubrec(now, slot, &PublishAck::new(packet_id, ReasonCode::Success))
+            }
+            QoS::ExactlyOnce => self.settle(now, slot, packet_id, InFlight::refuse),
+            _ => self.settle(now, slot, packet_id, InFlight::acknowledge),
+        };
+    }
+
+    /// Whether the message of the connection's current attempt is for a group.
+    pub(super) fn is_attempt_shared(&self, slot: ConnectionSlot) -> bool {
+        let client = self.connections.hooked.as_ref().and_then(|it| it.clients.get(&slot));
+        client.and_then(|it| it.held.get(it.attempt.index)).is_some_and(|it| it.share.is_some())
     }
 
     /// Whether a stream's message for this connection awaits a hook.
@@ -199,6 +219,39 @@ impl Engine {
         for packet_id in held.filter(|it| is_of_stream(it)).filter_map(|it| it.header.packet_id) {
             self.readers.delivered(session, packet_id, LeaseEnd::Passed);
         }
+    }
+
+    /// Takes the QoS 2 messages of shared subscriptions that a closing connection was never sent.
+    /// They count as in flight, which would tie them to this member. [MQTT-4.8.2-5]
+    pub(in crate::engine) fn take_held_shared(
+        &mut self,
+        id: ConnectionId,
+        session: SessionSlot,
+    ) -> Vec<Delivery> {
+        let held = self.connections.hooked_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
+        let unsent = held.filter(|it| it.share.is_some() && !is_of_stream(it));
+        let unsent = unsent.filter(|it| it.header.qos == QoS::ExactlyOnce && !it.header.dup);
+        let mut unsent = Vec::from_iter(unsent.filter_map(|it| {
+            let delivery = Delivery {
+                message: it.message.clone(),
+                qos: it.header.qos,
+                retain: it.header.retain,
+                subscription_ids: None,
+                share: it.share.clone(),
+                number: 0,
+                since: Since::UNKNOWN,
+            };
+            Some((it.header.packet_id?, delivery))
+        }));
+        unsent.retain(|(packet_id, _)| {
+            self.sessions.get_mut(session).is_some_and(|it| it.in_flight.refuse(*packet_id).is_ok())
+        });
+        let complete = |(packet_id, delivery)| {
+            self.deliveries().count_in_flight(session);
+            self.proposals().note_acknowledged(session, packet_id);
+            delivery
+        };
+        unsent.into_iter().map(complete).collect()
     }
 
     /// Removes the attempted message unless it must stay, and requeues the connection.

@@ -149,6 +149,7 @@ impl Engine {
             ticket: ticket(connection.id),
             now,
             is_over_budget: !takes_turns && self.gating.is_spent(),
+            is_shared: matches!(subject, HookEvent::Deliver(_)) && self.is_attempt_shared(slot),
         };
         let remembered = Some(slot).filter(|_| self.connections.wants(|it| it.memory));
         let (Some(hooks), memory) = self.gating.hooks_with(remembered) else {
@@ -180,6 +181,7 @@ impl Engine {
             ticket,
             now,
             is_over_budget,
+            is_shared: false,
         };
         let Some(hooks) = &mut self.gating.hooks else { return Some(HookResult::Pass) };
         let (hook_result, steps) = hooks.ask(&question, None);

@@ -61,7 +61,7 @@ fn rule(rig: &mut Rig, ticket: Ticket, hook_result: HookResult) {
 
 fn refused(is_transient: bool) -> HookResult {
     let code = ReasonCode::ImplementationSpecificError;
-    let reason = Box::new(HookReason { text: "no".into(), code });
+    let reason = Box::new(HookReason::new("no".into(), code));
     if is_transient { HookResult::Failed(reason) } else { HookResult::Refused(reason) }
 }
 
@@ -248,4 +248,39 @@ fn a_broker_without_a_quorum_runs_the_hook_of_a_will_itself() {
     rig.lose(client);
     open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "in/1");
+}
+
+/// Two members of a group, of which the first holds a QoS 2 message for its hook.
+fn member_with_held_message(first: Connect<'_>) -> (Rig, Open, [ConnectionId; 2]) {
+    let (mut rig, open) = (Rig::durable(), Open::default());
+    rig.engine.set_hooks(Some(Box::new(open.clone())));
+    let members = [first, connect("second")].map(|it| rig.connect(it));
+    rig.subscribe(members[0], "$share/g/out/#", ExactlyOnce);
+    let from = rig.client("from");
+    send(&mut rig, from, "out/1", ExactlyOnce, 1);
+    rig.subscribe(members[1], "$share/g/out/#", ExactlyOnce);
+    (rig, open, members)
+}
+
+#[test]
+fn a_held_qos_2_message_goes_to_another_member_when_its_own_leaves() {
+    for first in [connect("first"), returning("first")] {
+        let (mut rig, open, [first, second]) = member_with_held_message(first);
+        open.rule(&mut rig, refused(true));
+        rig.lose(first);
+        (0..30).for_each(|_| rig.wait(50));
+        open.rule(&mut rig, HookResult::Pass);
+        assert_eq!(topics(&mut rig, second), "out/1");
+    }
+}
+
+#[test]
+fn a_dead_letter_is_not_offered_to_another_member() {
+    for (is_dead_letter, offers) in [(false, 1), (true, 0)] {
+        let (mut rig, open, _) = member_with_held_message(connect("first"));
+        let reason = HookReason::new("no".into(), ReasonCode::ImplementationSpecificError);
+        open.rule(&mut rig, HookResult::Refused(Box::new(HookReason { is_dead_letter, ..reason })));
+        rig.wait(100);
+        assert_eq!(open.tickets().len(), offers);
+    }
 }

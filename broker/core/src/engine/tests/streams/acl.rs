@@ -109,7 +109,7 @@ impl Hooks for Guard {
             HookEvent::Subscribe("#", qos) => HookResult::Filter("out/#".into(), qos),
             HookEvent::Deliver(it) if (it.topic, question.client_id) == ("out/secret", "weak") => {
                 let (text, code) = ("no".into(), ReasonCode::NotAuthorized);
-                HookResult::Refused(Box::new(HookReason { text, code }))
+                HookResult::Refused(Box::new(HookReason::new(text, code)))
             }
             _ => HookResult::Pass,
         };
