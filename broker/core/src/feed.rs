@@ -121,8 +121,10 @@ pub enum PublishOutcome {
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
     Marked(Sensitive),
-    /// A schema, an extension or a full stream rejected it for this reason. It is not delivered.
+    /// A schema or an extension rejected it for this reason. It is not delivered.
     Refused(Sensitive),
+    /// A full stream rejected it. It is not delivered.
+    StreamFull,
     /// The target feed is full and counted a drop. Alternatively, the retained store or all
     /// matching durable sessions are full; other subscribers still received it.
     Full,
@@ -137,14 +139,8 @@ pub enum PublishOutcome {
 }
 
 impl PublishOutcome {
-    /// The reason for which a full stream refuses a message.
+    /// The reason to report for [`Self::StreamFull`].
     pub const STREAM_FULL: &str = "stream of its topic: it is full";
-
-    /// Whether a schema or an extension has rejected the message.
-    #[must_use]
-    pub fn is_rejection(&self) -> bool {
-        matches!(self, Self::Refused(reason) if reason.reveal() != Self::STREAM_FULL)
-    }
 
     /// Why nothing was published, if the publisher should try again.
     #[must_use]
@@ -153,7 +149,12 @@ impl PublishOutcome {
             Self::QueueFull => Some(FeedError::QueueFull),
             Self::Retry(_) => Some(FeedError::NoVerdict),
             Self::NoFeed => Some(FeedError::Lost),
-            Self::Yes | Self::Marked(_) | Self::Refused(_) | Self::Full | Self::Invalid => None,
+            Self::Yes
+            | Self::Marked(_)
+            | Self::Refused(_)
+            | Self::StreamFull
+            | Self::Full
+            | Self::Invalid => None,
         }
     }
 }

@@ -39,6 +39,9 @@ pub(super) async fn publish(
         [PublishOutcome::Refused(reason)] => {
             Err(invalid(format!("the message is refused by the {}", reason.reveal())))
         }
+        [PublishOutcome::StreamFull] => {
+            Err(invalid(format!("the message is refused by the {}", PublishOutcome::STREAM_FULL)))
+        }
         [PublishOutcome::Full] => {
             let warning = "the retained message limit is reached, or the queues of all matching \
                 durable sessions are full";

@@ -287,7 +287,7 @@ fn accepted(outcome: OperationOutcome) -> PublishOutcome {
         OperationOutcome::Full => PublishOutcome::Full,
         OperationOutcome::QueueFull => PublishOutcome::QueueFull,
         OperationOutcome::NoFeed => PublishOutcome::NoFeed,
-        OperationOutcome::Refused => PublishOutcome::Refused(PublishOutcome::STREAM_FULL.into()),
+        OperationOutcome::Refused => PublishOutcome::StreamFull,
         _ => PublishOutcome::Invalid,
     }
 }

@@ -74,6 +74,9 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<CallMessages>) {
                 let (why, is_transient) = match answers.as_mut().map(Iterator::next) {
                     Ok(Some(PublishOutcome::Yes | PublishOutcome::Marked(_))) => return None,
                     Ok(Some(PublishOutcome::Refused(reason))) => (reason, false),
+                    Ok(Some(PublishOutcome::StreamFull)) => {
+                        (PublishOutcome::STREAM_FULL.into(), false)
+                    }
                     Ok(Some(PublishOutcome::Retry(reason))) => (reason, true),
                     Ok(Some(PublishOutcome::Full | PublishOutcome::QueueFull)) => {
                         ("the queues or the retained message store are full".into(), true)

@@ -150,7 +150,7 @@ impl Integrations {
             let outcomes = publishing.map_err(|_| FeedError::Unavailable)?.await?;
             let outcomes = places.iter().map(|at| match &outcomes[*at] {
                 // The corrected hook has given its verdict.
-                it if it.is_rejection() => PublishOutcome::Yes,
+                PublishOutcome::Refused(_) => PublishOutcome::Yes,
                 other => other.clone(),
             });
             numbers.extend(accepted(&part, outcomes.collect()));

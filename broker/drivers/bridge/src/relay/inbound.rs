@@ -246,6 +246,7 @@ impl Work {
             Self::Deliver { original, .. } => {
                 let reason = match answer {
                     PublishOutcome::Refused(reason) => reason,
+                    PublishOutcome::StreamFull => PublishOutcome::STREAM_FULL.into(),
                     PublishOutcome::Full => {
                         "the retained message store or the subscriber queues are full".into()
                     }

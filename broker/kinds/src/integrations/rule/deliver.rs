@@ -177,6 +177,7 @@ impl Running<'_> {
         let outcomes = answers.iter().zip(publications).map(|(answer, publication)| match answer {
             PublishOutcome::Yes | PublishOutcome::Marked(_) => Outcome::Delivered,
             PublishOutcome::Refused(reason) => Outcome::Refused(reason.clone()),
+            PublishOutcome::StreamFull => Outcome::Refused(PublishOutcome::STREAM_FULL.into()),
             PublishOutcome::Full => full(publication),
             PublishOutcome::QueueFull => retry("a queue with whenFull: Refuse is full"),
             PublishOutcome::Retry(reason) => retry(reason.redacted()),
