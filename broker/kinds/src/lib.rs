@@ -64,3 +64,8 @@ impl Kinds {
         }
     }
 }
+
+/// The memory that the budgets of rules and extensions divide: at most 1 TiB, also without a limit.
+fn assumed_memory(limit: Option<u64>) -> usize {
+    limit.unwrap_or(u64::MAX).min(1 << 40) as usize
+}

@@ -10,8 +10,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use broker_extension::ExtensionRecord;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The assumed memory of a broker without a known limit.
-const UNLIMITED_BYTES: u64 = 1 << 40;
 /// Compiled code takes about this multiple of a module's size.
 const CODE_FACTOR: usize = 3;
 
@@ -46,7 +44,7 @@ pub(super) fn fixed_bytes(record: &ExtensionRecord) -> usize {
 
 impl MemoryBudget {
     pub(super) fn new(broker_bytes: Option<u64>) -> Self {
-        let part = (broker_bytes.unwrap_or(UNLIMITED_BYTES).min(UNLIMITED_BYTES) / 4) as usize;
+        let part = crate::assumed_memory(broker_bytes) / 4;
         let (running, failing) = (Semaphore::new(part >> 10), Semaphore::new(part >> 11));
         Self { part, running, failing, fixed: AtomicUsize::new(0), cached: Arc::default() }
     }

@@ -8,8 +8,6 @@ use futures::executor::block_on;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::coop::unconstrained;
 
-/// The assumed memory of a broker without a known limit.
-const UNLIMITED_BYTES: u64 = 1 << 40;
 /// The batch size while the budget is spent. Rules with a stalled target thus never stop the others.
 pub(super) const SMALL_BATCH_BYTES: usize = 64 << 10;
 
@@ -28,7 +26,7 @@ pub(super) struct Charge<'a> {
 
 impl RuleMemory {
     pub(crate) fn new(broker_bytes: Option<u64>) -> Self {
-        let bytes = broker_bytes.unwrap_or(UNLIMITED_BYTES) as usize;
+        let bytes = crate::assumed_memory(broker_bytes);
         let evaluations = Semaphore::new((bytes / 4 / MESSAGE_BYTES_MAX).max(1));
         Self { evaluations, batch_bytes: AtomicUsize::new(0), batch_bytes_max: bytes / 8 }
     }
