@@ -6,10 +6,16 @@ use super::{Engine, EngineConfig, Profile};
 use crate::codec::ReasonCode;
 use crate::codec::packet::PublishAck;
 use crate::connection::ConnectionSlot;
-use crate::engine::split_borrows::{Deliveries, Proposals};
-use crate::session::{AckError, InFlight};
+use crate::engine::split_borrows::Proposals;
+use crate::session::{AckError, InFlight, SessionSlot};
 use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};
+
+/// The session whose delivery an acknowledgement has advanced.
+struct Advanced {
+    session: SessionSlot,
+    is_durable: bool,
+}
 
 impl Engine {
     /// Completes an outbound QoS 1 delivery.
@@ -40,21 +46,15 @@ impl Engine {
         if ack.reason_code.is_error() {
             return self.settle(now, slot, ack.packet_id, InFlight::refuse);
         }
-        let received =
-            self.deliveries().in_flight(slot).map(|window| window.receive(ack.packet_id));
-        let is_known = matches!(received, Some(Ok(())));
-        let reason_code = match received {
-            Some(Ok(())) => ReasonCode::Success,
-            Some(Err(AckError::WrongKind)) => return Err(Fault::State(reason::ACK_OF_OTHER_QOS)),
-            Some(Err(AckError::UnknownPacketId)) | None => self.config.unknown_packet_id(),
+        let reason_code = match self.advance(slot, ack.packet_id, InFlight::receive)? {
+            Some(Advanced { session, is_durable: true })
+                if self.proposals().note_received(session, ack.packet_id) =>
+            {
+                return Ok(());
+            }
+            Some(_) => ReasonCode::Success,
+            None => self.config.unknown_packet_id(),
         };
-        self.deliveries().count_in_flight_of(slot);
-        let session = self.connections.at(slot).and_then(|state| state.session);
-        if is_known
-            && session.is_some_and(|session| self.proposals().note_received(session, ack.packet_id))
-        {
-            return Ok(());
-        }
         self.outputs().send_ack(slot, AckPacket::Rel, ack.packet_id, reason_code);
         Ok(())
     }
@@ -84,17 +84,33 @@ impl Engine {
         packet_id: PacketId,
         end: fn(&mut InFlight, PacketId) -> Result<(), AckError>,
     ) -> Result<(), Fault> {
-        match self.deliveries().in_flight(slot).map(|window| end(window, packet_id)) {
-            Some(Err(AckError::WrongKind)) => return Err(Fault::State(reason::ACK_OF_OTHER_QOS)),
-            Some(Err(AckError::UnknownPacketId)) | None => return Ok(()),
-            Some(Ok(())) => {}
-        }
-        self.deliveries().count_in_flight_of(slot);
-        if let Some(session) = self.connections.at(slot).and_then(|state| state.session) {
-            self.proposals().note_acknowledged(session, packet_id);
+        if let Some(Advanced { session, is_durable }) = self.advance(slot, packet_id, end)? {
+            if is_durable {
+                self.proposals().note_acknowledged(session, packet_id);
+            }
             self.pump(now, session);
         }
         Ok(())
+    }
+
+    /// Applies an acknowledgement to the in-flight window. `None` if the packet ID is unknown.
+    #[inline(always)]
+    fn advance(
+        &mut self,
+        connection: ConnectionSlot,
+        packet_id: PacketId,
+        step: fn(&mut InFlight, PacketId) -> Result<(), AckError>,
+    ) -> Result<Option<Advanced>, Fault> {
+        let Some(slot) = self.connections.at(connection).and_then(|it| it.session) else {
+            return Ok(None);
+        };
+        let Some(session) = self.sessions.get_mut(slot) else { return Ok(None) };
+        match step(&mut session.in_flight, packet_id) {
+            Ok(()) => self.counters.count_in_flight(session),
+            Err(AckError::UnknownPacketId) => return Ok(None),
+            Err(AckError::WrongKind) => return Err(Fault::State(reason::ACK_OF_OTHER_QOS)),
+        }
+        Ok(Some(Advanced { session: slot, is_durable: session.durable.is_some() }))
     }
 }
 
@@ -118,19 +134,6 @@ impl Proposals<'_> {
             false => self.config.unknown_packet_id(),
         };
         self.outputs().send_ack(slot, AckPacket::Comp, ack.packet_id, reason_code);
-    }
-}
-
-impl Deliveries<'_> {
-    fn count_in_flight_of(&mut self, slot: ConnectionSlot) {
-        if let Some(session) = self.connections.at(slot).and_then(|state| state.session) {
-            self.count_in_flight(session);
-        }
-    }
-
-    fn in_flight(&mut self, slot: ConnectionSlot) -> Option<&mut InFlight> {
-        let session = self.connections.at(slot)?.session?;
-        self.sessions.get_mut(session).map(|session| &mut *session.in_flight)
     }
 }
 

@@ -34,7 +34,7 @@ impl Engine {
         if session.in_flight.is_sent()
             && session.queue.is_empty()
             && session.retained_cursors.is_empty()
-            && !self.sessions.has_durable(slot)
+            && session.durable.as_ref().is_none_or(|view| !view.has_more)
         {
             return;
         }
@@ -170,7 +170,7 @@ impl Deliveries<'_> {
         }
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         let packet_id = session.in_flight.push(qos, delivery, Since::at(now));
-        self.count_in_flight(target.session);
+        self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
             self.take_back(target.session, packet_id);
@@ -197,10 +197,9 @@ impl Deliveries<'_> {
 
     /// Updates the engine's in-flight total after a change to this session.
     pub(super) fn count_in_flight(&mut self, slot: SessionSlot) {
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        let bytes = session.in_flight.bytes() as u64;
-        let counted = std::mem::replace(&mut session.in_flight_counted, bytes);
-        self.counters.in_flight_bytes = self.counters.in_flight_bytes + bytes - counted;
+        if let Some(session) = self.sessions.get_mut(slot) {
+            self.counters.count_in_flight(session);
+        }
     }
 
     pub(super) fn enqueue(
@@ -434,6 +433,16 @@ impl Outputs<'_> {
         outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
         self.send_publish(now, connection, &mut outgoing, header, delivery.ids())
+    }
+}
+
+impl Counters {
+    /// Updates the in-flight total after a change to this session.
+    #[inline]
+    pub(super) fn count_in_flight(&mut self, session: &mut Session) {
+        let bytes = session.in_flight.bytes() as u64;
+        let counted = std::mem::replace(&mut session.in_flight_counted, bytes);
+        self.in_flight_bytes = self.in_flight_bytes + bytes - counted;
     }
 }
 

@@ -349,6 +349,7 @@ impl Router {
         route
     }
 
+    #[inline]
     pub(crate) fn put_route(&mut self, route: Box<Route>) {
         self.cache.put(route);
     }

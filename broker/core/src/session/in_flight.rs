@@ -158,6 +158,7 @@ impl InFlight {
     }
 
     /// Adds a message that is being sent. Requires [`Self::has_room`].
+    #[inline]
     pub(crate) fn push(&mut self, qos: QoS, delivery: Option<Delivery>, since: Since) -> PacketId {
         let packet_id = self.next_packet_id;
         self.next_packet_id = packet_id.next();
@@ -318,6 +319,7 @@ impl InFlight {
         Ok(())
     }
 
+    #[inline]
     fn trim(&mut self) {
         while self.entries.front().is_some_and(|entry| entry.awaits == Awaits::Nothing) {
             self.entries.pop_front();
@@ -329,6 +331,7 @@ impl InFlight {
     }
 
     /// Where the entry with this identifier is.
+    #[inline]
     fn place(&self, packet_id: PacketId) -> Option<usize> {
         let first = self.entries.front()?.packet_id;
         let has_it = |at: usize| self.entries.get(at).is_some_and(|e| e.packet_id == packet_id);

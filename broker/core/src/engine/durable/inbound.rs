@@ -68,9 +68,11 @@ impl Proposals<'_> {
         published: Published,
         for_state: &mut DurableRecipients,
     ) -> Proposed {
+        let is_durable = |slot| self.sessions.get(slot).is_some_and(|it| it.durable.is_some());
         let may_matter = !for_state.is_empty()
             || published.is_retained
             || published.packet_id.is_some()
+                && published.publisher.session().is_some_and(is_durable)
             || published.is_fed;
         if publish.qos == QoS::AtMostOnce || !may_matter {
             if published.is_fed
@@ -330,8 +332,7 @@ fn publish_operation<'a>(
 ) -> Operation<'a> {
     let (shards, groups) = (for_state.shards, for_state.group_forms());
     let message = MessageForm::of(message);
-    let served = for_state.served.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
-    match (stamp, served) {
+    match (stamp, for_state.served()) {
         (Some(stamp), served) => {
             let form =
                 StampedForm { publisher, shards, groups, served, is_retained, stamp, message };

@@ -9,10 +9,16 @@ use crate::state::{ALL_SHARDS, GroupForm, Pick};
 pub(in crate::engine) struct DurableRecipients {
     /// A bitmask of the shards with matching sessions.
     pub(super) shards: u16,
-    groups: Vec<Choice>,
+    /// Boxed, because every message creates and drops its recipients, and few have groups.
+    groups: Option<Box<Groups>>,
+}
+
+#[derive(Debug, Default)]
+struct Groups {
+    choices: Vec<Choice>,
     /// Groups already served by an in-memory member; `None` if this node's view of durable sessions
     /// is complete.
-    pub(super) served: Option<Vec<Arc<str>>>,
+    served: Option<Vec<Arc<str>>>,
 }
 
 /// A shared subscription group whose member the replicated state selects.
@@ -30,35 +36,42 @@ impl DurableRecipients {
 
     /// Targets the matching sessions in these shards.
     pub(in crate::engine) const fn of_shards(shards: u16) -> Self {
-        Self { shards, groups: Vec::new(), served: None }
+        Self { shards, groups: None }
     }
 
     /// Targets all shards, because this node may not know all sessions. `notes_served`: the
     /// operation can list the groups that are already served.
     pub(super) fn of_unknown(notes_served: bool) -> Self {
-        Self { served: notes_served.then(Vec::new), ..Self::of_shards(ALL_SHARDS) }
+        let groups = || Box::new(Groups { choices: Vec::new(), served: Some(Vec::new()) });
+        Self { shards: ALL_SHARDS, groups: notes_served.then(groups) }
     }
 
     /// Whether there is nothing to do.
-    pub(super) const fn is_empty(&self) -> bool {
-        self.shards == 0 && self.groups.is_empty()
+    pub(super) fn is_empty(&self) -> bool {
+        self.shards == 0 && self.groups.as_ref().is_none_or(|it| it.choices.is_empty())
     }
 
     /// Delegates this group's member selection to the replicated state.
     pub(in crate::engine) fn choose_member(&mut self, key: &Arc<str>, pick: Pick, has_live: bool) {
-        self.groups.push(Choice { key: Arc::clone(key), pick, has_live });
+        let choice = Choice { key: Arc::clone(key), pick, has_live };
+        self.groups.get_or_insert_default().choices.push(choice);
     }
 
     /// Records that an in-memory member of this group receives the message.
     pub(in crate::engine) fn has_member(&mut self, key: &Arc<str>) {
-        if let Some(served) = &mut self.served {
+        if let Some(served) = self.groups.as_mut().and_then(|it| it.served.as_mut()) {
             served.push(Arc::clone(key));
         }
     }
 
+    /// The groups that in-memory members serve, if the operation must list them.
+    pub(super) fn served(&self) -> Option<Vec<&str>> {
+        Some(self.groups.as_ref()?.served.as_ref()?.iter().map(|key| &**key).collect())
+    }
+
     /// The groups in their Raft log representation.
     pub(super) fn group_forms(&self) -> Vec<GroupForm<'_>> {
-        let groups = self.groups.iter();
+        let groups = self.groups.iter().flat_map(|it| &it.choices);
         groups
             .map(|Choice { key, pick, has_live }| GroupForm {
                 key,

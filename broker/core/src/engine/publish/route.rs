@@ -258,6 +258,7 @@ impl Engine {
 
     /// Sends a message along its route, and returns whether it has any recipients. Afterwards its
     /// `for_state` lists those that the replicated state must serve.
+    #[inline(always)]
     fn follow_route(
         &mut self,
         now: Millis,
