@@ -16,6 +16,7 @@ use crate::history::History;
 use crate::network::Network;
 use crate::node::{Host, Node};
 use crate::random::Random;
+use crate::schemas::Extension;
 
 /// The number of voters, if the cluster has enough brokers.
 pub(crate) const VOTERS: usize = 3;
@@ -39,6 +40,7 @@ pub(crate) struct Cluster {
     places: Arc<Mutex<Vec<Host>>>,
     placement: Arc<Mutex<Placement>>,
     pub(crate) features: Features,
+    pub(crate) extension: Extension,
     /// The desired definition of the archive stream.
     pub(crate) archive: watch::Sender<Option<StreamSpec>>,
     /// Held from a fault that destroys data until the cluster has repaired it.
@@ -70,6 +72,7 @@ impl Cluster {
             places: Arc::new(Mutex::new(places)),
             placement: Arc::new(Mutex::new(placement)),
             features,
+            extension: Extension::new(features.hook_fault),
             archive: watch::Sender::default(),
             damaging: Arc::default(),
             editing: Arc::default(),

@@ -4,6 +4,7 @@
 //! would prevent. Source: Groce et al., "Swarm Testing".
 
 use crate::random::Random;
+use crate::schemas::HookFault;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Features {
@@ -34,6 +35,8 @@ pub(crate) struct Features {
     pub(crate) refusing_queues: bool,
     /// The consumer group keeps the order of each topic.
     pub(crate) ordered_group: bool,
+    /// It takes effect with `schemas`.
+    pub(crate) hook_fault: Option<HookFault>,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -63,6 +66,9 @@ impl Features {
             visitors: in_memory || random.percent(50),
             refusing_queues: !in_memory && random.percent(30),
             ordered_group: random.percent(40),
+            hook_fault: [HookFault::Poison, HookFault::Paused, HookFault::NeverLoaded]
+                .get(random.place(5))
+                .copied(),
         }
     }
 }

@@ -194,7 +194,7 @@ async fn try_start(
     let node = Arc::new(Node { id, name, life, disk, meta, hub, gate, workers });
     cluster.place(place, |place| place.node = Some(Arc::clone(&node)));
     cluster.network.open(id);
-    let (evaluating, life) = (entry_of(&node).evaluate_due(), node.life.clone());
+    let (evaluating, life) = (entry_of(cluster, &node).evaluate_due(), node.life.clone());
     spawn(async move { life.during(evaluating).await });
     spawn(watch(cluster.clone(), place, node));
     Ok(())
@@ -233,6 +233,7 @@ fn start_workers(
             retained: meta.retained(),
             sessions: meta.state(),
             features: cluster.features,
+            extension: cluster.extension.clone(),
             hub: hub.clone(),
             workers: Arc::clone(&handles),
             inbox,

@@ -1,6 +1,7 @@
 //! The schema workload, with messages on every ingress path. One schema is permanent and diverts
 //! invalid messages. The other is added, changed and removed, and rejects them.
 
+mod extension;
 mod hooks;
 mod validation;
 
@@ -19,8 +20,9 @@ use broker_core::validation::Decision;
 use broker_policy::records::{Opaque, Owner};
 use broker_policy::{Edit, Record, RecordKey};
 
-pub(crate) use hooks::FlakyHooks;
-use hooks::REJECTED_DIVISOR;
+use extension::REJECTED_DIVISOR;
+pub(crate) use extension::{Extension, HookFault};
+pub(crate) use hooks::WorkerHooks;
 pub(crate) use validation::gate_of;
 
 use crate::client::{Numbers, inspect, report};
@@ -55,6 +57,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub(crate) struct Ledger {
     history: History,
+    extension: Extension,
     state: Arc<Mutex<State>>,
 }
 
@@ -64,7 +67,7 @@ struct State {
     is_subscribed: bool,
     promised: BTreeSet<u64>,
     arrived: BTreeSet<u64>,
-    /// A message that has arrived although the publish hook rejects it.
+    /// A message that has arrived without passing both hooks.
     unchecked: Option<u64>,
 }
 
@@ -98,17 +101,18 @@ impl Ledger {
 
     pub(crate) fn arrived(&self, message: MessageId) {
         self.with(|state| state.arrived.insert(message.seq));
-        if hooks::is_hooked(&message.topic) && message.seq.is_multiple_of(REJECTED_DIVISOR) {
+        if extension::is_hooked(&message.topic) && self.extension.is_bypassed(message.seq) {
             self.with(|state| state.unchecked = Some(message.seq));
         }
         self.history.note(Event::Arrived { message });
     }
 
-    /// Waits until all acknowledged messages have arrived, diverted or not, and none awaits
+    /// Waits until all acknowledged messages have arrived or are dead letters, and none awaits
     /// validation. On timeout, returns the unmet condition.
     pub(crate) async fn rest(&self, cluster: &Cluster) -> Option<String> {
         let missing = || {
-            let lost = self.with(|state| state.promised.difference(&state.arrived).next().copied());
+            let is_lost = |seq: &u64| !self.extension.is_dead_letter(*seq);
+            let lost = self.with(|it| it.promised.difference(&it.arrived).copied().find(is_lost));
             let lost = lost.filter(|_| !cluster.features.in_memory);
             let mut nodes = cluster.nodes().into_iter();
             let waiting = nodes.find(|node| node.meta.state().unjudged_numbers().is_some());
@@ -123,14 +127,15 @@ impl Ledger {
 }
 
 /// The entry point through which a node's rules and bridges publish.
-pub(crate) fn entry_of(node: &Node) -> Feeds<Simulated> {
-    let policy = node.meta.policy();
+pub(crate) fn entry_of(cluster: &Cluster, node: &Node) -> Feeds<Simulated> {
+    let (policy, extension) = (node.meta.policy(), cluster.extension.clone());
     let gates = Arc::new(move || {
         let gate = gate_of(&policy.borrow().policy);
         Ok(gate.map(|mut gate| -> broker_cluster::feeds::Validator {
+            let extension = extension.clone();
             Box::new(move |it, _| {
                 let decision = gate.decide(it);
-                let ask = |made: &Publish<'_>| FlakyHooks::call(it.now, HookEvent::Publish(made));
+                let ask = |made: &Publish<'_>| extension.call(it.now, HookEvent::Publish(made));
                 let result = Decision::outcome(decision.as_deref(), it.now, it.publish, ask);
                 Decision::ruled(decision, result.unwrap_or(HookResult::Pass), it, Some(&mut gate))
             })
@@ -152,7 +157,8 @@ pub(crate) async fn start(
     let level = || cluster.nodes().iter().any(is_old).then(|| "the feature level".to_owned());
     within(PATIENCE, level).await.map_or(Ok(()), Err)?;
     commit(cluster, &put(STEADY, STEADY_DIVISOR, Some(DIVERTED))).await;
-    let ledger = Ledger { history: cluster.history.clone(), state: Arc::default() };
+    let (history, extension) = (cluster.history.clone(), cluster.extension.clone());
+    let ledger = Ledger { history, extension, state: Arc::default() };
     let mut next = |purpose| Random::new(random.number(), purpose);
     spawn(inspect(cluster.clone(), ledger.clone(), next("inspector"), numbers.clone()));
     let suback = || ledger.with(|state| !state.is_subscribed).then(|| "a SUBACK".to_owned());
@@ -162,6 +168,7 @@ pub(crate) async fn start(
     }
     spawn(republish(cluster.clone(), ledger.clone(), next("rule")));
     spawn(keep_changing(cluster.clone(), next("schema")));
+    spawn(extension::control(cluster.clone(), next("extension")));
     Ok(ledger)
 }
 
@@ -204,7 +211,7 @@ async fn republish(cluster: Cluster, ledger: Ledger, mut random: Random) {
         };
         let Ok(message) = Message::new(&publish, Millis::NEVER) else { continue };
         let publication = Publication { feed: None, stamp: Stamp::default(), message };
-        let entry = entry_of(&node);
+        let entry = entry_of(&cluster, &node);
         let answers = tokio::select! {
             biased;
             () = node.life.ended() => continue,

@@ -24,7 +24,7 @@ use crate::features::Features;
 use crate::history::History;
 use crate::process_state::ProcessState;
 use crate::random::Random;
-use crate::schemas::gate_of;
+use crate::schemas::{Extension, WorkerHooks, gate_of};
 
 /// Clients that a fenced or draining worker disconnects per batch.
 const DRAINED_AT_ONCE: usize = 4;
@@ -72,6 +72,7 @@ pub(crate) struct WorkerParts {
     pub(crate) retained: Arc<dyn RetainedSource>,
     pub(crate) sessions: Arc<ReplicatedState>,
     pub(crate) features: Features,
+    pub(crate) extension: Extension,
     pub(crate) hub: mpsc::Sender<ToHub>,
     pub(crate) workers: Arc<[WorkerHandle]>,
     pub(crate) inbox: mpsc::Receiver<ToWorker>,
@@ -140,10 +141,9 @@ impl Worker {
     }
 
     async fn run(mut self) {
-        let (hooks, mut hook_results) = tokio::sync::mpsc::channel(1);
-        self.engine.set_hooks(
-            self.parts.features.schemas.then(|| Box::new(crate::schemas::FlakyHooks(hooks)) as _),
-        );
+        let (results, mut hook_results) = mpsc::channel(1);
+        let hooks = WorkerHooks { extension: self.parts.extension.clone(), results };
+        self.engine.set_hooks(self.parts.features.schemas.then(|| Box::new(hooks) as _));
         let life = self.parts.life.clone();
         while !life.is_over() {
             self.end_pass();
