@@ -23,12 +23,14 @@ pub(crate) enum PauseReason {
     Order,
     /// A PUBLISH is blocked until the connection's timer fires.
     Timer,
+    /// An MQTT 3 PUBLISH is blocked until its subscribers have room.
+    Subscribers,
 }
 
 impl PauseReason {
     /// Whether it blocks a packet before any ACL, schema or extension has seen it.
     pub(crate) const fn precedes_admission(self) -> bool {
-        matches!(self, Self::LogBacklog | Self::Order | Self::Timer)
+        matches!(self, Self::LogBacklog | Self::Order | Self::Timer | Self::Subscribers)
     }
 }
 

@@ -128,6 +128,20 @@ impl Engine {
         }
     }
 
+    /// Handles an acknowledgement that was taken from behind a blocked packet.
+    pub(super) fn handle_out_of_order(&mut self, now: Millis, id: ConnectionId, bytes: &[u8]) {
+        let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };
+        match decode(bytes, Some(connection.version), &self.config.decode_limits(connection)) {
+            Ok(Decoded::Packet { packet, .. }) => {
+                self.outputs().tap(|tap| tap.received(id, &packet));
+                if let Err(interrupt) = self.handle(now, id, &packet) {
+                    self.interrupt(now, id, interrupt);
+                }
+            }
+            _ => self.fail(now, id, ReasonCode::MalformedPacket),
+        }
+    }
+
     #[cold]
     fn interrupt(&mut self, now: Millis, id: ConnectionId, interrupt: Interrupt) {
         let Some(connection) = self.connections.get_mut(id) else { return };

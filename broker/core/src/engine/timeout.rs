@@ -112,8 +112,11 @@ impl Engine {
                 _ => self.resume(now, id, PauseReason::RateLimit),
             }
         }
-        if self.connections.get(id).is_some_and(|it| it.pauses.contains(PauseReason::Timer)) {
-            self.resume(now, id, PauseReason::Timer);
+        let pauses = self.connections.get(id).map(|it| it.pauses).unwrap_or_default();
+        for reason in [PauseReason::Timer, PauseReason::Subscribers] {
+            if pauses.contains(reason) {
+                self.resume(now, id, reason);
+            }
         }
         self.keep_paused_alive(now, id);
         let Some(connection) = self.connections.get(id).filter(|it| it.is_open()) else { return };

@@ -1,7 +1,8 @@
-//! Answers the pings of a client whose input stays paused, so that it does not reconnect.
+//! Serves a client whose input stays paused. Its pings are answered, so that it does not reconnect.
+//! While it waits for subscribers, its acknowledgements count, because they may be waiting for it.
 
 use crate::codec::packet::Packet;
-use crate::connection::{packet_ends, slot_of};
+use crate::connection::{PauseReason, packet_ends, slot_of};
 use crate::engine::{Effect, Engine};
 use crate::types::{ConnectionId, Millis};
 
@@ -9,19 +10,34 @@ use crate::types::{ConnectionId, Millis};
 const SEARCH_MILLIS: u64 = 500;
 /// A paused connection is read while less input is buffered.
 const READ_AHEAD_BYTES: usize = 16 * 1024;
-/// Spec: MQTT 5.0 section 3.12.
-const PINGREQ: [u8; 2] = [0xC0, 0];
+/// The same, while the buffer may end before an acknowledgement.
+const ACKS_AHEAD_BYTES: usize = 1 << 20;
 
-/// Removes the PINGREQ packets, except a first one that is blocked. Returns their count.
-fn take_pings(input: &mut Vec<u8>, is_blocked: bool) -> usize {
+/// Removes the wanted packets of `N` bytes, except a first one that is blocked.
+fn take_packets<const N: usize>(
+    input: &mut Vec<u8>,
+    is_blocked: bool,
+    is_wanted: fn(&[u8; N]) -> bool,
+) -> Vec<[u8; N]> {
     let starts = [0].into_iter().chain(packet_ends(input)).skip(is_blocked.into());
-    let pings = Vec::from_iter(starts.filter(|at| input.get(*at..at + 2) == Some(&PINGREQ)));
-    for (count, at) in pings.iter().enumerate() {
-        let end = pings.get(count + 1).copied().unwrap_or(input.len());
-        input.copy_within(at + 2..end, at - 2 * count);
+    let packet = |at| Some((at, *input.get(at..)?.first_chunk().filter(|it| is_wanted(it))?));
+    let (starts, packets): (Vec<usize>, Vec<_>) = starts.filter_map(packet).unzip();
+    for (count, at) in starts.iter().enumerate() {
+        let end = starts.get(count + 1).copied().unwrap_or(input.len());
+        input.copy_within(at + N..end, at - N * count);
     }
-    input.truncate(input.len() - 2 * pings.len());
-    pings.len()
+    input.truncate(input.len() - N * packets.len());
+    packets
+}
+
+/// Spec: MQTT 5.0 section 3.12.
+const fn is_ping(packet: &[u8; 2]) -> bool {
+    matches!(packet, [0xC0, 0])
+}
+
+/// PUBACK, PUBREC or PUBCOMP. Spec: MQTT 3.1.1 sections 3.4 to 3.7.
+const fn is_acknowledgement(packet: &[u8; 4]) -> bool {
+    matches!(packet, [0x40 | 0x50 | 0x70, 2, ..])
 }
 
 impl Engine {
@@ -40,12 +56,20 @@ impl Engine {
         let throttled = &mut connection.flow.get_or_insert_default().throttled;
         throttled.take_if(|(searched_at, _)| now.since(*searched_at) > 4 * SEARCH_MILLIS);
         let (searched_at, answered_at) = throttled.get_or_insert((now, now));
-        let mut pings = 0;
+        let (mut pings, mut acks, mut read_ahead) = (0, Vec::new(), READ_AHEAD_BYTES);
         if now.since(*searched_at) >= SEARCH_MILLIS {
+            let is_blocked = connection.pauses.blocks_packet();
             (pings, *searched_at) =
-                (take_pings(&mut connection.input, connection.pauses.blocks_packet()), now);
-            self.counters.other_packets_received += pings as u64;
-            if connection.input.len() < READ_AHEAD_BYTES {
+                (take_packets(&mut connection.input, is_blocked, is_ping).len(), now);
+            let session = connection.session.and_then(|slot| self.sessions.get(slot));
+            if connection.pauses.contains(PauseReason::Subscribers)
+                && session.is_some_and(|it| it.in_flight.unacknowledged() > 0)
+            {
+                acks = take_packets(&mut connection.input, is_blocked, is_acknowledgement);
+                read_ahead = ACKS_AHEAD_BYTES;
+            }
+            self.counters.other_packets_received += (pings + acks.len()) as u64;
+            if connection.input.len() < read_ahead {
                 self.effects.push(Effect::Resume { connection: id });
             } else if (1..=now.since(*answered_at))
                 .contains(&u64::from(connection.keep_alive_millis / 3))
@@ -62,5 +86,6 @@ impl Engine {
         for _ in 0..pings {
             self.outputs().send(slot_of(id), &Packet::PingResp);
         }
+        acks.iter().for_each(|ack| self.handle_out_of_order(now, id, ack));
     }
 }

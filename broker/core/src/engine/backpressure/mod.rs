@@ -40,7 +40,8 @@ impl Engine {
                 && !connection.version.is_v5()
                 && self.outruns_subscribers(now, id, publish)
             {
-                return Err(self.retry_soon(now, id));
+                self.arm_connection(id, now.plus(RETRY_MILLIS));
+                return Err(Interrupt::Blocked(PauseReason::Subscribers));
             }
             self.order_publish(now, id, publish)?;
         }

@@ -6,11 +6,13 @@ use broker_config::{SessionWhenFull, WhenFull};
 use broker_policy::Quotas;
 
 use super::rig::*;
+use crate::codec::ReasonCode;
 use crate::codec::packet::*;
 use crate::engine::{CommitLevel, Effect, Engine, EngineConfig, ListenerRates};
 use crate::feed::FeedSpec;
 use crate::state::Operation;
 use crate::state::feeds::FeedOperation;
+use crate::types::PacketId;
 
 #[test]
 fn a_slow_log_pauses_heavy_publishers_and_serves_a_light_one_first() {
@@ -160,6 +162,31 @@ fn an_mqtt_3_publisher_waits_for_a_connected_subscriber_unless_it_hangs() {
         }
         assert_eq!((rig.received(device).len(), count), (20, expected));
     }
+}
+
+#[test]
+fn two_mqtt_3_clients_that_wait_for_each_other_lose_nothing() {
+    let mut rig = with_queues(SessionWhenFull::DropNewest);
+    let names = ["a", "b"];
+    let clients = names.map(|name| rig.connect(Connect { version: V311, ..returning(name) }));
+    names.into_iter().zip(clients).for_each(|(name, at)| rig.subscribe(at, name, AtLeastOnce));
+    for (topic, at) in names.into_iter().rev().zip(clients) {
+        (1..=20)
+            .for_each(|id| rig.send(at, &Packet::Publish(publish(topic, AtLeastOnce, id, "0"))));
+    }
+    let mut counts = [0, 0];
+    for _ in 0..140 {
+        for (count, at) in counts.iter_mut().zip(clients) {
+            for packet in rig.received(at).iter().filter(|it| it.starts_with("PUBLISH")) {
+                let id = packet.split(' ').find_map(|it| it.strip_prefix('#')?.parse().ok());
+                let id = id.and_then(PacketId::new).unwrap();
+                rig.send(at, &Packet::PubAck(PublishAck::new(id, ReasonCode::Success)));
+                *count += 1;
+            }
+        }
+        rig.wait(100);
+    }
+    assert_eq!(counts, [20, 20]);
 }
 
 #[test]
