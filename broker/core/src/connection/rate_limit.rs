@@ -71,12 +71,17 @@ impl RateLimit {
         if rates(self) != rates(quotas) {
             self.clone_from(quotas);
         }
-        let free_at = Millis(self.used_until().saturating_sub(BURST_MICROS).div_ceil(1000));
+        let free_at = self.free_at();
         if free_at > now {
             return Err(free_at);
         }
         self.charge(now, bytes);
         Ok(())
+    }
+
+    /// The earliest time at which the quotas allow a PUBLISH.
+    pub(crate) fn free_at(&self) -> Millis {
+        Millis(self.used_until().saturating_sub(BURST_MICROS).div_ceil(1000))
     }
 
     /// Whether the buckets have refilled.

@@ -34,13 +34,19 @@ impl Engine {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let own = connection.rate_limit.as_mut().map_or(now, |limit| limit.charge(now, bytes));
         let listener = self.listener_limits.get_mut(usize::from(connection.listener));
-        let all = listener.and_then(Option::as_mut).map_or(now, |limit| limit.charge(now, bytes));
+        let all = listener.and_then(Option::as_mut).map_or(now, |limit| {
+            // Other clients have used the quota, so a pause after this packet would come too late.
+            if limit.free_at() > now {
+                let flow = connection.flow.get_or_insert_default();
+                flow.admit_at = flow.admit_at.max(limit.free_at());
+            }
+            limit.charge(now, bytes)
+        });
         let at = own.max(all);
         if at > now {
             connection.pauses.insert(PauseReason::RateLimit);
             let flow = connection.flow.get_or_insert_default();
             flow.rate_limited_until = at;
-
             self.counters.quota_pauses += 1;
             self.arm_connection(id, at);
         }

@@ -68,8 +68,7 @@ fn all_clients_of_a_listener_together_publish_no_faster_than_it_says() {
     rig.subscribe(watch, "t", AtMostOnce);
     let ids: Vec<_> = (0..4).map(|n| client_of(&mut rig, 1, &format!("{n}"))).collect();
     let at_once: usize = ids.iter().map(|&id| ten_of(&mut rig, id, watch)).sum();
-    // Each client may have one message in flight when the quota runs out.
-    assert!((5..=9).contains(&at_once), "{at_once}");
+    assert_eq!(at_once, 6, "the burst, and the message that exhausts it");
     let free = rig.client("free");
     assert_eq!(ten_of(&mut rig, free, watch), 10, "another listener's clients are free");
     rig.wait(4 * SECOND);
@@ -77,6 +76,21 @@ fn all_clients_of_a_listener_together_publish_no_faster_than_it_says() {
     assert!((15..=25).contains(&later), "{later}");
     rig.wait(60 * SECOND);
     assert_eq!(at_once + later + rig.received(watch).len(), 40, "nothing is lost");
+}
+
+#[test]
+fn clients_that_publish_once_keep_to_the_limit_of_their_listener() {
+    let mut rig = with_rates(Quotas::default(), publishes(5));
+    let watch = rig.client("watch");
+    rig.subscribe(watch, "t", AtMostOnce);
+    for number in 0..20 {
+        let id = client_of(&mut rig, 1, &number.to_string());
+        rig.send(id, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
+    }
+    for expected in [6, 5, 5, 4] {
+        assert_eq!(rig.received(watch).len(), expected);
+        rig.wait(SECOND);
+    }
 }
 
 #[test]
