@@ -171,6 +171,15 @@ impl Group {
         (queue.schedule.finished, queue.schedule.is_superseded) = (finished, false);
     }
 
+    /// Abandons the filters whose messages the only active one takes, such as a rolled-back canary's.
+    fn supersede_narrower(&mut self, filter: &str) {
+        for (other, queue) in &mut self.queues {
+            if **other != *filter && !queue.schedule.is_superseded && covers(filter, other) {
+                Arc::make_mut(queue).schedule.is_superseded = true;
+            }
+        }
+    }
+
     fn new_queue(&self) -> Arc<WorkQueue> {
         let mut queue = WorkQueue::default();
         queue.restart(self.epoch, self.start);
@@ -297,6 +306,9 @@ impl Groups {
             .queues
             .iter()
             .all(|(it, queue)| (queue.members().len() > 0) == (*it == of.filter));
+        if is_only_active && now.is_some() {
+            group.supersede_narrower(&of.filter);
+        }
         let queue = Arc::make_mut(group.queues.get_mut(&of.filter)?);
         queue.schedule.is_superseded &= !is_only_active;
         let result = change(queue, rules, &mut group.tally);

@@ -315,6 +315,20 @@ fn a_rollback_to_an_earlier_filter_skips_what_the_later_one_completed() {
 }
 
 #[test]
+fn a_rolled_back_canary_has_no_lag_and_later_skips_what_was_completed() {
+    let (mut rig, narrow) = (declared(spec()), GROUP.replace('#', "t/a"));
+    let old = rig.reader(connect("old"), GROUP, AtLeastOnce);
+    let canary = rig.reader(connect("canary"), &narrow, AtLeastOnce);
+    rig.lose(canary);
+    rig.append("t/a", 0..3);
+    assert_eq!((rig.consume(old), status(&rig).lag), (vec![0, 1, 2], 0));
+    rig.lose(old);
+    rig.append("t/a", 3..4);
+    let new = rig.reader(connect("new"), &narrow, AtLeastOnce);
+    assert_eq!(rig.consume(new), [3]);
+}
+
+#[test]
 fn a_changed_filter_skips_what_was_completed_behind_a_failing_message() {
     let mut rig = declared(spec());
     rig.append("t/a", 0..1);
