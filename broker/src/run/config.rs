@@ -302,6 +302,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         bytes_max: sessions.queued_bytes_max,
         bytes_total_max: sessions.durable_bytes_max,
         refuses: sessions.refuses(),
+        strategy: config.mqtt.shared_subscription_strategy,
         ..SessionLimits::default()
     }
 }

@@ -92,13 +92,11 @@ impl<E: Environment> SessionProposer<E> {
         batches.open.insert(seq);
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
-        let refuses = self.limits.refuses && self.state.has_feature(Feature::RefusingQueues);
-        let batch = SessionBatch {
-            origin,
-            now,
-            limits: SessionLimits { refuses, ..self.limits },
-            operations,
+        let limits = match self.state.has_feature(Feature::RefusingQueues) {
+            true => self.limits,
+            false => SessionLimits { refuses: false, strategy: Default::default(), ..self.limits },
         };
+        let batch = SessionBatch { origin, now, limits, operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);

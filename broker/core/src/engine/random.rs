@@ -1,5 +1,7 @@
 //! A seeded pseudo-random number generator. Pure: the same seed gives the same sequence.
 
+use crate::router::scale;
+
 /// SplitMix64: small and well distributed, but not cryptographically secure.
 #[derive(Debug)]
 pub(crate) struct Random {
@@ -19,11 +21,6 @@ impl Random {
         mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
         scale(mixed ^ mixed >> 31, bound)
     }
-}
-
-/// Maps the upper 32 bits of a hash uniformly to `0..bound`.
-pub(super) const fn scale(hash: u64, bound: u32) -> u32 {
-    (((hash >> 32) * bound as u64) >> 32) as u32
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(crate) use entry::Subscriber;
 pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
 pub(crate) use recipients::{OwnMessages, Route, RouteChecks, Target, merge};
-pub(crate) use route_cache::hash_topic;
+pub(crate) use route_cache::{hash_topic, scale};
 pub(crate) use shared::{GroupIndex, LocalMember, MemberHolder, MemberPlace, PickState};
 pub(crate) use shared_route::{Presence, SharedRoute};
 

@@ -68,6 +68,11 @@ pub(crate) fn hash_topic(topic: &str) -> u64 {
     hash ^ hash >> 29
 }
 
+/// Maps the upper 32 bits of a hash uniformly to `0..bound`.
+pub(crate) const fn scale(hash: u64, bound: u32) -> u32 {
+    (((hash >> 32) * bound as u64) >> 32) as u32
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

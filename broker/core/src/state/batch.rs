@@ -1,5 +1,6 @@
 //! A batch of operations from one event-loop iteration, as one Raft command. Pure data.
 
+use broker_config::SharedSubscriptionStrategy as Strategy;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +42,9 @@ pub struct SessionLimits {
     /// Whether a full queue refuses messages. Since feature level 9; a byte after the header sets it.
     #[serde(skip)]
     pub refuses: bool,
+    /// Selects group members for messages that no engine routes. Encoded in the same way.
+    #[serde(skip)]
+    pub strategy: Strategy,
 }
 
 impl Default for SessionLimits {
@@ -54,6 +58,7 @@ impl Default for SessionLimits {
             has_long_queues: false,
             has_bounded_searches: false,
             refuses: false,
+            strategy: Strategy::RoundRobin,
         }
     }
 }
@@ -86,6 +91,9 @@ pub struct SessionBatch {
 
 /// Encodes [`SessionLimits::refuses`]. No operation starts with this byte.
 const REFUSES: u8 = 0x7F;
+/// The same for the strategies that the state treats differently from round robin.
+const STRATEGIES: [(u8, Strategy); 3] =
+    [(0x7E, Strategy::HashTopic), (0x7D, Strategy::HashClient), (0x7C, Strategy::Sticky)];
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -100,6 +108,7 @@ impl SessionBatch {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
         let mut bytes = postcard::to_stdvec(&header).ok()?;
         bytes.extend(self.limits.refuses.then_some(REFUSES));
+        bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
         Some(bytes)
     }
 
@@ -108,7 +117,11 @@ impl SessionBatch {
         let (header, operations) = postcard::take_from_bytes::<Header>(body).ok()?;
         let Header { origin, now, mut limits } = header;
         limits.refuses = operations.first() == Some(&REFUSES);
-        let operations = &operations[usize::from(limits.refuses)..];
+        let mut operations = &operations[usize::from(limits.refuses)..];
+        if let Some((_, strategy)) = STRATEGIES.iter().find(|it| operations.first() == Some(&it.0))
+        {
+            (limits.strategy, operations) = (*strategy, &operations[1..]);
+        }
         Some(Self { origin, now, limits, operations: body.slice_ref(operations) })
     }
 }

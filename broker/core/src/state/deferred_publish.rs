@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use broker_config::SharedSubscriptionStrategy as Strategy;
 use broker_policy::Action;
 
-use super::apply::{Applier, next_of};
+use super::apply::Applier;
 use super::delayed::DelayedEntry;
 use super::sessions::record::StoredWill;
 use super::{
-    BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm, OperationOutcome,
+    BatchOrigin, DurableGroup, DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm,
+    OperationOutcome, Pick,
 };
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
-use crate::router::{Author, Message};
+use crate::router::{Author, Message, hash_topic, scale};
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -162,6 +164,23 @@ impl Applier<'_> {
         self.distribute(client_id, &Arc::new(form.message()))
     }
 
+    /// Applies the strategy to a group's durable members, as an engine would.
+    pub(super) fn select_member<'a>(
+        &self,
+        group: &'a DurableGroup,
+        topic: &str,
+        client_id: &str,
+    ) -> GroupForm<'a> {
+        let by_hash = |text| Pick::At(scale(hash_topic(text), group.connected()));
+        let pick = match self.limits.strategy {
+            Strategy::HashTopic => by_hash(topic),
+            Strategy::HashClient => by_hash(client_id),
+            Strategy::Sticky => Pick::Sticky,
+            Strategy::RoundRobin | Strategy::Random | Strategy::LocalFirst => Pick::Next,
+        };
+        GroupForm { key: &group.key, pick, has_live: false }
+    }
+
     /// Retains the message if RETAIN is set, and delivers it to all subscribers.
     fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
         let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
@@ -174,8 +193,9 @@ impl Applier<'_> {
             // A refusing group must count the message at once, and reassigns it later.
             let groups =
                 route.groups.iter().filter(|it| it.connected() > 0 || self.batch_limits.refuses);
-            served = groups.map(|group| Arc::clone(&group.key)).collect();
-            let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
+            let select = |group| self.select_member(group, publish.topic, client_id.as_str());
+            served = groups.clone().map(|group| Arc::clone(&group.key)).collect();
+            let groups = Vec::from_iter(groups.map(select));
             let from = Some(client_id.as_str());
             if route.shards != 0 || !groups.is_empty() {
                 let kept = self.keep(message, publish.topic, from, route.shards, &groups);

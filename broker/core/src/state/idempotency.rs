@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::apply::{Applier, next_of};
+use super::apply::Applier;
 use super::publish::Receivers;
 use super::{DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm, OperationOutcome};
 use crate::feed::{EVENTS_PREFIX, Stamp};
@@ -183,8 +183,10 @@ impl Applier<'_> {
             self.store.sessions().route(topic, &mut route);
         }
         let served: Vec<_> = route.groups.iter().map(|group| Arc::clone(&group.key)).collect();
-        let groups =
-            served.iter().map(|key| GroupForm { has_live: live.contains(&&**key), ..next_of(key) });
+        let groups = route.groups.iter().map(|group| GroupForm {
+            has_live: live.contains(&&*group.key),
+            ..self.select_member(group, topic, &stamp.client_id)
+        });
         let receivers = Receivers { shards: route.shards, groups: groups.collect(), served: None };
         let outcome = self.publish(None, receivers, false, form, for_feeds);
         if outcome != OperationOutcome::Done && !message.retain() {

@@ -17,12 +17,13 @@ pub(super) use balance::{Balancer, MOVED_MAX};
 use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
-use super::random::scale;
 use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::{HOPS_MAX, Shared};
-use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
+use crate::router::{
+    GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic, scale,
+};
 use crate::session::share_tag;
 use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};

@@ -1,10 +1,9 @@
 //! The sticky strategy: a group's messages go to one member while it stays connected.
 
 use super::super::SharedSubscriptionStrategy as Strategy;
-use super::super::random::scale;
 use super::Candidates;
 use crate::engine::split_borrows::Sharing;
-use crate::router::{GroupIndex, MemberPlace, Presence, SharedRoute, Target, hash_topic};
+use crate::router::{GroupIndex, MemberPlace, Presence, SharedRoute, Target, hash_topic, scale};
 
 impl Sharing<'_> {
     /// Returns the group's sticky member, selecting a new one if it is gone.

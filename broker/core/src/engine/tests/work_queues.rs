@@ -3,8 +3,8 @@
 use super::bus::Bus;
 use super::rig::*;
 use super::streams::with_window;
-use crate::codec::packet::Connect;
-use crate::engine::{SessionsOutcome, SharedSubscriptionStrategy as Strategy};
+use crate::codec::packet::{Connect, Packet};
+use crate::engine::{EngineConfig, SessionsOutcome, SharedSubscriptionStrategy as Strategy};
 use crate::state::Operation;
 use crate::types::{ConnectionId, NodeId};
 
@@ -191,5 +191,26 @@ fn a_backlog_waits_while_the_worker_of_an_in_memory_member_is_at_the_total_limit
         bus.rigs[1].engine.config.queued_bytes_share = 1 << 20;
         done.extend(work(&mut bus, new));
         assert_eq!(sorted(done), Vec::from_iter(0..100), "{bytes_max}");
+    }
+}
+
+#[test]
+fn a_delayed_message_goes_to_the_member_that_its_strategy_selects() {
+    for strategy in [Strategy::HashTopic, Strategy::HashClient, Strategy::Sticky] {
+        let mut rig = Rig::durable_with(EngineConfig::default().with(|it| {
+            (it.mqtt.shared_subscription_strategy, it.delayed) = (strategy, super::delayed::LIMITS);
+        }));
+        rig.state.as_mut().unwrap().limits.strategy = strategy;
+        let members = ["a", "b", "c"].map(|name| rig.connect(returning(name)));
+        members.into_iter().for_each(|at| rig.subscribe(at, "$share/g/+", AtLeastOnce));
+        for name in ["u", "v", "w", "x", "y", "z"] {
+            let device = rig.client(name);
+            for topic in [name, &format!("$delayed/1/{name}")] {
+                rig.send(device, &Packet::Publish(publish(topic, AtLeastOnce, 1, "0")));
+            }
+            rig.wait(2_000);
+            rig.expire();
+            assert!(members.map(|at| rig.consume(at).len()).contains(&2), "{strategy:?} {name}");
+        }
     }
 }
