@@ -140,6 +140,7 @@ fn try_one(
     let now_ns = i64::try_from(now).unwrap_or(i64::MAX);
     let message = Message {
         id,
+        is_replay: false,
         topic: &sample.topic,
         payload: &payload,
         qos: sample.qos,

@@ -89,6 +89,12 @@ impl Stamp {
         let username = broker_policy::realm::split(username).name.map(str::to_owned);
         Self { client_id: client_id.to_owned(), username, received_at, ..Self::default() }
     }
+
+    /// Whether the message is the replay of an extension's dead letter.
+    #[must_use]
+    pub fn is_replay(&self) -> bool {
+        self.feed.as_ref().is_some_and(|feed| feed.starts_with(EXTENSION_DEAD_PREFIX))
+    }
 }
 
 /// A message in a feed.

@@ -50,6 +50,9 @@ pub trait Gate: fmt::Debug + Send {
     /// Forgets a connection's last message, which its publisher has been told to send again.
     fn retract(&mut self, _memory: &mut Memory) {}
 
+    /// Makes an accepted message's [copies](Decision::also) visible to the rest of its batch.
+    fn note_copies(&mut self, _copies: &[Message]) {}
+
     /// Validates a message that a hook has moved from the topic `from`. It is not transformed or
     /// moved again. Returns `None` if it passes unchanged.
     fn check_moved(&mut self, arrival: &ValidationInput<'_>, _from: &str) -> Option<Box<Decision>> {

@@ -2,11 +2,12 @@
 
 use broker_admin_api::path;
 use mqtt_client::Options;
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_kit::guest::{cases, hook};
 
 use super::peer::{durable, will};
-use super::{Rig, Service};
+use super::{Rig, Service, publishing};
+use crate::http::{Curl, check, listener};
 use crate::support::eventually;
 
 const MASK: &str = "(call $write PAYLOAD 'masked') PASS";
@@ -41,20 +42,113 @@ fn birth(name: char) -> String {
     format!("\x08\x01\x12\x09\x0a\x01{name}\x10\x01\x20\x04\x58\x01\x18\x01")
 }
 
+const BIRTH: &str = "spBv1.0/g/DBIRTH/n/d";
+const DATA: &str = "spBv1.0/g/DDATA/n/d";
+/// A value for alias 1, at the time 1.
+const VALUE: &str = "\x08\x01\x12\x04\x10\x01\x58\x01\x18\x01";
+/// Publishes the name of each value on `names`.
+const NAMING_RULE: &str = "[[rule]]\nname = 'r'\n\
+    sql = 'SELECT spb_decode(payload) AS data FROM \"spBv1.0/+/DDATA/#\"'\n\
+    actions = [{ republish = { topic = 'names', qos = 1, payload = '${data.metrics[1].name}' } }]\n";
+/// Replaces each value with its name.
+const NAMING_SCHEMA: &str = "[[schema]]\nname = 't'\ntopics = ['spBv1.0/+/DDATA/#']\n\
+    transform = \"SELECT map_get('name', first(map_get('metrics', spb_decode(payload)))) AS mqtt.payload\"\n";
+
+fn aware() -> String {
+    schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]")
+}
+
+#[test]
+fn a_transformation_reads_the_births_of_its_own_http_batch() {
+    let Some((table, address)) = listener("") else { return };
+    let mut rig = Rig::new();
+    rig.start_with(&(table + &aware() + NAMING_SCHEMA));
+    let mut host = rig.reader("host", DATA);
+    let line = |topic, payload: &str| json!({"topic": topic, "payload": payload, "qos": 1});
+    let lines =
+        ['a', 'b'].map(|it| format!("{}\n{}\n", line(BIRTH, &birth(it)), line(DATA, VALUE)));
+    check(&Curl::plain(address).key("k").post("/topics", &lines.concat()), 200, "");
+    assert_eq!(host.messages(), ['a', 'b'].map(|it| format!("{DATA} {it}")));
+}
+
+#[test]
+fn a_transformation_reads_the_births_that_a_hook_publishes_before_its_message() {
+    let hex = |text: &str| String::from_iter(text.bytes().map(|it| format!("\\{it:02x}")));
+    let code = ['a', 'b'].map(|it| {
+        let publish = |topic, payload| format!("(drop {})", publishing(topic, &hex(payload)));
+        publish(BIRTH, &birth(it)) + &publish(DATA, VALUE)
+    });
+    let keys = format!("topics = ['go']\nallow.publish = ['spBv1.0/#']{}{NAMING_SCHEMA}", aware());
+    let rig = Rig::started(&[("node", &hook("publish", &(code.concat() + " PASS")), &keys)]);
+    let mut host = rig.reader("host", DATA);
+    rig.peer("pump").pass("go", "", 1);
+    assert_eq!(host.messages(), ['a', 'b'].map(|it| format!("{DATA} {it}")));
+}
+
+#[test]
+fn the_certificate_of_a_moved_birth_follows_it_under_a_flagging_schema() {
+    let keys = "topics = ['spBv1.0/old/#']\nallow.publish = ['spBv1.0/#']";
+    let rig = Rig::started(&[(
+        "move",
+        &hook("publish", &format!("(call $write TOPIC '{BIRTH}') PASS")),
+        &format!("{keys}{}on_failure.action = 'flag'", aware()),
+    )]);
+    let mut host = rig.reader("host", "$sparkplug/#");
+    rig.peer("node").pass("spBv1.0/old/DBIRTH/n/d", &birth('a'), 1);
+    assert_eq!(host.message(), format!("$sparkplug/certificates/{BIRTH} {}", birth('a')));
+}
+
+#[test]
+fn replayed_sparkplug_messages_never_mix_two_births() {
+    let tables = aware() + NAMING_RULE;
+    let failing = hook("deliver", &cases("CLIENT_ID", &[("host", "unreachable")], "PASS"));
+    let rig = Rig::started(&[("x", &failing, &tables)]);
+    let host = rig.reader("host", "$sparkplug/#").subscribed(DATA);
+    let (mut names, mut node) = (rig.reader("names", "names"), rig.peer("node"));
+    node.pass(BIRTH, &birth('a'), 1);
+    node.pass(DATA, VALUE, 1);
+    assert_eq!(names.message(), "names a");
+    let letters = |kind, name| {
+        let request = json!({"kind": kind, "name": name}).to_string();
+        rig.call::<Value>("POST", path::DEAD_LETTERS_LIST, &request)["total"].as_u64()
+    };
+    // The certificate has QoS 1 like its birth.
+    eventually("both are dead letters", || letters("extension", "x") == Some(2));
+    host.leave();
+    node.pass(BIRTH, &birth('b').replacen('\x01', "\x02", 1), 1);
+    rig.call::<Value>("POST", path::DEAD_LETTERS_REPLAY, r#"{"kind": "extension", "name": "x"}"#);
+    eventually("the rule refuses the old value", || letters("rule", "r") == Some(1));
+    node.pass(DATA, VALUE, 1);
+    assert_eq!(names.message(), "names b");
+}
+
+#[test]
+fn a_deliver_hook_covers_the_dead_letter_announcements_that_a_bridge_sends() {
+    let remote = Rig::started(&[]);
+    let tables = format!(
+        "\n[[bridge]]\nname = 'out'\ntopics = [{{ direction = 'out', filter = 'dead-letter/#' }}]\n\
+         remote = {{ address = 'mqtt://{}' }}\n\
+         [[rule]]\nname = 'r'\nsql = 'SELECT json_decode(payload) AS body FROM \"t\"'\n\
+         actions = [{{ republish = {{ topic = 'parsed' }} }}]\n",
+        remote.alone.address
+    );
+    let (mut far, rig) =
+        (remote.reader("far", "#"), Rig::started(&[("mask", &hook("deliver", MASK), &tables)]));
+    eventually("the rule reads its topic", || rig.peer("pump").publish("t", "secret").0 == 0);
+    assert_eq!(far.message(), "dead-letter/r masked");
+}
+
 #[test]
 fn the_stored_birth_is_the_one_that_hosts_got() {
-    let aware = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]");
-    let rig = Rig::started(&[("mask", &hook("publish", MASK), &aware)]);
+    let rig = Rig::started(&[("mask", &hook("publish", MASK), &aware())]);
     let mut host = rig.reader("host", "$sparkplug/#");
-    rig.peer("node").pass("spBv1.0/g/DBIRTH/n/d", &birth('a'), 1);
+    rig.peer("node").pass(BIRTH, &birth('a'), 1);
     assert_eq!(host.message(), "$sparkplug/certificates/spBv1.0/g/DBIRTH/n/d masked");
 }
 
 #[test]
 fn queued_sparkplug_data_keeps_the_names_of_its_own_birth_across_a_restart() {
-    let tables = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]")
-        + "[[rule]]\nname = 'r'\nsql = 'SELECT spb_decode(payload) AS data FROM \"spBv1.0/+/DDATA/#\"'\n\
-           actions = [{ republish = { topic = 'names', qos = 1, payload = '${data.metrics[1].name}' } }]\n";
+    let tables = aware() + NAMING_RULE;
     let mut rig = Rig::started(&[(
         "down",
         &hook("publish", "unreachable"),
@@ -63,8 +157,8 @@ fn queued_sparkplug_data_keeps_the_names_of_its_own_birth_across_a_restart() {
     rig.peer_with(&durable("reader")).subscribed("names").leave();
     let mut node = rig.peer("node");
     for name in ['a', 'b', 'c'] {
-        node.pass("spBv1.0/g/DBIRTH/n/d", &birth(name), 0);
-        node.pass("spBv1.0/g/DDATA/n/d", "\x08\x01\x12\x04\x10\x01\x58\x01\x18\x01", 1);
+        node.pass(BIRTH, &birth(name), 0);
+        node.pass(DATA, VALUE, 1);
     }
     rig.write(&tables);
     rig.restart();
@@ -129,9 +223,8 @@ fn a_dead_letter_is_replayed_through_the_corrected_hook() {
 
 #[test]
 fn a_deliver_hook_covers_the_stored_copy_of_a_birth() {
-    let aware = schema("spBv1.0/#", "versions = [{ version = 1, sparkplug_b = {} }]");
-    let rig = Rig::started(&[("mask", &hook("deliver", MASK), &aware)]);
-    rig.peer("node").pass("spBv1.0/g/DBIRTH/n/d", &birth('a'), 1);
+    let rig = Rig::started(&[("mask", &hook("deliver", MASK), &aware())]);
+    rig.peer("node").pass(BIRTH, &birth('a'), 1);
     assert!(rig.reader("host", "$sparkplug/#").message().ends_with("/d masked"));
 }
 

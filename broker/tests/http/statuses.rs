@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use test_kit::http::HttpMessage;
 
-use super::{Curl, check, listener};
+use super::{Curl, check, column, listener};
 use crate::rules::fixture::Single;
 
 const STREAM: &str =
@@ -61,4 +61,16 @@ fn chunked_batches_reserve_memory_as_they_arrive() {
         stream.write_all(b"0\r\n\r\n").unwrap();
         check(&HttpMessage::read(&mut BufReader::new(stream)).unwrap(), 200, "");
     }
+}
+
+#[test]
+fn a_schema_that_disconnects_rejects_only_its_line_of_a_batch() {
+    let Some((table, address)) = listener("") else { return };
+    let schema = "\n[[schema]]\nname = 's'\ntopics = ['t']\non_failure.action = 'disconnect'\n\
+        versions = [{ version = 1, json_schema.source = 'type: number' }]\n";
+    let (_broker, curl) = (Single::started(&(table + schema)), Curl::plain(address));
+    let lines = ["1", "text", "3"].map(|it| format!(r#"{{"topic": "t", "payload": "{it}"}}"#));
+    let response = curl.post("/topics", &lines.join("\n"));
+    assert_eq!(column(&response, "status"), serde_json::json!([202, 422, 202]));
+    check(&curl.post("/topics/t", "text"), 422, "schema s");
 }

@@ -20,6 +20,7 @@ pub(crate) fn for_sql<'a>(
     broker_sql::Message {
         // Message IDs are assigned only in feeds.
         id: 0,
+        is_replay: false,
         topic,
         payload,
         qos: qos.as_u8(),

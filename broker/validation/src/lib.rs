@@ -3,6 +3,7 @@
 //! This crate connects `broker-core` and `broker-schema`, which are independent. Each thread has
 //! its own [`SchemaValidator`], and all threads share one [`ValidationStats`].
 
+mod batch_births;
 mod convert;
 mod stats;
 mod validator;

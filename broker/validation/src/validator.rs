@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_admin_api::SchemaOutcome;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::Publish;
+use broker_core::router::Message;
 use broker_core::types::Millis;
 use broker_core::validation::{
     Checks, Decision, Failure, Gate, HookReason, Memory, MessageAction, Purpose, ValidationInput,
@@ -18,6 +19,7 @@ use broker_schema::{
 use broker_sql::Context;
 use foldhash::fast::FixedState;
 
+use crate::batch_births::BatchBirths;
 use crate::convert::{for_engine, for_sql};
 use crate::stats::{Counter, ValidationStats};
 
@@ -47,6 +49,8 @@ pub struct SchemaValidator {
     draws: u128,
     /// Keyed by schema index and version.
     counters: HashMap<(usize, Option<u32>), Arc<Counter>, FixedState>,
+    /// Set by the first birth of a batch. `schemas` then reads it.
+    births: Option<Arc<BatchBirths>>,
 }
 
 impl Gate for SchemaValidator {
@@ -88,6 +92,19 @@ impl Gate for SchemaValidator {
         memory.iter_mut().filter_map(|it| it.downcast_mut()).for_each(PublishHistory::retract);
     }
 
+    fn note_copies(&mut self, copies: &[Message]) {
+        let Some(stored) = self.schemas.stored_births().filter(|_| !copies.is_empty()).cloned()
+        else {
+            return;
+        };
+        let births = self.births.get_or_insert_with(|| {
+            let (births, all) = (Arc::new(BatchBirths::over(stored)), self.schemas.all().to_vec());
+            self.schemas = Schemas::with_births(all, Some(births.clone()));
+            births
+        });
+        copies.iter().for_each(|certificate| births.insert(certificate));
+    }
+
     fn check_moved(&mut self, arrival: &ValidationInput<'_>, from: &str) -> Option<Box<Decision>> {
         let Publish { topic, payload, retain, .. } = *arrival.publish;
         let mut checks = self.schemas.for_topic(topic)?;
@@ -110,7 +127,7 @@ impl SchemaValidator {
     #[must_use]
     pub fn new(schemas: Schemas, tallies: ValidationStats, site: ValidatorContext) -> Self {
         let draws = u128::from(tallies.next_gate()) << 64;
-        Self { schemas, tallies, site, draws, counters: HashMap::default() }
+        Self { schemas, tallies, site, draws, counters: HashMap::default(), births: None }
     }
 
     #[inline]

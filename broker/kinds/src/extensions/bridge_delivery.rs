@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use super::ActiveExtensions;
 use super::chain::{Chain, Runner};
 use super::hooks::fill;
+use crate::integrations::dead_letter_format::is_announcement;
 
 /// The poll interval while extensions are loading.
 const LOADING_POLL: Duration = Duration::from_millis(20);
@@ -69,7 +70,8 @@ impl<M: FeedMember> HookedMember<'_, M> {
     ) -> LocalBoxFuture<'static, HookResult> {
         let (mut runner, now) = (Runner::new(chain, 0), self.meta.now());
         // A rule's output and a replayed dead letter have a note. Neither is a new local message.
-        let Some(publish) = message.publish_at(now).filter(|_| stamp.note.is_none()) else {
+        let is_local = stamp.note.is_none() || is_announcement(stamp);
+        let Some(publish) = message.publish_at(now).filter(|_| is_local) else {
             return async { HookResult::Pass }.boxed_local();
         };
         fill(&mut runner.event, HookEvent::Deliver(&publish));

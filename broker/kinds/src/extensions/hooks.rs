@@ -221,15 +221,15 @@ impl Chain {
     }
 }
 
-/// Builds a validator that runs schemas and then extensions, for threads that may block.
-pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Chain) -> Validator {
-    let mut runner = Runner::new(chain, 0);
+/// Builds a batch's validator, which runs schemas and then extensions, for threads that may block.
+pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Option<Chain>) -> Validator {
+    let mut runner = chain.map(|chain| Runner::new(chain, 0));
     Box::new(move |arrival, stamp| {
         let decision = schemas.as_mut().and_then(|schemas| schemas.decide(arrival));
         let ask = |publish: &Publish<'_>| {
-            if !runner.chain.sees(publish.topic) {
+            let Some(runner) = runner.as_mut().filter(|it| it.chain.sees(publish.topic)) else {
                 return HookResult::Pass;
-            }
+            };
             let event = &mut runner.event;
             fill(event, HookEvent::Publish(publish));
             event.set(Field::ClientId, Some(arrival.client_id));
@@ -241,14 +241,15 @@ pub(super) fn evaluate(mut schemas: Option<Box<dyn Gate>>, chain: Chain) -> Vali
             }
             event.retried_by = match arrival.purpose {
                 Purpose::Due => RetriedBy::Broker,
-                _ if stamp.feed.is_some() => RetriedBy::Integration,
+                _ if stamp.feed.is_some() && !stamp.is_replay() => RetriedBy::Integration,
                 _ => RetriedBy::Client,
             };
             block_on(runner.run(arrival.now))
         };
-        match Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask) {
-            Some(hook_result) => Decision::ruled(decision, hook_result, arrival, schemas.as_mut()),
-            None => decision,
-        }
+        let hook_result = Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask);
+        let hook_result = hook_result.unwrap_or(HookResult::Pass);
+        let decision = Decision::ruled(decision, hook_result, arrival, schemas.as_mut())?;
+        schemas.iter_mut().for_each(|schemas| schemas.note_copies(&decision.also));
+        Some(decision)
     })
 }

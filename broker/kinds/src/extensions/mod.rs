@@ -22,7 +22,7 @@ mod timer_event_hooks;
 
 use std::sync::Arc;
 
-use broker_cluster::feeds::{Validator, ValidatorFactory};
+use broker_cluster::feeds::ValidatorFactory;
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
 use broker_core::validation::Gate;
@@ -107,12 +107,8 @@ impl ActiveExtensions {
                 return Err(FeedError::Compiling);
             }
             let schemas = schemas()?;
-            Ok(match current.chain.clone().filter(|chain| chain.has(Hook::Publish)) {
-                Some(chain) => Some(hooks::evaluate(schemas, chain)),
-                None => schemas.map(|mut gate| -> Validator {
-                    Box::new(move |arrival, _| gate.decide(arrival))
-                }),
-            })
+            let chain = current.chain.clone().filter(|chain| chain.has(Hook::Publish));
+            Ok((schemas.is_some() || chain.is_some()).then(|| hooks::evaluate(schemas, chain)))
         })
     }
 }

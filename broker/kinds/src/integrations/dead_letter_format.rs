@@ -125,7 +125,7 @@ impl DeadLetterWriter {
     }
 }
 
-fn is_announcement(stamp: &Stamp) -> bool {
+pub(crate) fn is_announcement(stamp: &Stamp) -> bool {
     stamp.note.as_deref() == Some(ANNOUNCEMENT)
 }
 
@@ -170,6 +170,7 @@ fn replay_hook(key: &Key, kept: &Queued) -> Publication {
         true => Stamp::of(stamp.received_at, &key.name, None),
         false => Stamp { id: 0, note: None, ..stamp.clone() },
     };
+    let stamp = Stamp { feed: Some(key.dead_feed()), ..stamp };
     Publication { feed, stamp, message: live.unwrap_or_else(|| message.clone()) }
 }
 

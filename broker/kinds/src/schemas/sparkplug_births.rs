@@ -46,7 +46,8 @@ impl StoredBirths {
         }
         while let page @ [.., last] = &self.feeds.peek(BIRTHS_FEED, index.last, PAGE)?[..] {
             (index.last, index.count) = (last.number, index.count + page.len() as u64);
-            for birth in page {
+            // The replay of a dead letter is not retained, and may be an old birth.
+            for birth in page.iter().filter(|it| it.message.retain()) {
                 index
                     .by_topic
                     .entry(birth.message.topic().to_owned())

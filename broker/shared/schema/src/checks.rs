@@ -85,12 +85,14 @@ impl Checks {
     /// Those that may have transformed or flagged it on the topic `from` are skipped.
     pub fn examine_moved(&mut self, glance: CheckInput, from: &str) -> CheckResults<'_> {
         let (earlier, all) = (self.schemas.covering(from), self.schemas.all());
+        let kept_at =
+            certificate_topic(&self.schemas, glance.topic).filter(|_| !glance.payload.is_empty());
         self.positions.retain(|at| {
             !earlier.contains(at)
                 || all[*at].transform.is_none() && all[*at].action() != FailureAction::Flag
         });
         let mut exam = self.examine(glance, None);
-        exam.has_transform = false;
+        (exam.has_transform, exam.kept_at) = (false, Vec::from_iter(kept_at));
         exam.failures
             .iter_mut()
             .filter(|it| it.action != FailureAction::Flag)
@@ -139,6 +141,12 @@ impl Checks {
         }
         exam
     }
+}
+
+/// Where a birth on this topic is retained, if a Sparkplug schema covers it.
+fn certificate_topic(schemas: &Schemas, topic: &str) -> Option<String> {
+    let covering = schemas.covering(topic).into_iter();
+    covering.flat_map(|at| schemas.all()[at].active()).find_map(|it| it.format.kept_at(topic))
 }
 
 #[inline]
@@ -377,6 +385,9 @@ impl CheckResults<'_> {
             }
         }
         self.kept_at.truncate(kept);
+        if diverting.is_none() && !made.payload.is_empty() {
+            self.kept_at.extend(certificate_topic(self.schemas, &made.topic));
+        }
         for failure in &mut self.failures {
             let applies = covering.binary_search(&failure.schema).is_ok();
             if applies && Some(failure.schema) != diverting && failure.action != FailureAction::Flag

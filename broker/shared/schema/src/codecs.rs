@@ -1,7 +1,7 @@
 //! Decodes and encodes payloads by schema, for SQL functions and for display.
 
 use broker_admin_api::{Decoded, SchemaFormat};
-use broker_sql::sparkplug::{Births, name_aliases};
+use broker_sql::sparkplug::{Arrival, Births, name_aliases};
 use broker_sql::{CodecCall, Codecs, EvalError, Meter, Value};
 
 use crate::format::{Format, ValidationError};
@@ -39,8 +39,9 @@ impl Schemas {
     pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<DecodedPayload, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
-            let decode =
-                |version: &Version| self.read(&*version.format, (topic, 0), payload, &meter);
+            let decode = |version: &Version| {
+                self.read(&*version.format, (topic, Arrival::Now), payload, &meter)
+            };
             match first_fit(schema.readers(), &meter, decode) {
                 Ok(Some((version, value))) => {
                     let format = format_of(&schema.spec().versions[version.index]);
@@ -62,13 +63,13 @@ impl Schemas {
     fn read(
         &self,
         format: &dyn Format,
-        (topic, id): (&str, u64),
+        (topic, arrival): (&str, Arrival),
         payload: &[u8],
         meter: &Meter,
     ) -> Result<Value, ValidationError> {
         let mut value = format.decode(topic, payload, meter)?;
         if sparkplug::is_format(format) {
-            name_aliases(&mut value, topic, id, self.births_of(topic), meter)?;
+            name_aliases(&mut value, topic, arrival, self.births_of(topic), meter)?;
         }
         Ok(value)
     }
@@ -123,7 +124,7 @@ impl Codecs for Schemas {
     fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError> {
         let CodecCall { topic, meter, .. } = *coding;
         self.attempt(coding, Schema::readers, |format| {
-            self.read(format, (topic, coding.id), payload, meter)
+            self.read(format, (topic, coding.arrival), payload, meter)
         })?
     }
 

@@ -50,6 +50,11 @@ impl Schemas {
         Self(Arc::new(Set { all, filters, births }))
     }
 
+    /// The source of Sparkplug births.
+    pub fn stored_births(&self) -> Option<&Arc<dyn Births>> {
+        self.0.births.as_ref()
+    }
+
     /// A retained birth can be trusted only if the broker is Sparkplug Aware for the topic.
     pub(crate) fn births_of(&self, topic: &str) -> Option<&dyn Births> {
         let is_aware = |position: &usize| sparkplug::is_aware(self.all()[*position].spec());

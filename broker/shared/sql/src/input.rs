@@ -11,6 +11,7 @@ use crate::error::{Result, fail};
 use crate::functions::from_hex;
 use crate::meter::Meter;
 use crate::path::Walker;
+use crate::sparkplug::Arrival;
 use crate::{Codecs, Event, Map, SharedInput, Value};
 
 /// A published message. An event is a message on its topic, with its fields as a JSON object.
@@ -18,6 +19,8 @@ use crate::{Codecs, Event, Map, SharedInput, Value};
 pub struct Message<'a> {
     /// The cluster-wide message ID.
     pub id: i64,
+    /// Whether it was published again long after its arrival, with a new ID.
+    pub is_replay: bool,
     /// The topic name.
     pub topic: &'a str,
     /// The payload.
@@ -40,6 +43,16 @@ pub struct Message<'a> {
     pub node_id: u64,
     /// Its MQTT 5.0 properties.
     pub properties: Properties<'a>,
+}
+
+impl Message<'_> {
+    pub(crate) const fn arrival(&self) -> Arrival {
+        match self.id {
+            _ if self.is_replay => Arrival::Unknown,
+            0 => Arrival::Now,
+            id => Arrival::Queued(id.cast_unsigned()),
+        }
+    }
 }
 
 /// The properties of a PUBLISH (MQTT 5.0 section 3.3.2.3).

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::sparkplug::Arrival;
 use crate::{EvalError, Meter, Value};
 
 /// Access to a broker's schemas. Errors never quote the payload.
@@ -39,8 +40,8 @@ pub struct CodecCall<'a> {
     pub message: Option<&'a str>,
     /// The topic of the message that the statement reads.
     pub topic: &'a str,
-    /// That message's ID; 0 unless it comes from a queue.
-    pub id: u64,
+    /// When that message arrived.
+    pub arrival: Arrival,
     /// The meter to charge.
     pub meter: &'a Meter,
 }

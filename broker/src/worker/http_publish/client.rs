@@ -136,12 +136,11 @@ impl MemoryClient {
                     }
                 }
                 // A rejection would imply that none was published, which is unknown.
-                Err(end) if answers.len() > 1 || end.status != StatusCode::UNPROCESSABLE_ENTITY => {
+                Err(end) => {
                     let unknown = HttpOutcome::new(StatusCode::SERVICE_UNAVAILABLE, end.message);
                     answers.iter_mut().for_each(|it| _ = it.get_or_insert_with(|| unknown.clone()));
                     break;
                 }
-                Err(by_schema) => return vec![by_schema],
             }
         }
         answers.into_iter().flatten().collect()

@@ -12,6 +12,7 @@ use broker_config::{
     SparkplugSchema,
 };
 use broker_schema::{Schema, Schemas};
+use broker_sql::sparkplug::Arrival;
 use broker_sql::{CodecCall, Codecs, MESSAGE_BYTES_MAX, Meter};
 
 use super::{Target, bytes};
@@ -208,7 +209,8 @@ impl Format {
 
 fn agree(schemas: &Schemas, topic: &str, payload: &[u8]) {
     let meter = Meter::for_gate(payload.len());
-    let coding = CodecCall { schema: "s", id: 0, message: None, topic, meter: &meter };
+    let coding =
+        CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic, meter: &meter };
     let schema = &schemas.all()[0];
     let ((checked, decoded), taken) =
         measure(|| (schema.check(topic, payload), Codecs::decode(schemas, &coding, payload)));

@@ -56,6 +56,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
     let now = Timestamp::now();
     let sample = Message {
         id: 1,
+        is_replay: false,
         topic: &args.topic.clone().unwrap_or_else(|| rule.sample_topic()),
         payload: &args.payload_file.as_deref().map_or_else(given, read_file)?,
         qos: args.qos,

@@ -181,12 +181,6 @@ impl Engine {
                 (client.client_id.clone(), client.identity.username.clone());
             let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
             self.publish_further(now, &decision.also, author);
-            // The transformation of the next message may read a retained copy.
-            if self.durable.store().is_some()
-                && let Some(flow) = self.connections.flow(id)
-            {
-                flow.needs_barrier = true;
-            }
         }
         Some(outcome)
     }
@@ -214,6 +208,13 @@ impl Engine {
             self.outputs()
                 .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
         }
+        // The transformation of the next message may read a retained copy.
+        if !decision.also.is_empty()
+            && self.durable.store().is_some()
+            && let Some(flow) = self.connections.flow(id)
+        {
+            flow.needs_barrier = true;
+        }
         // The transformed message keeps the original's QoS and packet ID.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
     }
@@ -237,7 +238,10 @@ impl Engine {
         let is_for_later = decision.verdict == MessageAction::Retry
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
-        if decision.verdict != MessageAction::Disconnect && !is_for_later {
+        // Over HTTP, a disconnect would fail the other lines of a batch.
+        let disconnects =
+            decision.verdict == MessageAction::Disconnect && !self.callers.contains_key(&id);
+        if !disconnects && !is_for_later {
             return self.acknowledge_refusal(id, session, publish, (code, reason.reveal().into()));
         }
         if self.connections.version(slot_of(id)).is_v5() {

@@ -176,6 +176,7 @@ pub fn with_sql_message<T>(
     let lifetime = message.expires_at().0.saturating_sub(stamp.received_at.0).div_ceil(1_000);
     let message = broker_sql::Message {
         id: stamp.id.cast_signed(),
+        is_replay: stamp.is_replay(),
         topic,
         payload,
         qos: message.qos() as u8,

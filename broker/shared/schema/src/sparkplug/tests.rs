@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use broker_config::{FailureAction, OnFailure, SchemaVersion};
-use broker_sql::sparkplug::{Births, name_aliases};
+use broker_sql::sparkplug::{Arrival, Births, name_aliases};
 use broker_sql::{Context, Message, Query};
 use proptest::prelude::*;
 
@@ -190,7 +190,7 @@ fn sparkplug_aliases_get_their_names_from_the_birth_before_them() {
         let metrics =
             r#"{"alias":-1},{"alias":2},{"alias":1},{"alias":1,"name":"own"},{"alias":1}"#;
         let mut value = sparkplug::decode(&with_metrics(sent, metrics), &meter()).unwrap();
-        name_aliases(&mut value, topic, 0, Some(births), &meter()).unwrap();
+        name_aliases(&mut value, topic, Arrival::Now, Some(births), &meter()).unwrap();
         let json: serde_json::Value = serde_json::from_str(&value.to_json()).unwrap();
         let metrics = json["metrics"].as_array().unwrap().iter();
         metrics.map(|it| it["name"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" ")

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use broker_config::SchemaSpec;
 use broker_schema::{Schema, Schemas, fill};
+use broker_sql::sparkplug::Arrival;
 use broker_sql::{CodecCall, Codecs, Meter};
 use flate2::write::{GzEncoder, ZlibEncoder};
 use serde_json::{Value, json};
@@ -198,8 +199,13 @@ fn cbor_is_validated_decoded_and_encoded() {
     let schemas = inline(json!({"properties": {"t": {"maximum": 2}}}), json!({"encoding": "cbor"}));
     let payload = b"\xbf\x61t\xf9\x3e\x00\x21\x83\xf5\xc1\x20\x5f\x41a\x41b\xff\xff";
     assert_eq!(decode(&schemas, payload).unwrap(), r#"{"t":1.5,"-2":[true,-1,"YWI="]}"#);
-    let call =
-        CodecCall { schema: "s", id: 0, message: None, topic: TOPIC, meter: &Meter::for_gate(0) };
+    let call = CodecCall {
+        schema: "s",
+        arrival: Arrival::Now,
+        message: None,
+        topic: TOPIC,
+        meter: &Meter::for_gate(0),
+    };
     let encoded = schemas.encode(&call, &schemas.decode(TOPIC, payload).unwrap().value).unwrap();
     assert_eq!(decode(&schemas, encoded), decode(&schemas, payload));
     for (payload, reason) in [

@@ -26,7 +26,7 @@ fn coding<'a>(call: &'a Call) -> Result<CodecCall<'a>> {
         schema: call.text(0)?,
         message: call.has(2).then(|| call.text(2)).transpose()?,
         topic: call.input.message.topic,
-        id: call.input.message.id.cast_unsigned(),
+        arrival: call.input.message.arrival(),
         meter: call.meter,
     })
 }

@@ -15,13 +15,7 @@ fn decode(call: &Call) -> Result<Value> {
     let mut payload = sparkplug::decode(call.bytes(0)?, call.meter)?;
     let topic = call.input.message.topic;
     let births = call.input.context.schemas.and_then(|schemas| schemas.births(topic));
-    sparkplug::name_aliases(
-        &mut payload,
-        topic,
-        call.input.message.id.cast_unsigned(),
-        births,
-        call.meter,
-    )?;
+    sparkplug::name_aliases(&mut payload, topic, call.input.message.arrival(), births, call.meter)?;
     Ok(payload)
 }
 

@@ -25,6 +25,17 @@ pub trait Births: fmt::Debug + Send + Sync {
     }
 }
 
+/// When a message arrived, which determines its birth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    /// It is being published or displayed.
+    Now,
+    /// It has waited in a queue, with this ID.
+    Queued(u64),
+    /// It is a replay, so only its timestamp tells whether the latest birth is its own.
+    Unknown,
+}
+
 /// The result of a search for an earlier birth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
@@ -38,15 +49,15 @@ pub enum History {
 
 /// Adds `name` to the metrics of a decoded payload that have only an alias.
 ///
-/// A message with an `id` uses the birth that was current when it arrived. Otherwise the retained
+/// A queued message uses the birth that was current when it arrived. Otherwise the retained
 /// birth applies, unless its timestamp is later than the payload's.
 ///
 /// # Errors
-/// The budget is exceeded, or a queued message's birth is gone.
+/// The budget is exceeded, or the birth of a queued or replayed message is gone.
 pub fn name_aliases(
     payload: &mut Value,
     topic: &str,
-    id: u64,
+    arrival: Arrival,
     births: Option<&dyn Births>,
     meter: &Meter,
 ) -> Result<()> {
@@ -75,16 +86,18 @@ pub fn name_aliases(
         found =
             super::decompress(birth, meter).and_then(|birth| find(&mut names, &birth, sent, meter));
     };
-    let history = match id {
-        0 => History::Empty,
-        id => births.with_birth_before(&certificate, id, &mut |birth| read(birth, u64::MAX)),
+    let history = match arrival {
+        Arrival::Now | Arrival::Unknown => History::Empty,
+        Arrival::Queued(id) => {
+            births.with_birth_before(&certificate, id, &mut |birth| read(birth, u64::MAX))
+        }
     };
     if history == History::Empty {
         births.with_birth(&certificate, &mut |birth| read(birth, sent));
     }
     match found.map(|is_current| is_current && history != History::Superseded) {
         Ok(true) => {}
-        Ok(false) if id != 0 => {
+        Ok(false) if arrival != Arrival::Now => {
             return fail("the birth that declares this message's aliases is no longer stored");
         }
         Err(error) if error.is_of_meter => return Err(error),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use broker_config::{ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion};
 use broker_schema::{Schema, Schemas};
+use broker_sql::sparkplug::Arrival;
 use broker_sql::{CodecCall, Codecs, Meter, Value};
 
 fn of_protobuf(schema: ProtobufSchema) -> SchemaVersion {
@@ -73,7 +74,7 @@ impl Codec {
     }
 
     fn coding<'a>(&self, meter: &'a Meter) -> CodecCall<'a> {
-        CodecCall { schema: "s", id: 0, message: self.message, topic: "t", meter }
+        CodecCall { schema: "s", arrival: Arrival::Now, message: self.message, topic: "t", meter }
     }
 
     /// `fits`, or the reason.
