@@ -206,6 +206,7 @@ impl<'a> Applier<'a> {
             Op::Orphan(operation) => self.change_orphans(operation),
             Op::DropExpired { client_id } => self.drop_expired(client_id),
             Op::Reassign(form) => self.reassign_unsent(&form),
+            Op::Requeue { session, seqs } => self.requeue(session, &seqs),
             Op::QuotaDebt { client_id, until } => self.add_quota_debt(client_id, until),
             Op::Delay(form) => self.delay(form),
             Op::DeleteDelayed { due_at, number } => self.delete_delayed((due_at, number)),

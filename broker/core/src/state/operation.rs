@@ -373,6 +373,15 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
+    /// Moves messages that count as sent, but were not, to the end of their queue. Requires
+    /// [`Feature::WorkQueues`].
+    Requeue {
+        /// The session.
+        #[serde(borrow)]
+        session: SessionRef<'a>,
+        /// Their sequence numbers.
+        seqs: Vec<u64>,
+    },
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

@@ -214,6 +214,19 @@ impl Proposals<'_> {
         true
     }
 
+    /// Proposes that these in-flight messages count as unsent.
+    pub(in crate::engine) fn propose_requeue(&mut self, slot: SessionSlot, ids: &[PacketId]) {
+        let seqs = Vec::from_iter(ids.iter().filter_map(|id| self.sessions.seq_at(slot, *id)));
+        if !seqs.is_empty()
+            && self.durable.has_work_queues()
+            && let Some((client_id, attachment)) = self.sessions.durable_key(slot)
+        {
+            let session = SessionRef { client_id: &client_id, attachment };
+            let operation = Operation::Requeue { session, seqs };
+            self.durable.push_operation(&operation, Completion::Nothing, CommitLevel::Committed);
+        }
+    }
+
     fn finish_seq(&mut self, slot: SessionSlot, seq: u64) {
         // An acknowledgement has ended a group's lease already. Otherwise the message was not sent.
         self.readers.delivered(slot, packet_id_of(seq), LeaseEnd::Passed);

@@ -223,6 +223,7 @@ impl Engine {
 
     /// Takes the QoS 2 messages of shared subscriptions that a closing connection was never sent.
     /// They count as in flight, which would tie them to this member. [MQTT-4.8.2-5]
+    /// A durable session's are requeued instead.
     pub(in crate::engine) fn take_held_shared(
         &mut self,
         id: ConnectionId,
@@ -246,12 +247,13 @@ impl Engine {
         unsent.retain(|(packet_id, _)| {
             self.sessions.get_mut(session).is_some_and(|it| it.in_flight.refuse(*packet_id).is_ok())
         });
-        let complete = |(packet_id, delivery)| {
-            self.deliveries().count_in_flight(session);
-            self.proposals().note_acknowledged(session, packet_id);
-            delivery
-        };
-        unsent.into_iter().map(complete).collect()
+        self.deliveries().count_in_flight(session);
+        let (packet_ids, deliveries): (Vec<_>, Vec<_>) = unsent.into_iter().unzip();
+        if self.sessions.get(session).is_some_and(|it| it.durable.is_some()) {
+            self.proposals().propose_requeue(session, &packet_ids);
+            return Vec::new();
+        }
+        deliveries
     }
 
     /// Removes the attempted message unless it must stay, and requeues the connection.

@@ -14,6 +14,7 @@ use crate::engine::timeout::TIMERS_PER_CALL_MAX;
 use crate::engine::{CommitLevel, Effect, Engine};
 use crate::session::{Session, SessionSlot, SessionState};
 use crate::state::Operation;
+use crate::topic::is_shared;
 use crate::types::{Claim, ClientId, ConnectionId, Millis, PacketId, ProposalId};
 
 /// How long a takeover waits for the old connection's paused input to be handled.
@@ -102,11 +103,14 @@ impl Engine {
         let is_in_transit = forwarded.max(proposed) > order.outbound.passed;
         // A broker that does not know the session yet would not discard it for a Clean Start.
         let is_recent = order.is_clustered && now.since(connection.connected_at) < LAG_MILLIS_MAX;
+        // A takeover would make the operations stale that return a member's messages to its group.
+        let is_member = || session.subscriptions.iter().any(|it| is_shared(&it.filter));
         let needs_barrier = is_in_transit
             || has_debt
             || is_will_due
             || has_will && order.is_clustered
-            || session.durable.is_some() && (session.expiry_seconds == 0 || is_recent)
+            || session.durable.is_some()
+                && (session.expiry_seconds == 0 || is_recent || is_member())
             || self.durable.wants_client_events();
         if !needs_barrier || client_id.is_http() || self.durable.store().is_none() {
             return self.detach(now, slot, will);

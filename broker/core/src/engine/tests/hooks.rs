@@ -275,6 +275,20 @@ fn a_held_qos_2_message_goes_to_another_member_when_its_own_leaves() {
 }
 
 #[test]
+fn a_held_qos_2_message_is_not_copied_if_its_member_has_resumed_elsewhere() {
+    let (mut rig, _open, [first, second]) = member_with_held_message(returning("first"));
+    rig.answers.sessions = false;
+    rig.lose(first);
+    let mut other = rig.peer(2);
+    other.connect_returning("first");
+    rig.answers.sessions = true;
+    rig.commit_held();
+    rig.engine.set_hooks(None);
+    rig.wait(1_000);
+    assert_eq!((rig.store().totals().messages, rig.received(second).len()), (1, 0));
+}
+
+#[test]
 fn a_dead_letter_is_not_offered_to_another_member() {
     for (is_dead_letter, offers) in [(false, 1), (true, 0)] {
         let (mut rig, open, _) = member_with_held_message(connect("first"));

@@ -84,6 +84,7 @@ impl Replay {
         match operation {
             Op::Acknowledge { session, seqs }
             | Op::Receive { session, seqs }
+            | Op::Requeue { session, seqs }
             | Op::Withdraw { session, seqs } => {
                 let shard = store.sessions.shard(session.client_id);
                 let record = shard.get(session.client_id);

@@ -15,6 +15,7 @@ impl Operation<'_> {
             | Self::Unsubscribe { .. }
             | Self::Leave { .. }
             | Self::Reassign(_)
+            | Self::Requeue { .. }
             | Self::Stream(_)
             | Self::Orphan(_)
             | Self::Feed(Feed::Declare { .. } | Feed::Join { .. } | Feed::Leave { .. })

@@ -238,6 +238,28 @@ impl Applier<'_> {
         OperationOutcome::Done
     }
 
+    /// Makes a closing connection's messages unsent, so that they can move to other members. After
+    /// a takeover they stay, because the new connection may have sent them.
+    pub(in crate::state) fn requeue(
+        &mut self,
+        session: SessionRef<'_>,
+        seqs: &[u64],
+    ) -> OperationOutcome {
+        if !self.is_current(session) {
+            return OperationOutcome::Stale;
+        }
+        if let Some(record) =
+            self.store.sessions.shard(session.client_id).get_mut(session.client_id)
+        {
+            self.change_queue(record, |record| {
+                for &seq in seqs {
+                    record.finish(seq).into_iter().for_each(|entry| record.push(entry));
+                }
+            });
+        }
+        OperationOutcome::Done
+    }
+
     /// Also records a busy member's window. It keeps half of its backlog.
     fn unsent_entries(
         &self,
