@@ -102,6 +102,12 @@ fn a_loss_report_survives_a_crash() {
     }
 }
 
+/// An acknowledged delayed message waits behind its client's will, and both are poison.
+#[test]
+fn consecutive_poison_messages_become_dead_letters() {
+    assert_eq!(run(4222).violation.map(|it| it.to_string()), None);
+}
+
 #[test]
 fn a_demoted_leader_becomes_a_voter_again() {
     assert_eq!(run(5643).violation.map(|it| it.to_string()), None);

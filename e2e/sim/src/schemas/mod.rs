@@ -122,7 +122,9 @@ impl Ledger {
                     .map(|seq| format!("{STEADY}:{seq} has bypassed its hook")))
                 .or(waiting.map(|node| format!("{} has a message without a verdict", node.id)))
         };
-        within(PATIENCE, missing).await
+        // A client's poison will and delayed message become dead letters one after the other.
+        let poison = u32::from(cluster.features.hook_fault == Some(HookFault::Poison));
+        within(PATIENCE * (1 + 2 * poison), missing).await
     }
 }
 
