@@ -12,6 +12,10 @@ use crate::support::eventually;
 
 const MASK: &str = "(call $write PAYLOAD 'masked') PASS";
 
+fn moving(topic: &str) -> String {
+    format!("(call $write TOPIC '{topic}') PASS")
+}
+
 fn schema(filter: &str, keys: &str) -> String {
     format!("\n[[schema]]\nname = 's'\ntopics = ['{filter}']\n{keys}\n")
 }
@@ -24,7 +28,7 @@ fn a_moved_message_passes_the_schemas_and_earlier_hooks_of_its_new_topic() {
         ("a", &hook("publish", "(call $write PAYLOAD '{PAYLOAD}0') PASS"), "topics = ['to/#']"),
         (
             "b",
-            &hook("publish", "(call $write TOPIC 'to/1') PASS"),
+            &hook("publish", &moving("to/1")),
             &format!("topics = ['from']\nallow.publish = ['to/#']{numbers}"),
         ),
     ]);
@@ -35,6 +39,53 @@ fn a_moved_message_passes_the_schemas_and_earlier_hooks_of_its_new_topic() {
         drop(rig.peer_with(&Options::new("mortal").will(will("from", payload, 0))));
     }
     assert_eq!(reader.message(), "to/1 80");
+}
+
+#[test]
+fn a_moved_message_passes_an_earlier_hook_again_unless_that_has_modified_it() {
+    let rig = Rig::started(&[
+        ("a", &hook("publish", &cases("TOPIC", &[("closed", "REFUSE")], "PASS")), ""),
+        ("b", &hook("publish", "(call $write PAYLOAD '{PAYLOAD}0') PASS"), ""),
+        (
+            "c",
+            &hook("publish", &cases("TOPIC", &[("1", &moving("closed"))], &moving("open"))),
+            "allow.publish = ['#']",
+        ),
+    ]);
+    let (mut reader, mut pump) = (rig.reader("reader", "#"), rig.peer("pump"));
+    assert_eq!(["1", "2"].map(|topic| pump.publish(topic, "7").0 >= 0x80), [true, false]);
+    assert_eq!(reader.message(), "open 70");
+}
+
+#[test]
+fn the_replay_of_a_bridges_dead_letter_is_modified_once_by_the_current_hook() {
+    let append = hook("deliver", "(call $write PAYLOAD '{PAYLOAD}0') PASS");
+    for first in [hook("deliver", "PASS"), append.clone()] {
+        let mut remote = Rig::new();
+        remote.start_with(&schema(
+            "t",
+            "versions = [{ version = 1, json_schema.source = 'type: string' }]",
+        ));
+        assert_eq!(remote.peer("probe").publish("t", "7").0, 0x99);
+        let bridge = format!(
+            "\n[[bridge]]\nname = 'out'\ntopics = [{{ direction = 'out', filter = 't' }}]\n\
+             remote = {{ address = 'mqtt://{}' }}\n",
+            remote.alone.address
+        );
+        let rig = Rig::started(&[("x", &first, &bridge)]);
+        eventually("the bridge reads its topic", || rig.peer("pump").publish("t", "7").0 == 0);
+        let request = r#"{"kind": "bridge", "name": "out"}"#;
+        eventually("it is a dead letter", || {
+            rig.call::<Value>("POST", path::DEAD_LETTERS_LIST, request)["total"] == 1
+        });
+        remote.write("");
+        remote.restart();
+        let mut far = remote.reader("far", "t");
+        rig.edit(&rig.table("x", &append, &bridge));
+        rig.until_runs("x", &append);
+        rig.call::<Value>("POST", path::DEAD_LETTERS_REPLAY, request);
+        assert_eq!(far.message(), "t 70");
+    }
 }
 
 /// A Sparkplug device birth in which alias 1 is a metric with a one-letter name.
@@ -90,7 +141,7 @@ fn the_certificate_of_a_moved_birth_follows_it_under_a_flagging_schema() {
     let keys = "topics = ['spBv1.0/old/#']\nallow.publish = ['spBv1.0/#']";
     let rig = Rig::started(&[(
         "move",
-        &hook("publish", &format!("(call $write TOPIC '{BIRTH}') PASS")),
+        &hook("publish", &moving(BIRTH)),
         &format!("{keys}{}on_failure.action = 'flag'", aware()),
     )]);
     let mut host = rig.reader("host", "$sparkplug/#");

@@ -16,6 +16,7 @@ use broker_core::feed::{Publication, Queued};
 use broker_core::types::Millis;
 use broker_redact::Sensitive;
 
+pub use relay::OUT;
 pub use relay::loop_detection::{PATH, carried_hops, with_hops};
 pub use relay::topics::local_filters;
 pub use run::run;

@@ -1,10 +1,11 @@
 //! Runs the `deliver` hooks on a bridge's outgoing messages, as for any other receiver.
 
-use std::collections::VecDeque;
+use std::cell::RefCell;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use broker_cluster::raft::RaftGroup;
-use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued};
+use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued, Stamp};
 use broker_core::hook_retry::{Attempt, LOOKAHEAD, Retry, next_attempt};
 use broker_core::hooks::{HookEvent, HookResult};
 use broker_extension::{Field, Hook};
@@ -17,18 +18,21 @@ use tokio::time::{sleep, timeout};
 use super::ActiveExtensions;
 use super::chain::{Chain, Runner};
 use super::hooks::fill;
-use crate::integrations::dead_letter_format::is_announcement;
 
 /// The poll interval while extensions are loading.
 const LOADING_POLL: Duration = Duration::from_millis(20);
 
 /// A feed membership whose reads return only what the hooks have passed.
-struct HookedMember<'a, M> {
+pub(crate) struct HookedMember<'a, M> {
     member: &'a M,
     extensions: &'a ActiveExtensions,
     meta: &'a RaftGroup,
     /// The receiver's name for the hooks.
     client_id: String,
+    /// Whether the hooks apply to a message.
+    is_hooked: fn(&Stamp) -> bool,
+    /// The unacknowledged messages that a hook has modified.
+    edited: RefCell<BTreeSet<u64>>,
     state: Mutex<State>,
 }
 
@@ -41,17 +45,24 @@ struct State {
 
 impl ActiveExtensions {
     /// Applies the `deliver` hooks to the messages that a bridge reads.
-    pub(crate) fn for_bridge<'a>(
+    pub(crate) fn for_bridge<'a, M: FeedMember>(
         &'a self,
-        member: &'a impl FeedMember,
+        member: &'a M,
         meta: &'a RaftGroup,
         client_id: String,
-    ) -> impl FeedMember {
-        HookedMember { member, extensions: self, meta, client_id, state: Mutex::default() }
+        is_hooked: fn(&Stamp) -> bool,
+    ) -> HookedMember<'a, M> {
+        let (edited, state) = Default::default();
+        HookedMember { member, extensions: self, meta, client_id, is_hooked, edited, state }
     }
 }
 
 impl<M: FeedMember> HookedMember<'_, M> {
+    /// Whether a hook has modified this unacknowledged message.
+    pub(crate) fn is_edited(&self, number: u64) -> bool {
+        self.edited.borrow().contains(&number)
+    }
+
     /// The extensions of the applied records, if any has the hook.
     async fn chain(&self) -> Option<Chain> {
         loop {
@@ -69,9 +80,7 @@ impl<M: FeedMember> HookedMember<'_, M> {
         Queued { stamp, message, .. }: &Queued,
     ) -> LocalBoxFuture<'static, HookResult> {
         let (mut runner, now) = (Runner::new(chain, 0), self.meta.now());
-        // A rule's output and a replayed dead letter have a note. Neither is a new local message.
-        let is_local = stamp.note.is_none() || is_announcement(stamp);
-        let Some(publish) = message.publish_at(now).filter(|_| is_local) else {
+        let Some(publish) = message.publish_at(now).filter(|_| (self.is_hooked)(stamp)) else {
             return async { HookResult::Pass }.boxed_local();
         };
         fill(&mut runner.event, HookEvent::Deliver(&publish));
@@ -99,7 +108,10 @@ impl<M: FeedMember> HookedMember<'_, M> {
         }
         let (queued, _) = held.remove(attempt.index)?;
         match result {
-            HookResult::Message(made) => Some(Queued { message: made.0, ..queued }),
+            HookResult::Message(made) => {
+                self.edited.borrow_mut().insert(queued.number);
+                Some(Queued { message: made.0, ..queued })
+            }
             _ if has_passed => Some(queued),
             _ => {
                 self.member.acknowledge(&[queued.number]);
@@ -159,6 +171,7 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
     }
 
     fn acknowledge(&self, numbers: &[u64]) {
+        numbers.iter().for_each(|number| _ = self.edited.borrow_mut().remove(number));
         self.member.acknowledge(numbers);
     }
 

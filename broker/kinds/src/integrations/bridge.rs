@@ -3,18 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_bridge::{Bridge, Report, Status};
+use broker_bridge::{Bridge, OUT, Report, Status};
 use broker_config::BridgeSpec;
-use broker_core::feed::{FeedError, Queued};
+use broker_core::feed::{FeedError, Queued, Stamp};
 use broker_redact::Sensitive;
 
-use super::dead_letter_format::{Cause, DeadLetterWriter};
+use super::dead_letter_format::{Cause, DeadLetterWriter, is_announcement};
 use super::health::{Health, Problem};
 use super::thread::{Context, Work};
 use broker_cluster::feeds::Member;
 
 /// How often the bridge's report is copied to the status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Replaces [`OUT`] as the note of a dead letter that a `deliver` hook has modified.
+const EDITED: &str = "edited";
+
+/// Whether `deliver` hooks apply: not to a rule's output, and not to their own.
+fn is_hooked(stamp: &Stamp) -> bool {
+    matches!(stamp.note.as_deref(), None | Some(OUT)) || is_announcement(stamp)
+}
 
 pub(super) struct BridgeWork(pub(super) Arc<BridgeSpec>);
 
@@ -31,6 +39,7 @@ impl BridgeWork {
         let letters =
             DeadLetterWriter { key: health.key.clone(), topic: self.0.dead_letter_topic() };
         let status = health.new_bridge_status();
+        let member = site.extensions.for_bridge(member, &site.meta, health.key.feed(), is_hooked);
         let bridge = Bridge {
             spec: &self.0,
             host: &site.cluster_name.clone().unwrap_or_else(host_name),
@@ -39,6 +48,9 @@ impl BridgeWork {
             status: &status,
             now: &|| site.meta.now(),
             dead_letter: &|queued: &Queued, action: &str, reason: &Sensitive| {
+                let is_edited =
+                    member.is_edited(queued.number) || queued.stamp.note.as_deref() == Some(EDITED);
+                let action = if action == OUT && is_edited { EDITED } else { action };
                 let cause = Cause::new(reason, None, Some(action.to_owned()));
                 health.error(cause.redacted(), "a message became a dead letter");
                 letters.write(queued, &cause)
@@ -46,7 +58,6 @@ impl BridgeWork {
         };
         let (status, problem) = (bridge.status, health.problem());
         let mut reporter = Reporter { status, health, problem, last: Report::default() };
-        let member = site.extensions.for_bridge(member, &site.meta, health.key.feed());
         let mut run = std::pin::pin!(broker_bridge::run(bridge, &member, context.stopped()));
         loop {
             match tokio::time::timeout(REPORT_INTERVAL, &mut run).await {

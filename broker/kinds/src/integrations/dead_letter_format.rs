@@ -125,7 +125,7 @@ impl DeadLetterWriter {
     }
 }
 
-pub(crate) fn is_announcement(stamp: &Stamp) -> bool {
+pub(super) fn is_announcement(stamp: &Stamp) -> bool {
     stamp.note.as_deref() == Some(ANNOUNCEMENT)
 }
 

@@ -4,7 +4,7 @@
 //! every rule and bridge, and the replicated state distributes the messages.
 
 mod bridge;
-pub(crate) mod dead_letter_format;
+mod dead_letter_format;
 mod dead_letters;
 mod deferred_reload;
 mod explain_routing;

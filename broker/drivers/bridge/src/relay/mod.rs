@@ -28,7 +28,8 @@ use crate::{Bridge, Report};
 
 /// Action names in dead letters, in addition to [`crate::DIRECT`].
 const IN: &str = "in";
-const OUT: &str = "out";
+/// The action of a dead letter that the remote broker has rejected.
+pub const OUT: &str = "out";
 /// Maximum buffered bytes per direction. At this limit the bridge stops reading.
 const HELD_BYTES_MAX: usize = 8 << 20;
 /// Backoff after either broker temporarily rejects a message.
