@@ -21,8 +21,10 @@ pub(crate) struct Flow {
     pub(crate) uncommitted_bytes: u64,
     /// When a pause for a rate limit ends.
     pub(crate) rate_limited_until: Millis,
-    /// When the rate limit of the client's previous connection admits a PUBLISH.
+    /// When the rate limits of the listener and of the client's previous connection admit a PUBLISH.
     pub(crate) admit_at: Millis,
+    /// The size of a blocked PUBLISH that has no place in its listener's schedule yet.
+    pub(crate) uncharged: Option<u32>,
     /// The number of the client's earlier will, while that awaits validation.
     pub(crate) earlier_will: Option<u64>,
     /// Whether a message was refused for a temporary reason since the last behaviour check.

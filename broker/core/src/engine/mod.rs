@@ -149,7 +149,7 @@ pub struct Engine {
     assigned_ids: u64,
     random: random::Random,
     /// Rate limits shared by a listener's clients, indexed by listener.
-    listener_limits: Vec<Option<Box<RateLimit>>>,
+    listener_limits: rate_limit::ListenerLimits,
     pressure: backpressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy_update::Unchecked,
@@ -191,7 +191,7 @@ impl Engine {
         let router = Router::new(config.seed, here).with_durability(rules);
         Self {
             random: random::Random::new(config.seed),
-            listener_limits: rate_limit::listener_limits(&config.listener_rates),
+            listener_limits: rate_limit::ListenerLimits::new(&config.listener_rates),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),
             bans: crate::bans::Bans::of(&policy),

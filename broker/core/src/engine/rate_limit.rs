@@ -9,6 +9,9 @@ use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
 use crate::types::{ClientId, ConnectionId, Millis};
 
+/// How far ahead a listener schedules messages, which may never be published. Others ask again.
+const SCHEDULE_MILLIS_MAX: u64 = 15_000;
+
 /// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
@@ -33,16 +36,7 @@ impl Engine {
         }
         let Some(connection) = self.connections.get_mut(id) else { return };
         let own = connection.rate_limit.as_mut().map_or(now, |limit| limit.charge(now, bytes));
-        let listener = self.listener_limits.get_mut(usize::from(connection.listener));
-        let all = listener.and_then(Option::as_mut).map_or(now, |limit| {
-            // Other clients have used the quota, so a pause after this packet would come too late.
-            if limit.free_at() > now {
-                let flow = connection.flow.get_or_insert_default();
-                flow.admit_at = flow.admit_at.max(limit.free_at());
-            }
-            limit.charge(now, bytes)
-        });
-        let at = own.max(all);
+        let at = own.max(self.listener_limits.charge(now, connection, bytes as u32));
         if at > now {
             connection.pauses.insert(PauseReason::RateLimit);
             let flow = connection.flow.get_or_insert_default();
@@ -104,11 +98,35 @@ impl EngineConfig {
     }
 }
 
-/// Creates the rate limiters for listeners that have a combined quota.
-pub(super) fn listener_limits(rates: &[ListenerRates]) -> Vec<Option<Box<RateLimit>>> {
-    let limits: Vec<_> = rates.iter().map(|rates| RateLimit::new(&rates.all)).collect();
-    match limits.iter().all(Option::is_none) {
-        true => Vec::new(),
-        false => limits,
+/// The rate limiters of the listeners that have a combined quota.
+#[derive(Debug)]
+pub(super) struct ListenerLimits(Vec<Option<Box<RateLimit>>>);
+
+impl ListenerLimits {
+    pub(super) fn new(rates: &[ListenerRates]) -> Self {
+        Self(rates.iter().map(|rates| RateLimit::new(&rates.all)).collect())
+    }
+
+    /// Schedules a PUBLISH behind those of other clients. Returns when the next one may be read.
+    #[inline]
+    pub(super) fn charge(
+        &mut self,
+        now: Millis,
+        connection: &mut Connection,
+        bytes: u32,
+    ) -> Millis {
+        let Some(Some(limit)) = self.0.get_mut(usize::from(connection.listener)) else {
+            return now;
+        };
+        let free_at = limit.free_at();
+        if free_at > now {
+            let flow = connection.flow.get_or_insert_default();
+            flow.admit_at = flow.admit_at.max(free_at);
+            if free_at.since(now) > SCHEDULE_MILLIS_MAX {
+                flow.uncharged = Some(bytes);
+                return now;
+            }
+        }
+        limit.charge(now, bytes as usize)
     }
 }

@@ -1,9 +1,10 @@
 //! Decides whether a publisher waits for slow subscribers. Local to one broker, and not replicated.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::sessions::record::SessionRecord;
-use super::{ReplicatedState, SessionStore, lock};
+use super::{DurableRoute, Pick, ReplicatedState, SessionKey, SessionStore, lock};
 use crate::types::{ClientId, Millis};
 
 /// How long publishers wait for a connected subscriber that accepts nothing.
@@ -35,6 +36,7 @@ impl SessionStore {
     }
 
     /// Whether a topic has durable subscribers, which are all connected and have reached a limit.
+    /// Group members count only if it has no others.
     /// A publisher never waits for itself, because its acknowledgements would wait too.
     pub(crate) fn are_all_behind(
         &self,
@@ -44,16 +46,33 @@ impl SessionStore {
         messages: u64,
         bytes: u64,
     ) -> bool {
+        let is_behind = |record: &Arc<SessionRecord>| {
+            record.holder.is_some()
+                && record.client_id != *publisher
+                && (record.messages >= messages || record.bytes > bytes)
+                && !self.is_hung(now, record)
+        };
         let mut matched = Vec::new();
         let count = self.read_index().matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
-        (1..=SUBSCRIPTIONS_MAX).contains(&count)
-            && matched.iter().all(|it| {
-                self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(|record| {
-                    record.holder.is_some()
-                        && record.client_id != *publisher
-                        && (record.messages >= messages || record.bytes > bytes)
-                        && !self.is_hung(now, record)
-                })
-            })
+        if count > 0 {
+            return count <= SUBSCRIPTIONS_MAX
+                && matched.iter().all(|it| {
+                    self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(is_behind)
+                });
+        }
+        let members = self.members_of_topic(topic);
+        (1..=SUBSCRIPTIONS_MAX).contains(&(members.len() as u64))
+            && members
+                .iter()
+                .all(|id| self.shard(id.as_str()).get(id.as_str()).is_some_and(is_behind))
+    }
+
+    /// The connected members of a topic's groups, up to one more than [`SUBSCRIPTIONS_MAX`].
+    fn members_of_topic(&self, topic: &str) -> Vec<SessionKey> {
+        let (index, mut route) = (self.read_index(), DurableRoute::default());
+        index.route(topic, &mut route);
+        let groups = route.groups.iter().filter_map(|it| index.groups.get(&it.key));
+        let members = groups.flat_map(|group| group.candidates(Pick::Next, None, true));
+        members.take(SUBSCRIPTIONS_MAX as usize + 1).map(|(id, _)| id.clone()).collect()
     }
 }

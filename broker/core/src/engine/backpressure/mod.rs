@@ -10,14 +10,24 @@ pub(super) use full_queues::FullQueues;
 pub(super) use log_backlog::LogBacklog;
 pub(super) use memory::PressureState;
 
+use super::durable::DurablePart;
 use super::receive::{Handled, Interrupt};
 use super::{Engine, Profile};
 use crate::codec::packet::Publish;
-use crate::connection::PauseReason;
+use crate::connection::{Flow, PauseReason};
+use crate::state::ReplicatedState;
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// The retry interval of a PUBLISH that waits for a change of the replicated state.
 const RETRY_MILLIS: u64 = 50;
+
+impl DurablePart {
+    /// The replicated state, if a connected session's queue was recently more than half full.
+    #[inline]
+    pub(super) fn congested_store(&self, now: Millis) -> Option<&ReplicatedState> {
+        self.session_store().filter(|it| it.is_congested(now))
+    }
+}
 
 impl Engine {
     /// Blocks a PUBLISH until order and backpressure allow it.
@@ -28,21 +38,27 @@ impl Engine {
         id: ConnectionId,
         publish: &Publish<'_>,
     ) -> Handled {
-        let Some(connection) = self.connections.get(id).filter(|_| !self.gating.has_waited) else {
+        let Some(connection) = self.connections.get_mut(id).filter(|_| !self.gating.has_waited)
+        else {
             return Ok(());
         };
-        if let Some(flow) = &connection.flow {
-            if flow.admit_at > now {
-                return Err(self.retry_at(id, flow.admit_at));
-            }
-            // MQTT 3 has no reason code for a full queue.
-            if flow.proposed != 0
-                && !connection.version.is_v5()
-                && self.outruns_subscribers(now, id, publish)
-            {
-                self.arm_connection(id, now.plus(RETRY_MILLIS));
-                return Err(Interrupt::Blocked(PauseReason::Subscribers));
-            }
+        let is_due = |flow: &&mut Box<Flow>| flow.admit_at <= now;
+        if let Some(bytes) =
+            connection.flow.as_mut().filter(is_due).and_then(|it| it.uncharged.take())
+        {
+            self.listener_limits.charge(now, connection, bytes);
+        }
+        let (admit_at, is_v5) =
+            (connection.flow.as_ref().map(|it| it.admit_at), connection.version.is_v5());
+        if let Some(at) = admit_at.filter(|at| *at > now) {
+            return Err(self.retry_at(id, at));
+        }
+        // MQTT 3 has no reason code for a full queue.
+        if !is_v5 && self.outruns_subscribers(now, id, publish) {
+            self.arm_connection(id, now.plus(RETRY_MILLIS));
+            return Err(Interrupt::Blocked(PauseReason::Subscribers));
+        }
+        if admit_at.is_some() {
             self.order_publish(now, id, publish)?;
         }
         if self.durable.backlog.is_full() { self.await_log(now, id, publish) } else { Ok(()) }
@@ -50,7 +66,7 @@ impl Engine {
 
     /// Whether all durable subscribers are connected, and about to drop the message.
     fn outruns_subscribers(&self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
-        let Some(store) = self.durable.session_store().filter(|it| it.is_congested(now)) else {
+        let Some(store) = self.durable.congested_store(now) else {
             return false;
         };
         let Some((client_id, _)) =

@@ -86,14 +86,15 @@ impl Engine {
 
     fn take_publish(&mut self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> Handled {
         let slot = slot_of(id);
-        let Some(Connection { session: Some(session), counts, flow, .. }) =
+        let Some(Connection { session: Some(session), counts, flow, version, .. }) =
             self.connections.at_mut(slot)
         else {
             return Err(ReasonCode::ProtocolError.into());
         };
         let session = *session;
         counts.received += 1;
-        if (flow.is_some() || self.durable.backlog.is_full())
+        let may_wait = !version.is_v5() && self.durable.congested_store(now).is_some();
+        if (may_wait || flow.is_some() || self.durable.backlog.is_full())
             && let Err(blocked) = self.check_flow(now, id, publish)
         {
             self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);

@@ -83,11 +83,11 @@ fn clients_that_publish_once_keep_to_the_limit_of_their_listener() {
     let mut rig = with_rates(Quotas::default(), publishes(5));
     let watch = rig.client("watch");
     rig.subscribe(watch, "t", AtMostOnce);
-    for number in 0..20 {
+    for number in 0..306 {
         let id = client_of(&mut rig, 1, &number.to_string());
         rig.send(id, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
     }
-    for expected in [6, 5, 5, 4] {
+    for expected in [6].into_iter().chain([5; 60]) {
         assert_eq!(rig.received(watch).len(), expected);
         rig.wait(SECOND);
     }

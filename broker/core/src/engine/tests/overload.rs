@@ -165,6 +165,26 @@ fn an_mqtt_3_publisher_waits_for_a_connected_subscriber_unless_it_hangs() {
 }
 
 #[test]
+fn mqtt_3_clients_that_publish_once_wait_for_a_subscriber_or_a_group() {
+    for filter in ["t", "$share/g/t"] {
+        let mut rig = with_queues(SessionWhenFull::DropNewest);
+        let subscriber = rig.connect(returning("s"));
+        rig.subscribe(subscriber, filter, AtLeastOnce);
+        for number in 0..20 {
+            let device = rig.connect(Connect { version: V311, ..connect(&number.to_string()) });
+            rig.put(device, AtLeastOnce, 1, "0");
+            rig.wait(1);
+        }
+        let mut count = 0;
+        for _ in 0..500 {
+            count += rig.consume(subscriber).len();
+            rig.wait(1);
+        }
+        assert_eq!(count, 20, "{filter}");
+    }
+}
+
+#[test]
 fn two_mqtt_3_clients_that_wait_for_each_other_lose_nothing() {
     let mut rig = with_queues(SessionWhenFull::DropNewest);
     let names = ["a", "b"];
