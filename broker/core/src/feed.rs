@@ -224,6 +224,11 @@ pub trait FeedMember {
     /// Waits until the membership has ended, or this broker is cut off from its cluster.
     fn lost(&self) -> impl Future<Output = ()>;
 
+    /// When the oldest message arrived that [`Self::read`] holds back for a hook.
+    fn held_since(&self) -> Option<Millis> {
+        None
+    }
+
     /// Waits for unread messages and returns at least one, oldest first. Stops at `count_max`
     /// messages, or at the message that reaches `bytes_max`.
     fn read(

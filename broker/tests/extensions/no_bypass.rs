@@ -42,25 +42,9 @@ fn a_moved_message_passes_the_schemas_and_earlier_hooks_of_its_new_topic() {
 }
 
 #[test]
-fn a_moved_message_passes_an_earlier_hook_again_unless_that_has_modified_it() {
-    let rig = Rig::started(&[
-        ("a", &hook("publish", &cases("TOPIC", &[("closed", "REFUSE")], "PASS")), ""),
-        ("b", &hook("publish", "(call $write PAYLOAD '{PAYLOAD}0') PASS"), ""),
-        (
-            "c",
-            &hook("publish", &cases("TOPIC", &[("1", &moving("closed"))], &moving("open"))),
-            "allow.publish = ['#']",
-        ),
-    ]);
-    let (mut reader, mut pump) = (rig.reader("reader", "#"), rig.peer("pump"));
-    assert_eq!(["1", "2"].map(|topic| pump.publish(topic, "7").0 >= 0x80), [true, false]);
-    assert_eq!(reader.message(), "open 70");
-}
-
-#[test]
 fn the_replay_of_a_bridges_dead_letter_is_modified_once_by_the_current_hook() {
     let append = hook("deliver", "(call $write PAYLOAD '{PAYLOAD}0') PASS");
-    for first in [hook("deliver", "PASS"), append.clone()] {
+    for first in ["PASS", "(call $write PAYLOAD '8') PASS"].map(|it| hook("deliver", it)) {
         let mut remote = Rig::new();
         remote.start_with(&schema(
             "t",
@@ -86,6 +70,31 @@ fn the_replay_of_a_bridges_dead_letter_is_modified_once_by_the_current_hook() {
         rig.call::<Value>("POST", path::DEAD_LETTERS_REPLAY, request);
         assert_eq!(far.message(), "t 70");
     }
+}
+
+#[test]
+fn a_bridge_subscribes_only_after_a_slow_hook_has_passed_its_newer_retained_value() {
+    let (service, remote) = (Service::start(), Rig::started(&[]));
+    remote.peer("pump").retain("t", "old");
+    let tables = format!(
+        "{}[[bridge]]\nname = 'b'\ntopics = [{{ direction = 'both', filter = 't' }}]\n\
+         remote = {{ address = 'mqtt://{}' }}\n",
+        service.grant(),
+        remote.alone.address
+    );
+    let ask = format!("(drop {}) PASS", service.post("''"));
+    let module = hook("deliver", &cases("CLIENT_ID", &[("bridge/b", &ask)], "PASS"));
+    let mut rig = Rig::started(&[("slow", &module, &tables)]);
+    assert_eq!(rig.reader("near", "t").message(), "t old");
+    rig.peer("pump").retain("t", "new");
+    let _interrupted = service.next();
+    rig.restart();
+    let call = service.next();
+    let (mut near, mut far) = (rig.reader("near", "t"), remote.reader("far", "t"));
+    assert_eq!([near.message(), far.message()], ["t new", "t old"]);
+    call.answer(200, "");
+    assert_eq!(far.message(), "t new");
+    assert_eq!(rig.reader("late", "t").message(), "t new");
 }
 
 /// A Sparkplug device birth in which alias 1 is a metric with a one-letter name.

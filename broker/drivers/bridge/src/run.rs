@@ -15,6 +15,8 @@ use crate::link::{Dialler, Link};
 use crate::relay::{LinkError, Relay};
 use crate::{Bridge, Report};
 
+/// How often the end of the backlog is checked while a hook holds messages.
+const BACKLOG_POLL_MILLIS: u64 = 50;
 /// How long a graceful disconnect waits for outstanding acknowledgements.
 const DRAIN: Duration = Duration::from_secs(2);
 /// Timeout for the final notification and DISCONNECT.
@@ -184,24 +186,37 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         self.bridge.status.set(self.relay.report());
         let (member, clock) = (self.member, self.bridge.now);
         if let Some((count, bytes)) = self.relay.room().filter(|_| self.relay.reads_backlog()) {
-            match member.read(count, bytes).now_or_never() {
-                Some(messages) => self.relay.take(now, messages?),
-                None => self.relay.has_read_until(Millis::NEVER),
+            let read = member.read(count, bytes).now_or_never();
+            match (read, member.held_since()) {
+                (Some(messages), held) => self.relay.take(now, messages?, held),
+                (None, held) => self.relay.has_read_until(held.unwrap_or(Millis::NEVER)),
             }
-            return Ok(None);
+            if member.held_since().is_none() || !self.relay.reads_backlog() {
+                return Ok(None);
+            }
         }
         let read = self.relay.room().map(|(count, bytes)| member.read(count, bytes));
-        let timer = self.relay.wake_at(now).map(|at| sleep(Duration::from_millis(at.since(now))));
+        // A hook may withhold the end of the backlog, so that the read never returns.
+        let poll = self.relay.reads_backlog().then(|| now.plus(BACKLOG_POLL_MILLIS));
+        let timer = self
+            .relay
+            .wake_at(now)
+            .into_iter()
+            .chain(poll)
+            .min()
+            .map(|at| sleep(Duration::from_millis(at.since(now))));
         tokio::select! {
-            output = poll_fn(|cx| far(cx, &mut self.relay)) => return Ok(Some(output)),
-            Some(messages) = OptionFuture::from(read) => self.relay.take(clock(), messages?),
-            Some(outcome) = OptionFuture::from(self.publishing.as_mut()) => {
-                self.publishing = None;
-                self.relay.published(clock(), outcome);
-            }
-            Some(()) = OptionFuture::from(self.stop.as_mut()) => self.stop = None,
-            Some(()) = OptionFuture::from(timer) => {}
+                    output = poll_fn(|cx| far(cx, &mut self.relay)) => return Ok(Some(output)),
+                    Some(messages) = OptionFuture::from(read) => {
+        self.relay.take(clock(), messages?, member.held_since());
         }
+                    Some(outcome) = OptionFuture::from(self.publishing.as_mut()) => {
+                        self.publishing = None;
+                        self.relay.published(clock(), outcome);
+                    }
+                    Some(()) = OptionFuture::from(self.stop.as_mut()) => self.stop = None,
+                    Some(()) = OptionFuture::from(timer) => {}
+                }
         Ok(None)
     }
 

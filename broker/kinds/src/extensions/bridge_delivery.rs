@@ -1,13 +1,15 @@
 //! Runs the `deliver` hooks on a bridge's outgoing messages, as for any other receiver.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use broker_cluster::raft::RaftGroup;
 use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued, Stamp};
 use broker_core::hook_retry::{Attempt, LOOKAHEAD, Retry, next_attempt};
 use broker_core::hooks::{HookEvent, HookResult};
+use broker_core::router::Message;
+use broker_core::types::Millis;
 use broker_extension::{Field, Hook};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
@@ -31,8 +33,8 @@ pub(crate) struct HookedMember<'a, M> {
     client_id: String,
     /// Whether the hooks apply to a message.
     is_hooked: fn(&Stamp) -> bool,
-    /// The unacknowledged messages that a hook has modified.
-    edited: RefCell<BTreeSet<u64>>,
+    /// The originals of the unacknowledged messages that a hook has modified.
+    originals: RefCell<BTreeMap<u64, Message>>,
     state: Mutex<State>,
 }
 
@@ -52,15 +54,15 @@ impl ActiveExtensions {
         client_id: String,
         is_hooked: fn(&Stamp) -> bool,
     ) -> HookedMember<'a, M> {
-        let (edited, state) = Default::default();
-        HookedMember { member, extensions: self, meta, client_id, is_hooked, edited, state }
+        let (originals, state) = Default::default();
+        HookedMember { member, extensions: self, meta, client_id, is_hooked, originals, state }
     }
 }
 
 impl<M: FeedMember> HookedMember<'_, M> {
-    /// Whether a hook has modified this unacknowledged message.
-    pub(crate) fn is_edited(&self, number: u64) -> bool {
-        self.edited.borrow().contains(&number)
+    /// The original of an unacknowledged message, if a hook has modified it.
+    pub(crate) fn original(&self, number: u64) -> Option<Message> {
+        self.originals.borrow().get(&number).cloned()
     }
 
     /// The extensions of the applied records, if any has the hook.
@@ -109,7 +111,7 @@ impl<M: FeedMember> HookedMember<'_, M> {
         let (queued, _) = held.remove(attempt.index)?;
         match result {
             HookResult::Message(made) => {
-                self.edited.borrow_mut().insert(queued.number);
+                self.originals.borrow_mut().insert(queued.number, queued.message.clone());
                 Some(Queued { message: made.0, ..queued })
             }
             _ if has_passed => Some(queued),
@@ -158,6 +160,10 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
         }
     }
 
+    fn held_since(&self) -> Option<Millis> {
+        Some(self.state.try_lock().ok()?.held.front()?.0.stamp.received_at)
+    }
+
     async fn turn(&self) -> Result<(), FeedError> {
         self.member.turn().await
     }
@@ -171,7 +177,7 @@ impl<M: FeedMember> FeedMember for HookedMember<'_, M> {
     }
 
     fn acknowledge(&self, numbers: &[u64]) {
-        numbers.iter().for_each(|number| _ = self.edited.borrow_mut().remove(number));
+        numbers.iter().for_each(|number| _ = self.originals.borrow_mut().remove(number));
         self.member.acknowledge(numbers);
     }
 

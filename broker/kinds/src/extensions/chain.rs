@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_core::hook_retry::FailureKind;
 use broker_core::hooks::HookResult;
 use broker_core::types::Millis;
-use broker_extension::{CallOutcome, Event, Field, Hook, RetriedBy, Step};
+use broker_extension::{CallOutcome, Event, Hook, RetriedBy, Step};
 use tokio::task::unconstrained;
 
 use super::extension::{DeferredMessages, Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
@@ -36,48 +36,17 @@ pub(super) struct Job {
     begun: Option<(usize, StartedCall)>,
 }
 
-/// A position in a chain. Each extension edits at most once.
+/// A position in a chain. Each extension runs at most once.
 #[derive(Default)]
 pub(super) struct Cursor {
     next: usize,
     /// Earlier extensions that did not match. They still run if the message moves to their topics.
     skipped: Vec<usize>,
-    /// The extension of the last call.
-    last: Option<usize>,
-    /// The extensions that passed the message unchanged on `topic`. They run again if it moves.
-    passed: Vec<usize>,
-    topic: String,
 }
 
 impl Cursor {
     #[inline]
     pub(super) fn advance(&mut self, chain: &Chain, event: &Event) -> Option<usize> {
-        if chain.extensions.len() > 1 && event.hook() == Hook::Publish {
-            self.follow_topic(chain, event);
-        }
-        self.last = self.find(chain, event);
-        self.last
-    }
-
-    fn follow_topic(&mut self, chain: &Chain, event: &Event) {
-        let topic = event.text(Field::Topic).unwrap_or_default();
-        let has_passed = |at: &usize| event.editor.as_deref() != Some(chain.extensions[*at].name());
-        self.passed.extend(self.last.filter(has_passed));
-        if self.topic != topic {
-            topic.clone_into(&mut self.topic);
-            self.skipped.append(&mut self.passed);
-            self.skipped.sort_unstable();
-        }
-    }
-
-    fn reset(&mut self) {
-        (self.next, self.last) = (0, None);
-        self.skipped.clear();
-        self.passed.clear();
-    }
-
-    #[inline]
-    fn find(&mut self, chain: &Chain, event: &Event) -> Option<usize> {
         let takes = |at: &usize| chain.extensions[*at].takes(event);
         if event.editor.is_some()
             && let Some(found) = self.skipped.iter().position(takes)
@@ -177,7 +146,8 @@ impl Runner {
         if self.event.retried_by != RetriedBy::Client && self.leases.len() > 1 {
             self.event.keep_input();
         }
-        self.cursor.reset();
+        self.cursor.next = 0;
+        self.cursor.skipped.clear();
         while let Some(at) = self.cursor.advance(&self.chain, &self.event) {
             let extension = &self.chain.extensions[at];
             *steps += CALL_STEPS;

@@ -16,10 +16,7 @@ use broker_cluster::feeds::Member;
 /// How often the bridge's report is copied to the status.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Replaces [`OUT`] as the note of a dead letter that a `deliver` hook has modified.
-const EDITED: &str = "edited";
-
-/// Whether `deliver` hooks apply: not to a rule's output, and not to their own.
+/// Whether `deliver` hooks apply: not to a rule's output, or to the replay of an inbound message.
 fn is_hooked(stamp: &Stamp) -> bool {
     matches!(stamp.note.as_deref(), None | Some(OUT)) || is_announcement(stamp)
 }
@@ -48,12 +45,14 @@ impl BridgeWork {
             status: &status,
             now: &|| site.meta.now(),
             dead_letter: &|queued: &Queued, action: &str, reason: &Sensitive| {
-                let is_edited =
-                    member.is_edited(queued.number) || queued.stamp.note.as_deref() == Some(EDITED);
-                let action = if action == OUT && is_edited { EDITED } else { action };
                 let cause = Cause::new(reason, None, Some(action.to_owned()));
                 health.error(cause.redacted(), "a message became a dead letter");
-                letters.write(queued, &cause)
+                let mut written = letters.write(queued, &cause);
+                // A replay passes the hooks again. The announcement keeps what they have masked.
+                if let Some(original) = member.original(queued.number).filter(|_| action == OUT) {
+                    written[0].message = original;
+                }
+                written
             },
         };
         let (status, problem) = (bridge.status, health.problem());

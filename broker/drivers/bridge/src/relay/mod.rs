@@ -258,10 +258,10 @@ impl<'a> Relay<'a> {
         self.arrivals.is_deferring && self.arrivals.failure.is_none()
     }
 
-    /// Accepts messages read from the feed.
-    pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>) {
+    /// Accepts messages read from the feed. They may have overtaken one that is `held_since` earlier.
+    pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>, held_since: Option<Millis>) {
         for queued in messages {
-            self.has_read_until(queued.stamp.received_at);
+            self.has_read_until(queued.stamp.received_at.min(held_since.unwrap_or(Millis::NEVER)));
             if queued.stamp.note.as_deref() == Some(IN) {
                 self.deliver(now, Receipt::Feed(queued.number), self.stamped(now, queued.message));
                 continue;

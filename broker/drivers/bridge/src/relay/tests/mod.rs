@@ -94,7 +94,7 @@ impl Rig<'_> {
 
     fn take(&mut self, number: u64, publish: Publish<'_>, stamp: Stamp) {
         let message = Message::new(&publish, self.now.plus(10_000)).unwrap();
-        self.relay.take(self.now, vec![Queued { number, stamp, message }]);
+        self.relay.take(self.now, vec![Queued { number, stamp, message }], None);
     }
 
     fn written(&mut self) -> Vec<String> {
@@ -191,7 +191,7 @@ fn queue_all(rig: &mut Rig<'_>, levels: &[&str]) {
         stamp: Stamp::default(),
         message: message(level).unwrap(),
     };
-    rig.relay.take(rig.now, (1..).zip(levels).map(queued).collect());
+    rig.relay.take(rig.now, (1..).zip(levels).map(queued).collect(), None);
 }
 
 #[test]
