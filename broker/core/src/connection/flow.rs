@@ -23,8 +23,8 @@ pub(crate) struct Flow {
     pub(crate) rate_limited_until: Millis,
     /// When the rate limits of the listener and of the client's previous connection admit a PUBLISH.
     pub(crate) admit_at: Millis,
-    /// The size of a blocked PUBLISH that has no place in its listener's schedule yet.
-    pub(crate) uncharged: Option<u32>,
+    /// The size of a blocked PUBLISH that has been charged to its listener.
+    pub(crate) scheduled_bytes: Option<u32>,
     /// The number of the client's earlier will, while that awaits validation.
     pub(crate) earlier_will: Option<u64>,
     /// Whether a message was refused for a temporary reason since the last behaviour check.

@@ -35,11 +35,19 @@ impl Meter {
         Self { per_second, bucket: TokenBucket { full_at: 0 } }
     }
 
+    fn cost(&self, units: u64) -> u64 {
+        units.saturating_mul(MICROS_PER_SECOND) / self.per_second.max(1)
+    }
+
+    fn refund(&mut self, units: u64) {
+        let cost = self.cost(units).min(PACKET_SECONDS_MAX * MICROS_PER_SECOND);
+        self.bucket.full_at = self.bucket.full_at.saturating_sub(cost);
+    }
+
     /// Consumes quota, and returns when more is available.
     fn charge(&mut self, now: u64, units: u64) -> u64 {
-        let cost = units.saturating_mul(MICROS_PER_SECOND) / self.per_second.max(1);
         let most = now.saturating_add(BURST_MICROS + PACKET_SECONDS_MAX * MICROS_PER_SECOND);
-        self.bucket.charge(now, cost);
+        self.bucket.charge(now, self.cost(units));
         self.bucket.full_at = self.bucket.full_at.min(most);
         self.bucket.full_at.saturating_sub(BURST_MICROS)
     }
@@ -99,6 +107,12 @@ impl RateLimit {
     pub(crate) fn refill_at(&mut self, until: Millis) -> Millis {
         self.bytes.iter_mut().for_each(|meter| meter.bucket.full_at = until.0 * 1000);
         Millis(until.0.saturating_sub(BURST_MICROS / 1000))
+    }
+
+    /// Undoes the charge for a PUBLISH of this size.
+    pub(crate) fn refund(&mut self, bytes: usize) {
+        self.publishes.iter_mut().for_each(|meter| meter.refund(1));
+        self.bytes.iter_mut().for_each(|meter| meter.refund(bytes as u64));
     }
 
     fn used_until(&self) -> u64 {

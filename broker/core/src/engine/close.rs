@@ -89,6 +89,7 @@ impl Engine {
         let session = connection.session.take();
         let stage = std::mem::replace(&mut connection.stage, Stage::Closing);
         connection.input = Vec::new();
+        self.listener_limits.refund(connection);
         let acks = connection.pending_acks.take();
         connection.topic_aliases = None;
         connection.outbound_aliases = None;

@@ -9,9 +9,6 @@ use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
 use crate::types::{ClientId, ConnectionId, Millis};
 
-/// How far ahead a listener schedules messages, which may never be published. Others ask again.
-const SCHEDULE_MILLIS_MAX: u64 = 15_000;
-
 /// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
@@ -121,12 +118,17 @@ impl ListenerLimits {
         let free_at = limit.free_at();
         if free_at > now {
             let flow = connection.flow.get_or_insert_default();
-            flow.admit_at = flow.admit_at.max(free_at);
-            if free_at.since(now) > SCHEDULE_MILLIS_MAX {
-                flow.uncharged = Some(bytes);
-                return now;
-            }
+            (flow.admit_at, flow.scheduled_bytes) = (flow.admit_at.max(free_at), Some(bytes));
         }
-        limit.charge(now, bytes as usize)
+        limit.charge(now.max(free_at), bytes as usize)
+    }
+
+    /// Refunds the PUBLISH that a closing connection has waited for, so that debts end with them.
+    pub(super) fn refund(&mut self, connection: &mut Connection) {
+        if let Some(bytes) = connection.flow.as_mut().and_then(|it| it.scheduled_bytes.take())
+            && let Some(Some(limit)) = self.0.get_mut(usize::from(connection.listener))
+        {
+            limit.refund(bytes as usize);
+        }
     }
 }

@@ -16,6 +16,9 @@ use crate::types::{ConnectionId, Millis};
 /// Receive Maximum is the limit; 3.1.1 has none.
 const PENDING_ACKS_MAX: usize = 1024;
 
+/// How long the input of a client that has left may wait for a rate limit.
+const ABANDONED_MILLIS_MAX: u64 = 31_000;
+
 /// The result of a packet handler. `Ok` means that the handler is done.
 pub(super) type Handled<T = ()> = Result<T, Interrupt>;
 
@@ -74,6 +77,9 @@ impl Engine {
             it.is_open()
                 && it.is_paused
                 && !it.input.is_empty()
+                && it.flow.as_ref().is_none_or(|flow| {
+                    flow.admit_at.since(it.last_received) <= ABANDONED_MILLIS_MAX
+                })
                 && !self.config.is_output_full(it.output.len())
         })
     }

@@ -14,6 +14,15 @@ const SUBSCRIPTIONS_MAX: u64 = 16;
 /// Maximum sessions whose progress is tracked.
 const AWAITED_MAX: usize = 16_384;
 
+/// How long publishers have waited for a session's oldest message.
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    first_seq: u64,
+    attachment: u64,
+    checked_at: Millis,
+    waited_millis: u64,
+}
+
 impl ReplicatedState {
     /// Whether a connected session's queue was recently more than half full. Not replicated.
     pub(crate) fn is_congested(&self, now: Millis) -> bool {
@@ -29,10 +38,15 @@ impl SessionStore {
             awaited.pop_first();
         }
         let known = awaited.entry(record.client_id.clone()).or_default();
-        if known.0 != record.first_seq || record.messages == 0 {
-            *known = (record.first_seq, now);
+        if known.first_seq != record.first_seq || record.messages == 0 {
+            known.waited_millis = 0;
+        } else if known.attachment == record.attachment {
+            // The time between two connections does not count.
+            known.waited_millis += now.since(known.checked_at);
         }
-        now.since(known.1) >= CONGESTION_MILLIS
+        (known.first_seq, known.attachment, known.checked_at) =
+            (record.first_seq, record.attachment, now.max(known.checked_at));
+        known.waited_millis >= CONGESTION_MILLIS
     }
 
     /// Whether a topic has durable subscribers, which are all connected and have reached a limit.

@@ -34,6 +34,8 @@ pub(in crate::engine) struct LogBacklog {
     waiting: BTreeSet<(u64, ConnectionId)>,
     /// Virtual time: the bytes that each waiting connection was entitled to.
     clock: u64,
+    /// By topic hash, the position before the last message that an empty queue admitted out of turn.
+    out_of_turn: [Option<u64>; 32],
 }
 
 impl LogBacklog {
@@ -43,6 +45,17 @@ impl LogBacklog {
 
     pub(in crate::engine) const fn position(&self) -> u64 {
         self.position
+    }
+
+    /// Whether no message on this topic that was admitted out of turn is uncommitted.
+    pub(super) fn may_skip_turn(&self, topic_hash: u64) -> bool {
+        self.bytes() == 0
+            || self.out_of_turn[topic_hash as usize % 32]
+                .is_none_or(|before| before < self.committed)
+    }
+
+    pub(super) const fn skip_turn(&mut self, topic_hash: u64) {
+        self.out_of_turn[topic_hash as usize % 32] = Some(self.position);
     }
 
     pub(super) const fn bytes(&self) -> u64 {

@@ -14,7 +14,8 @@ use super::durable::DurablePart;
 use super::receive::{Handled, Interrupt};
 use super::{Engine, Profile};
 use crate::codec::packet::Publish;
-use crate::connection::{Flow, PauseReason};
+use crate::connection::PauseReason;
+use crate::router::hash_topic;
 use crate::state::ReplicatedState;
 use crate::types::{ConnectionId, Millis, QoS};
 
@@ -42,11 +43,8 @@ impl Engine {
         else {
             return Ok(());
         };
-        let is_due = |flow: &&mut Box<Flow>| flow.admit_at <= now;
-        if let Some(bytes) =
-            connection.flow.as_mut().filter(is_due).and_then(|it| it.uncharged.take())
-        {
-            self.listener_limits.charge(now, connection, bytes);
+        if let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now) {
+            flow.scheduled_bytes = None;
         }
         let (admit_at, is_v5) =
             (connection.flow.as_ref().map(|it| it.admit_at), connection.version.is_v5());
@@ -65,7 +63,12 @@ impl Engine {
     }
 
     /// Whether all durable subscribers are connected, and about to drop the message.
-    fn outruns_subscribers(&self, now: Millis, id: ConnectionId, publish: &Publish<'_>) -> bool {
+    fn outruns_subscribers(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> bool {
         let Some(store) = self.durable.congested_store(now) else {
             return false;
         };
@@ -77,14 +80,22 @@ impl Engine {
         let limits = &self.config.sessions;
         let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
         // Uncommitted messages may be for the same queue. An empty one admits one at a time.
-        let is_first = self.connections.get(id).is_some_and(|it| it.pending_acks.is_none());
-        let messages = messages.saturating_sub(self.proposals.len() as u64).max(is_first.into());
+        let (room, topic_hash) =
+            (messages.saturating_sub(self.proposals.len() as u64), hash_topic(publish.topic));
+        let skips_turn = room == 0
+            && self.durable.backlog.may_skip_turn(topic_hash)
+            && self.connections.get(id).is_some_and(|it| it.pending_acks.is_none());
+        let messages = room.max(skips_turn.into());
         let bytes = limits
             .queued_bytes_max
             .saturating_sub(self.durable.backlog.bytes() + 2 * publish.payload.len() as u64);
-        publish.qos != QoS::AtMostOnce
+        let outruns = publish.qos != QoS::AtMostOnce
             && self.config.mqtt.profile != Profile::Mosquitto
-            && store.sessions().are_all_behind(now, publish.topic, client_id, messages, bytes)
+            && store.sessions().are_all_behind(now, publish.topic, client_id, messages, bytes);
+        if skips_turn && !outruns {
+            self.durable.backlog.skip_turn(topic_hash);
+        }
+        outruns
     }
 
     pub(super) fn retry_soon(&mut self, now: Millis, id: ConnectionId) -> Interrupt {

@@ -1,5 +1,6 @@
 //! Sends the messages of durable sessions under flow control, and proposes acknowledgements.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::super::close::WillAction;
@@ -214,9 +215,23 @@ impl Proposals<'_> {
         true
     }
 
-    /// Proposes that these in-flight messages count as unsent.
-    pub(in crate::engine) fn propose_requeue(&mut self, slot: SessionSlot, ids: &[PacketId]) {
-        let seqs = Vec::from_iter(ids.iter().filter_map(|id| self.sessions.seq_at(slot, *id)));
+    /// Makes a closing connection's `unsent` messages count as such. Those at the end of the window
+    /// keep their places. Of the others, the `movable` ones are requeued.
+    pub(in crate::engine) fn return_unsent(
+        &mut self,
+        slot: SessionSlot,
+        unsent: &[PacketId],
+        movable: &[PacketId],
+    ) {
+        let seq_of = |id: &PacketId| self.sessions.seq_at(slot, *id);
+        let unsent = BTreeSet::from_iter(unsent.iter().filter_map(seq_of));
+        let mut seqs = Vec::from_iter(movable.iter().filter_map(seq_of));
+        let view = self.sessions.get_mut(slot).and_then(|it| it.durable.as_mut());
+        let Some(view) = view.filter(|_| !seqs.is_empty()) else { return };
+        while unsent.contains(&view.next_seq.wrapping_sub(1)) {
+            view.next_seq -= 1;
+        }
+        seqs.retain(|seq| *seq < view.next_seq);
         if !seqs.is_empty()
             && self.durable.has_work_queues()
             && let Some((client_id, attachment)) = self.sessions.durable_key(slot)

@@ -229,9 +229,10 @@ impl Engine {
         id: ConnectionId,
         session: SessionSlot,
     ) -> Vec<Delivery> {
-        let held = self.connections.hooked_mut(slot_of(id)).into_iter().flat_map(|it| &it.held);
-        let unsent = held.filter(|it| it.share.is_some() && !is_of_stream(it));
-        let unsent = unsent.filter(|it| it.header.qos == QoS::ExactlyOnce && !it.header.dup);
+        let held = self.connections.hooked_mut(slot_of(id)).map(|it| &it.held);
+        let held = held.into_iter().flatten().filter(|it| !it.header.dup && !is_of_stream(it));
+        let all_ids = Vec::from_iter(held.clone().filter_map(|it| it.header.packet_id));
+        let unsent = held.filter(|it| it.share.is_some() && it.header.qos == QoS::ExactlyOnce);
         let mut unsent = Vec::from_iter(unsent.filter_map(|it| {
             let delivery = Delivery {
                 message: it.message.clone(),
@@ -250,7 +251,7 @@ impl Engine {
         self.deliveries().count_in_flight(session);
         let (packet_ids, deliveries): (Vec<_>, Vec<_>) = unsent.into_iter().unzip();
         if self.sessions.get(session).is_some_and(|it| it.durable.is_some()) {
-            self.proposals().propose_requeue(session, &packet_ids);
+            self.proposals().return_unsent(session, &all_ids, &packet_ids);
             return Vec::new();
         }
         deliveries

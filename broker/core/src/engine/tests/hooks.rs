@@ -275,6 +275,22 @@ fn a_held_qos_2_message_goes_to_another_member_when_its_own_leaves() {
 }
 
 #[test]
+fn a_held_qos_2_message_keeps_its_place_when_its_member_reconnects() {
+    let (mut rig, open, [first, second]) = member_with_held_message(returning("first"));
+    rig.lose(second);
+    let from = rig.client("other");
+    rig.answers.sessions = false;
+    send(&mut rig, from, "out/2", ExactlyOnce, 1);
+    rig.lose(first);
+    rig.answers.sessions = true;
+    rig.commit_held();
+    drop(open);
+    rig.engine.set_hooks(None);
+    let first = rig.connect_returning("first");
+    assert_eq!(topics(&mut rig, first), "out/1 out/2");
+}
+
+#[test]
 fn a_held_qos_2_message_is_not_copied_if_its_member_has_resumed_elsewhere() {
     let (mut rig, _open, [first, second]) = member_with_held_message(returning("first"));
     rig.answers.sessions = false;

@@ -173,7 +173,6 @@ fn mqtt_3_clients_that_publish_once_wait_for_a_subscriber_or_a_group() {
         for number in 0..20 {
             let device = rig.connect(Connect { version: V311, ..connect(&number.to_string()) });
             rig.put(device, AtLeastOnce, 1, "0");
-            rig.wait(1);
         }
         let mut count = 0;
         for _ in 0..500 {
@@ -182,6 +181,27 @@ fn mqtt_3_clients_that_publish_once_wait_for_a_subscriber_or_a_group() {
         }
         assert_eq!(count, 20, "{filter}");
     }
+}
+
+#[test]
+fn the_time_offline_does_not_make_a_subscriber_hung() {
+    let mut rig = with_queues(SessionWhenFull::DropNewest);
+    let subscriber = rig.connect(returning("s"));
+    rig.subscribe(subscriber, "t", AtLeastOnce);
+    let device = rig.connect(Connect { version: V311, ..connect("device") });
+    (1..=6).for_each(|id| rig.put(device, AtLeastOnce, id, "0"));
+    rig.lose(device);
+    rig.lose(subscriber);
+    rig.wait(20_000);
+    let subscriber = rig.connect_returning("s");
+    let device = rig.connect(Connect { version: V311, ..connect("device") });
+    (1..=10).for_each(|id| rig.put(device, AtLeastOnce, id, "1"));
+    let mut got = Vec::new();
+    for _ in 0..20 {
+        got.extend(rig.consume(subscriber));
+        rig.wait(100);
+    }
+    assert_eq!(got.iter().sum::<u32>(), 10);
 }
 
 #[test]

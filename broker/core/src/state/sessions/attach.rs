@@ -85,6 +85,7 @@ impl Applier<'_> {
             control.comes_back(record);
             (record.attachment, record.claim) = (attachment, claim);
             record.holder = Some(holder);
+            self.applied.is_congested |= record.is_congested(&self.limits);
             record.expiry_seconds = asked.expiry_seconds;
             (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);
             record.will = asked.will.as_ref().map(|will| {

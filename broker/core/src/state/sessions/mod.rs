@@ -69,7 +69,7 @@ pub struct SessionStore {
     unreachable: Mutex<Vec<NodeId>>,
     pub(super) windows: Mutex<Windows>,
     /// Sessions that publishers have waited for: their oldest message, and since when. Not replicated.
-    pub(super) awaited: Mutex<BTreeMap<super::SessionKey, (u64, Millis)>>,
+    pub(super) awaited: Mutex<BTreeMap<super::SessionKey, super::throttling::Awaited>>,
 }
 
 /// The in-flight windows of group members that have been busy since they connected.

@@ -201,6 +201,12 @@ impl SessionRecord {
             && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
     }
 
+    /// Whether the client is connected, and its queue more than half full.
+    pub(super) const fn is_congested(&self, limits: &SessionLimits) -> bool {
+        self.holder.is_some()
+            && (self.messages > limits.messages_max / 2 || self.bytes > limits.bytes_max / 2)
+    }
+
     pub(in crate::state) fn push(&mut self, entry: Entry) {
         self.messages += 1;
         self.bytes += entry.bytes();

@@ -284,9 +284,7 @@ fn keep(
     entry.set_since(Since::at(incoming.now));
     record.push(entry);
     kept.sessions += 1;
-    applied.is_congested |= record.holder.is_some()
-        && (record.messages > incoming.limits.messages_max / 2
-            || record.bytes > incoming.limits.bytes_max / 2);
+    applied.is_congested |= record.is_congested(incoming.limits);
     if let Some(holder) = record.holder
         && record.told_at != incoming.log_index
     {
