@@ -97,38 +97,60 @@ impl EngineConfig {
 
 /// The rate limiters of the listeners that have a combined quota.
 #[derive(Debug)]
-pub(super) struct ListenerLimits(Vec<Option<Box<RateLimit>>>);
+pub(super) struct ListenerLimits(Vec<Option<ListenerLimit>>);
+
+#[derive(Debug)]
+struct ListenerLimit {
+    /// Gives each waiting PUBLISH its turn. After a refund, two can have the same one.
+    schedule: Box<RateLimit>,
+    /// Enforces the limit.
+    admitted: Box<RateLimit>,
+}
 
 impl ListenerLimits {
     pub(super) fn new(rates: &[ListenerRates]) -> Self {
-        Self(rates.iter().map(|rates| RateLimit::new(&rates.all)).collect())
+        let new = |limit: Box<_>| ListenerLimit { schedule: Box::clone(&limit), admitted: limit };
+        Self(rates.iter().map(|rates| RateLimit::new(&rates.all).map(new)).collect())
+    }
+
+    fn of(&mut self, connection: &Connection) -> Option<&mut ListenerLimit> {
+        self.0.get_mut(usize::from(connection.listener))?.as_mut()
     }
 
     /// Schedules a PUBLISH behind those of other clients. Returns when the next one may be read.
     #[inline]
-    pub(super) fn charge(
-        &mut self,
-        now: Millis,
-        connection: &mut Connection,
-        bytes: u32,
-    ) -> Millis {
-        let Some(Some(limit)) = self.0.get_mut(usize::from(connection.listener)) else {
-            return now;
-        };
-        let free_at = limit.free_at();
-        if free_at > now {
+    fn charge(&mut self, now: Millis, connection: &mut Connection, bytes: u32) -> Millis {
+        let Some(ListenerLimit { schedule, admitted }) = self.of(connection) else { return now };
+        let turn = schedule.free_at().max(now);
+        if turn.max(admitted.free_at()) > now {
             let flow = connection.flow.get_or_insert_default();
-            (flow.admit_at, flow.scheduled_bytes) = (flow.admit_at.max(free_at), Some(bytes));
+            (flow.admit_at, flow.scheduled_bytes) = (flow.admit_at.max(turn), Some(bytes));
+        } else {
+            admitted.charge(now, bytes as usize);
         }
-        limit.charge(now.max(free_at), bytes as usize)
+        schedule.charge(turn, bytes as usize)
+    }
+
+    /// Admits a scheduled PUBLISH whose turn has come, or postpones it.
+    pub(super) fn admit(&mut self, now: Millis, connection: &mut Connection) {
+        if let Some(ListenerLimit { admitted, .. }) = self.of(connection)
+            && let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now)
+            && let Some(bytes) = flow.scheduled_bytes
+        {
+            flow.admit_at = admitted.free_at();
+            if flow.admit_at <= now {
+                flow.scheduled_bytes = None;
+                admitted.charge(now, bytes as usize);
+            }
+        }
     }
 
     /// Refunds the PUBLISH that a closing connection has waited for, so that debts end with them.
     pub(super) fn refund(&mut self, connection: &mut Connection) {
         if let Some(bytes) = connection.flow.as_mut().and_then(|it| it.scheduled_bytes.take())
-            && let Some(Some(limit)) = self.0.get_mut(usize::from(connection.listener))
+            && let Some(limit) = self.of(connection)
         {
-            limit.refund(bytes as usize);
+            limit.schedule.refund(bytes as usize);
         }
     }
 }

@@ -281,6 +281,7 @@ impl<'a> Applier<'a> {
         let (before, window_end) = ((record.messages, record.bytes), record.window_end());
         change(record);
         record.trim();
+        self.applied.is_congested |= record.is_congested(&self.limits);
         self.control.count(before, (record.messages, record.bytes));
         // Further messages have a Packet Identifier now.
         if let Some(holder) = record.holder.filter(|_| record.window_end() > window_end) {

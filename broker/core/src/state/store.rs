@@ -32,7 +32,7 @@ pub struct ReplicatedState {
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
     pub(super) has_unvalidated: AtomicBool,
-    /// The last time at which a connected session with a long queue accepted a message.
+    /// The last time at which a connected session with a long queue made progress.
     pub(super) congested_at: AtomicU64,
     control: Mutex<Bookkeeping>,
     pub(super) coverage: Mutex<ValidatedTopics>,

@@ -43,9 +43,7 @@ impl Engine {
         else {
             return Ok(());
         };
-        if let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now) {
-            flow.scheduled_bytes = None;
-        }
+        self.listener_limits.admit(now, connection);
         let (admit_at, is_v5) =
             (connection.flow.as_ref().map(|it| it.admit_at), connection.version.is_v5());
         if let Some(at) = admit_at.filter(|at| *at > now) {
@@ -80,15 +78,15 @@ impl Engine {
         let limits = &self.config.sessions;
         let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
         // Uncommitted messages may be for the same queue. An empty one admits one at a time.
-        let (room, topic_hash) =
-            (messages.saturating_sub(self.proposals.len() as u64), hash_topic(publish.topic));
+        let pending = self.durable.backlog.bytes() + 2 * publish.payload.len() as u64;
+        let bytes = limits.queued_bytes_max.saturating_sub(pending);
+        let room =
+            if bytes == 0 { 0 } else { messages.saturating_sub(self.proposals.len() as u64) };
+        let topic_hash = hash_topic(publish.topic);
         let skips_turn = room == 0
             && self.durable.backlog.may_skip_turn(topic_hash)
             && self.connections.get(id).is_some_and(|it| it.pending_acks.is_none());
         let messages = room.max(skips_turn.into());
-        let bytes = limits
-            .queued_bytes_max
-            .saturating_sub(self.durable.backlog.bytes() + 2 * publish.payload.len() as u64);
         let outruns = publish.qos != QoS::AtMostOnce
             && self.config.mqtt.profile != Profile::Mosquitto
             && store.sessions().are_all_behind(now, publish.topic, client_id, messages, bytes);

@@ -215,8 +215,8 @@ impl Proposals<'_> {
         true
     }
 
-    /// Makes a closing connection's `unsent` messages count as such. Those at the end of the window
-    /// keep their places. Of the others, the `movable` ones are requeued.
+    /// Makes a closing connection's `unsent` messages count as such. If the `movable` ones are all at
+    /// the end of the window, they keep their places. Otherwise they are requeued.
     pub(in crate::engine) fn return_unsent(
         &mut self,
         slot: SessionSlot,
@@ -225,15 +225,13 @@ impl Proposals<'_> {
     ) {
         let seq_of = |id: &PacketId| self.sessions.seq_at(slot, *id);
         let unsent = BTreeSet::from_iter(unsent.iter().filter_map(seq_of));
-        let mut seqs = Vec::from_iter(movable.iter().filter_map(seq_of));
+        let seqs = Vec::from_iter(movable.iter().filter_map(seq_of));
         let view = self.sessions.get_mut(slot).and_then(|it| it.durable.as_mut());
         let Some(view) = view.filter(|_| !seqs.is_empty()) else { return };
-        while unsent.contains(&view.next_seq.wrapping_sub(1)) {
-            view.next_seq -= 1;
-        }
-        seqs.retain(|seq| *seq < view.next_seq);
-        if !seqs.is_empty()
-            && self.durable.has_work_queues()
+        let tail = (0..view.next_seq).rev().take_while(|seq| unsent.contains(seq));
+        if let Some(first) = tail.last().filter(|first| seqs.iter().all(|seq| seq >= first)) {
+            view.next_seq = first;
+        } else if self.durable.has_work_queues()
             && let Some((client_id, attachment)) = self.sessions.durable_key(slot)
         {
             let session = SessionRef { client_id: &client_id, attachment };

@@ -94,6 +94,28 @@ fn clients_that_publish_once_keep_to_the_limit_of_their_listener() {
 }
 
 #[test]
+fn clients_that_leave_while_they_wait_neither_raise_nor_use_their_listeners_limit() {
+    let mut rig = with_rates(Quotas::default(), publishes(5));
+    let watch = rig.client("watch");
+    rig.subscribe(watch, "t", AtMostOnce);
+    let mut leaving = Vec::new();
+    for number in 0..66 {
+        if number == 46 {
+            leaving.drain(6..26).for_each(|id| rig.lose(id));
+        }
+        leaving.push(client_of(&mut rig, 1, &number.to_string()));
+        rig.send(leaving[leaving.len() - 1], &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
+    }
+    let mut counts = Vec::new();
+    for _ in 0..14 {
+        counts.push(rig.received(watch).len());
+        (0..10).for_each(|_| rig.wait(100));
+    }
+    assert!(counts.iter().all(|count| *count <= 11), "{counts:?}");
+    assert_eq!(counts.iter().sum::<usize>(), 46);
+}
+
+#[test]
 fn a_packet_that_a_quota_would_hold_up_for_minutes_is_too_large_and_5_0_clients_know() {
     let mut rig = with_rates(bytes(100), Quotas::default());
     let origin = || ConnectionOrigin { listener: 1, ..ConnectionOrigin::default() };

@@ -202,7 +202,7 @@ impl SessionRecord {
     }
 
     /// Whether the client is connected, and its queue more than half full.
-    pub(super) const fn is_congested(&self, limits: &SessionLimits) -> bool {
+    pub(in crate::state) const fn is_congested(&self, limits: &SessionLimits) -> bool {
         self.holder.is_some()
             && (self.messages > limits.messages_max / 2 || self.bytes > limits.bytes_max / 2)
     }
