@@ -131,17 +131,14 @@ impl ListenerLimits {
         schedule.charge(turn, bytes as usize)
     }
 
-    /// Admits a scheduled PUBLISH whose turn has come, or postpones it.
+    /// Admits a scheduled PUBLISH whose turn has come, or gives it a later, final turn.
     pub(super) fn admit(&mut self, now: Millis, connection: &mut Connection) {
         if let Some(ListenerLimit { admitted, .. }) = self.of(connection)
             && let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now)
-            && let Some(bytes) = flow.scheduled_bytes
+            && let Some(bytes) = flow.scheduled_bytes.take()
         {
-            flow.admit_at = admitted.free_at();
-            if flow.admit_at <= now {
-                flow.scheduled_bytes = None;
-                admitted.charge(now, bytes as usize);
-            }
+            flow.admit_at = admitted.free_at().max(now);
+            admitted.charge(flow.admit_at, bytes as usize);
         }
     }
 

@@ -7,23 +7,30 @@ use super::apply::Applier;
 use super::sessions::shard::Shard;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
 use super::sessions::table::Slot;
-use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionStore};
+use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionLimits, SessionStore};
 use crate::feed::Stamp;
 use crate::session::share_tag;
 use crate::types::QoS;
 
+/// The connected members of a group whose queues are checked for declined messages. In a larger
+/// group, only the total limit may stop publishers.
+const OVERFULL_CHECKED_MAX: usize = 16;
+
 impl SessionStore {
-    /// Whether a group's offline members are far beyond their limits, with messages that the
-    /// connected ones have declined. The excess goes to the first of them.
-    pub(crate) fn is_overfull(&self, key: &str, messages_max: u64, bytes_max: u64) -> bool {
-        let first =
-            self.read_index().groups.get(key).and_then(|it| {
-                Some(it.candidates(Pick::Offline(0), None, false).next()?.0.clone())
-            });
-        first.is_some_and(|id| {
-            self.shard(id.as_str())
-                .get(id.as_str())
-                .is_some_and(|it| it.messages / 2 > messages_max || it.bytes / 2 > bytes_max)
+    /// Whether a member is far beyond its limits, with messages that the others have declined.
+    /// Among offline members, the excess goes to the first.
+    pub(crate) fn is_overfull(&self, key: &str, limits: &SessionLimits) -> bool {
+        let members = self.read_index().groups.get(key).map_or_else(Vec::new, |group| {
+            let offline = group.candidates(Pick::Offline(0), None, false).take(1);
+            let connected = group.candidates(Pick::Next, None, true).take(OVERFULL_CHECKED_MAX);
+            Vec::from_iter(offline.chain(connected).map(|(id, _)| id.clone()))
+        });
+        members.iter().any(|id| {
+            self.shard(id.as_str()).get(id.as_str()).is_some_and(|it| {
+                let in_flight = if it.holder.is_some() { limits.in_flight_max } else { 0 };
+                it.messages.saturating_sub(in_flight) / 2 > limits.messages_max
+                    || it.messages > 1 && it.bytes / 2 > limits.bytes_max
+            })
         })
     }
 }
@@ -74,10 +81,7 @@ impl Applier<'_> {
     ) -> bool {
         let (sessions, limits, count_max) =
             (&self.store.sessions, self.limits, self.receivers_max());
-        if groups
-            .iter()
-            .any(|it| sessions.is_overfull(it.key, limits.messages_max, limits.bytes_max))
-        {
+        if groups.iter().any(|it| sessions.is_overfull(it.key, &limits)) {
             return true;
         }
         let (index, mut matched) = (sessions.read_index(), Vec::new());

@@ -14,10 +14,10 @@ const SUBSCRIPTIONS_MAX: u64 = 16;
 /// Maximum sessions whose progress is tracked.
 const AWAITED_MAX: usize = 16_384;
 
-/// How long publishers have waited for a session's oldest message.
+/// How long publishers have waited for a session to complete another message.
 #[derive(Debug, Default)]
 pub(super) struct Awaited {
-    first_seq: u64,
+    completed: u64,
     attachment: u64,
     checked_at: Millis,
     waited_millis: u64,
@@ -38,14 +38,15 @@ impl SessionStore {
             awaited.pop_first();
         }
         let known = awaited.entry(record.client_id.clone()).or_default();
-        if known.first_seq != record.first_seq || record.messages == 0 {
+        let completed = record.next_seq().saturating_sub(record.messages);
+        if known.completed != completed || record.messages == 0 {
             known.waited_millis = 0;
         } else if known.attachment == record.attachment {
             // The time between two connections does not count.
             known.waited_millis += now.since(known.checked_at);
         }
-        (known.first_seq, known.attachment, known.checked_at) =
-            (record.first_seq, record.attachment, now.max(known.checked_at));
+        (known.completed, known.attachment, known.checked_at) =
+            (completed, record.attachment, now.max(known.checked_at));
         known.waited_millis >= CONGESTION_MILLIS
     }
 

@@ -21,6 +21,8 @@ use crate::types::{ConnectionId, Millis, QoS};
 
 /// The retry interval of a PUBLISH that waits for a change of the replicated state.
 const RETRY_MILLIS: u64 = 50;
+/// An upper bound for the rest of a stored MQTT 3 message.
+const HEADER_BYTES: u64 = 16;
 
 impl DurablePart {
     /// The replicated state, if a connected session's queue was recently more than half full.
@@ -78,7 +80,8 @@ impl Engine {
         let limits = &self.config.sessions;
         let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
         // Uncommitted messages may be for the same queue. An empty one admits one at a time.
-        let pending = self.durable.backlog.bytes() + 2 * publish.payload.len() as u64;
+        let size = (publish.topic.len() + publish.payload.len()) as u64 + HEADER_BYTES;
+        let pending = self.durable.backlog.bytes() + 2 * size;
         let bytes = limits.queued_bytes_max.saturating_sub(pending);
         let room =
             if bytes == 0 { 0 } else { messages.saturating_sub(self.proposals.len() as u64) };

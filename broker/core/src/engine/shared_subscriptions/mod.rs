@@ -25,7 +25,7 @@ use crate::router::{
     GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic, scale,
 };
 use crate::session::share_tag;
-use crate::state::{DurableGroup, Pick};
+use crate::state::{DurableGroup, Pick, SessionLimits};
 use crate::types::{Millis, QoS};
 
 /// The selected recipient.
@@ -226,8 +226,12 @@ impl Sharing<'_> {
             store.queued_bytes() > limits.durable_bytes_max
                 || store.sessions().is_overfull(
                     key,
-                    limits.queued_messages_max.into(),
-                    limits.queued_bytes_max,
+                    &SessionLimits {
+                        messages_max: limits.queued_messages_max.into(),
+                        in_flight_max: limits.inflight_max.into(),
+                        bytes_max: limits.queued_bytes_max,
+                        ..SessionLimits::default()
+                    },
                 )
         })
     }

@@ -230,6 +230,29 @@ fn two_mqtt_3_clients_that_wait_for_each_other_lose_nothing() {
 }
 
 #[test]
+fn a_group_refuses_while_only_a_busy_member_can_take_its_messages() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let properties = ConnectProperties { packet_bytes_max: Some(100), ..returning("").properties };
+    let members =
+        [returning("busy"), Connect { properties, ..returning("small") }].map(|it| rig.connect(it));
+    members.into_iter().for_each(|at| rig.subscribe(at, "$share/g/t", AtLeastOnce));
+    let (device, mut accepted) = (rig.client("device"), Vec::new());
+    for number in 0..60 {
+        rig.put(device, AtLeastOnce, 1, &format!("{number:0200}"));
+        rig.wait(10);
+        accepted.extend((rig.received(device) == ["PUBACK #1"]).then_some(number));
+    }
+    let mut got = Vec::new();
+    for _ in 0..100 {
+        got.extend(rig.consume(members[0]));
+        rig.wait(50);
+    }
+    got.sort_unstable();
+    assert!((6..30).contains(&accepted.len()), "{accepted:?}");
+    assert_eq!(got, accepted);
+}
+
+#[test]
 fn a_refusing_queue_takes_every_copy_of_a_message_that_it_has_accepted() {
     let mut rig = with_queues(SessionWhenFull::Refuse);
     let (subscriber, device) = (rig.connect(returning("s")), rig.client("device"));

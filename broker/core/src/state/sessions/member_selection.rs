@@ -56,6 +56,10 @@ impl Applier<'_> {
         let (key, offers) = share_tag::split(form.key);
         let Some((key, group)) = index.groups.get_key_value(key) else { return false };
         let tag = if offers.is_none() { Arc::clone(key) } else { form.key.into() };
+        // A declined message cannot be refused, and this member may be the only one that can take it.
+        let is_forced = incoming.limits.refuses && offers.is_some() && are_connected;
+        let limits = if is_forced { incoming.limits.times(u64::MAX) } else { *incoming.limits };
+        let incoming = &Incoming { limits: &limits, ..*incoming };
         let candidates = || group.candidates(form.pick, index.turns.value(key), are_connected);
         let prefers_free = are_connected
             && matches!(form.pick, Pick::Next | Pick::Near(_))
