@@ -15,6 +15,8 @@ use crate::types::QoS;
 /// The connected members of a group whose queues are checked for declined messages. In a larger
 /// group, only the total limit may stop publishers.
 const OVERFULL_CHECKED_MAX: usize = 16;
+/// The queue entries that show which groups fill it.
+const NEWEST_CHECKED: u64 = 16;
 
 impl SessionStore {
     /// Whether a member is far beyond its limits, with messages that the others have declined.
@@ -28,8 +30,16 @@ impl SessionStore {
         members.iter().any(|id| {
             self.shard(id.as_str()).get(id.as_str()).is_some_and(|it| {
                 let in_flight = if it.holder.is_some() { limits.in_flight_max } else { 0 };
-                it.messages.saturating_sub(in_flight) / 2 > limits.messages_max
-                    || it.messages > 1 && it.bytes / 2 > limits.bytes_max
+                let is_overfull = it.messages.saturating_sub(in_flight) / 2 > limits.messages_max
+                    || it.messages > 1 && it.bytes / 2 > limits.bytes_max;
+                // The excess of a connected member may be another group's.
+                let is_own = || {
+                    let mut newest = it.entries_from(it.next_seq().saturating_sub(NEWEST_CHECKED));
+                    newest.any(|(_, entry)| {
+                        entry.share().is_some_and(|tag| share_tag::group(tag) == key)
+                    })
+                };
+                is_overfull && (it.holder.is_none() || is_own())
             })
         })
     }

@@ -17,6 +17,9 @@ use crate::session::{ReaderTag, share_tag};
 use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};
 
+/// A round has 255 offers. The rest are for offline members.
+const CONNECTED_OFFERS_MAX: u32 = 224;
+
 impl Connections {
     /// Returns an unsent message to its group, if it has one.
     #[cold]
@@ -76,6 +79,7 @@ impl Engine {
             // The positions of in-memory members change as they become busy.
             _ => 2 * total,
         };
+        let offers = offers.min(CONNECTED_OFFERS_MAX);
         let tag = made.next()?.tag(key);
         let mut position = ((route.hash >> 33) as u32 + u32::from(made.total)) % total.max(1);
         if declines >= offers || position < kept {

@@ -236,12 +236,15 @@ fn a_group_refuses_while_only_a_busy_member_can_take_its_messages() {
     let members =
         [returning("busy"), Connect { properties, ..returning("small") }].map(|it| rig.connect(it));
     members.into_iter().for_each(|at| rig.subscribe(at, "$share/g/t", AtLeastOnce));
+    members.into_iter().for_each(|at| rig.subscribe(at, "$share/other/u", AtLeastOnce));
     let (device, mut accepted) = (rig.client("device"), Vec::new());
     for number in 0..60 {
         rig.put(device, AtLeastOnce, 1, &format!("{number:0200}"));
         rig.wait(10);
         accepted.extend((rig.received(device) == ["PUBACK #1"]).then_some(number));
     }
+    rig.send(device, &Packet::Publish(publish("u", AtLeastOnce, 1, "99")));
+    assert_eq!(rig.received(device), ["PUBACK #1"], "another group has room");
     let mut got = Vec::new();
     for _ in 0..100 {
         got.extend(rig.consume(members[0]));
@@ -250,6 +253,28 @@ fn a_group_refuses_while_only_a_busy_member_can_take_its_messages() {
     got.sort_unstable();
     assert!((6..30).contains(&accepted.len()), "{accepted:?}");
     assert_eq!(got, accepted);
+}
+
+#[test]
+fn an_offline_member_keeps_the_message_that_many_connected_ones_decline() {
+    let mut rig = with_queues(SessionWhenFull::Refuse);
+    let heir = rig.connect(returning("heir"));
+    rig.subscribe(heir, "$share/g/t", AtLeastOnce);
+    rig.lose(heir);
+    let properties = ConnectProperties { packet_bytes_max: Some(100), ..Default::default() };
+    for number in 0..130 {
+        let member = rig.connect(Connect { properties, ..connect(&number.to_string()) });
+        rig.subscribe(member, "$share/g/t", AtLeastOnce);
+    }
+    let device = rig.client("device");
+    rig.put(device, AtLeastOnce, 1, &format!("{:0200}", 7));
+    (0..10).for_each(|_| rig.wait(50));
+    let (heir, mut got) = (rig.connect_returning("heir"), Vec::new());
+    for _ in 0..10 {
+        got.extend(rig.consume(heir));
+        rig.wait(50);
+    }
+    assert_eq!(got, [7]);
 }
 
 #[test]
