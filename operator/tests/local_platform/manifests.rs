@@ -166,7 +166,9 @@ fn brokers_are_added_and_removed_while_the_others_run_on() {
     env.until("the two to end", || with_five[3..].iter().all(|pid| !is_alive(*pid)));
     env.is_ready_within("60s");
     assert!(before.iter().all(|pid| is_alive(*pid)), "the others ran on");
-    assert_eq!(env.ready_cluster()["status"]["brokers"].as_array().unwrap().len(), 3);
+    env.until("the status to list three", || {
+        env.ready_cluster()["status"]["brokers"].as_array().unwrap().len() == 3
+    });
     let printed = env.printed();
     for step in
         ["fleet-4: was demoted to learner: NotWanted", "was removed from the cluster: NotWanted"]
