@@ -27,12 +27,13 @@ fn recipe(section: &str, text: &str) -> &'static str {
         .unwrap()
 }
 
-/// A broker with the section's sink, and this statement as the rule `r`.
+/// A broker with the section's sink, and this statement as the rule `r`. The rule is ordered,
+/// because only a row that is accepted after an invalid one proves that the server works.
 fn start(section: &str, server: &HttpServer, sql: &str) -> Single {
     let [path, lines] = [".example", "lines: "].map(|text| recipe(section, text));
     Single::started(&format!(
         "[[sink]]\nname = 'db'\nhttp = {{ url = 'http://{}{path}', lines = '{lines}', tls.mode = 'disable' }}\n\
-         [[rule]]\nname = 'r'\nsql = {sql:?}\nactions = [{{ sink.name = 'db' }}]\n",
+         [[rule]]\nname = 'r'\nsql = {sql:?}\nordered = true\nactions = [{{ sink.name = 'db' }}]\n",
         server.address()
     ))
 }
