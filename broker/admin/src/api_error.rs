@@ -84,7 +84,9 @@ impl From<MembershipError> for ApiError {
             MembershipError::NotLinked { .. }
             | MembershipError::TooOld { .. }
             | MembershipError::NoQuorum => Reason::Unavailable,
-            MembershipError::NotCaughtUp { .. } => Reason::NotCaughtUp,
+            MembershipError::NotCaughtUp { .. } | MembershipError::CannotLead { .. } => {
+                Reason::NotCaughtUp
+            }
             MembershipError::WouldLoseQuorum { .. } => Reason::WouldLoseQuorum,
             MembershipError::IsLeader { .. } => Reason::IsLeader,
             MembershipError::TimedOut => Reason::Timeout,

@@ -6,6 +6,7 @@ use broker_cluster::FrameKind;
 use broker_cluster::raft::{
     GroupStatus, MembershipError, ProposeError, Proposed, RaftPhase, RaftRole,
 };
+use broker_cluster::storage_health::Part;
 use broker_core::cluster_state::{Command, Outcome};
 use broker_policy::{Client, PolicyChange, Record, RecordKey, Revision};
 use test_kit::soon;
@@ -186,6 +187,21 @@ async fn a_node_with_a_lost_disk_joins_anew_and_its_old_id_is_removed() {
     assert_eq!(status.members.len(), 3);
     soon("policy", || has_user(&c, "pump")).await;
     add_user("valve", &c, &[&a, &b, &c]).await;
+}
+
+#[tokio::test]
+async fn leadership_is_never_transferred_to_a_voter_that_is_repairing_its_data() {
+    for damaged in 0..2 {
+        let cluster = Cluster::with_timing(3, steady());
+        let [a, b, c] = three(&cluster).await;
+        a.wait_linked(&[&b, &c]).await;
+        let (damaged, healthy) = ([&b, &c][damaged], [&c, &b][damaged]);
+        damaged.meta.rebuild(Part::Log, "a test");
+        let refused = a.meta.transfer_leader(Some(damaged.id)).await;
+        assert_eq!(refused, Err(MembershipError::CannotLead { node: damaged.id }));
+        assert_eq!(a.meta.transfer_leader(None).await, Ok(healthy.id));
+        healthy.wait_for("leader", leads).await;
+    }
 }
 
 #[tokio::test]

@@ -220,17 +220,13 @@ impl<E: Environment> DiskMonitor<E> {
 
     /// Transfers leadership to a voter with free space, so that this node cannot stall the cluster.
     async fn hand_over(&mut self, status: &GroupStatus) {
-        let has_space =
-            |node| self.meta.links.is_live(node) && self.peers.of(node).headroom.is_some();
-        let others =
-            status.members.iter().filter(|it| it.is_voter && it.node != self.meta.node_id());
-        let best = others.filter(|it| has_space(it.node)).max_by_key(|it| it.matched_index);
-        let to = best.map(|member| member.node);
-        if to.is_none() || self.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
+        let mut to = self.meta.successors(status);
+        to.retain(|node| self.peers.of(*node).headroom.is_some());
+        if to.is_empty() || self.offered_at.is_some_and(|at| at.elapsed() < HAND_OVER_PAUSE) {
             return;
         }
         self.offered_at = Some(InstantOf::<E>::now());
-        match self.meta.transfer_leader(to).await {
+        match self.meta.transfer_to_first(&to).await {
             Ok(to) => {
                 tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership")
             }

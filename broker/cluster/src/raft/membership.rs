@@ -1,4 +1,4 @@
-//! Raft membership changes and leadership transfer, with precondition checks.
+//! Raft membership changes, with precondition checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,6 +79,12 @@ pub enum MembershipError {
         node: NodeId,
         /// The lag in entries.
         lag: u64,
+    },
+    /// The node would not campaign, so a transfer would leave the cluster without a leader.
+    #[error("node {node} is repairing its data, or is unresponsive: wait, or choose another voter")]
+    CannotLead {
+        /// The node.
+        node: NodeId,
     },
     /// The cluster would be left without a voter, or without a quorum that can be reached.
     #[error(
@@ -265,44 +271,10 @@ impl<E: Environment> RaftGroup<E> {
         linked * 2 > voters().count()
     }
 
-    /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
-    ///
-    /// # Errors
-    /// `NotLeader`, `NotMember` without such a voter, `NotLinked`, `Stopped`.
-    pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-        let status = self.check_leading(None)?;
-        let this = self.links.node_id();
-        let to = match to {
-            Some(to) => to,
-            None => self.best_successor(&status).ok_or(MembershipError::NotMember {
-                node: this,
-                role: "one of several reachable voters",
-            })?,
-        };
-        if !status.member(to).is_some_and(|member| member.is_voter) {
-            return Err(MembershipError::NotMember { node: to, role: "a voter" });
-        }
-        if to == this {
-            return Ok(to);
-        }
-        if !self.links.is_live(to) {
-            return Err(MembershipError::NotLinked { node: to });
-        }
-        match self.raft.trigger().transfer_leader(to.0).await {
-            Ok(()) => Ok(to),
-            Err(error) => Err(MembershipError::Stopped { reason: error.to_string() }),
-        }
-    }
-
-    /// The connected voter with the longest log, excluding this node.
-    pub(super) fn best_successor(&self, status: &GroupStatus) -> Option<NodeId> {
-        let this = self.links.node_id();
-        let others = status.members.iter().filter(|m| m.is_voter && m.node != this);
-        let linked = others.filter(|member| self.links.is_live(member.node));
-        linked.max_by_key(|member| member.matched_index).map(|member| member.node)
-    }
-
-    fn check_leading(&self, expected: Option<u64>) -> Result<GroupStatus, MembershipError> {
+    pub(super) fn check_leading(
+        &self,
+        expected: Option<u64>,
+    ) -> Result<GroupStatus, MembershipError> {
         let status = self.status();
         if let Some(reason) = status.failure {
             return Err(MembershipError::Stopped { reason });

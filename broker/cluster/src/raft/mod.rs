@@ -15,6 +15,7 @@ mod fetch_intact_messages;
 mod file_repair;
 mod identify;
 mod joint_consensus;
+mod leadership_transfer;
 mod log_repair;
 mod log_store;
 mod log_tail;
@@ -380,7 +381,7 @@ impl<E: Environment> RaftGroup<E> {
     /// must still be up.
     pub async fn shutdown(&self) {
         let status = self.status();
-        if status.role == RaftRole::Leader && self.best_successor(&status).is_some() {
+        if status.role == RaftRole::Leader && !self.successors(&status).is_empty() {
             let this = self.links.node_id();
             match self.transfer_leader(None).await {
                 Ok(to) => {

@@ -1,0 +1,75 @@
+//! Transfers leadership. Writes stop until the successor is elected, so it is probed first.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use openraft::AsyncRuntime;
+use openraft::raft::TransferLeaderRequest;
+
+use super::encoding::encode;
+use super::rpc_client::kind;
+use super::type_config::{TypeConfig, Vote};
+use super::{GroupStatus, MembershipError, RaftGroup};
+use crate::runtime_traits::{Environment, PeerLinks};
+
+/// How long a voter may take to answer a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl<E: Environment> RaftGroup<E> {
+    /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
+    ///
+    /// # Errors
+    /// `NotLeader`, `NotMember` without such a voter, `NotLinked`, `CannotLead`, `Stopped`.
+    pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
+        let (status, this) = (self.check_leading(None)?, self.node_id());
+        let candidates = match to {
+            None => self.successors(&status),
+            Some(node) if !status.member(node).is_some_and(|member| member.is_voter) => {
+                return Err(MembershipError::NotMember { node, role: "a voter" });
+            }
+            Some(node) if node == this => return Ok(this),
+            Some(node) if !self.links.is_live(node) => {
+                return Err(MembershipError::NotLinked { node });
+            }
+            Some(node) => vec![node],
+        };
+        self.transfer_to_first(&candidates).await
+    }
+
+    /// The other connected voters, longest log first.
+    pub(super) fn successors(&self, status: &GroupStatus) -> Vec<NodeId> {
+        let others = status.members.iter().filter(|it| it.is_voter && it.node != self.node_id());
+        let mut linked = Vec::from_iter(others.filter(|it| self.links.is_live(it.node)));
+        linked.sort_by_key(|it| Reverse((it.matched_index, it.node)));
+        linked.iter().map(|it| it.node).collect()
+    }
+
+    /// Transfers leadership to the first of `candidates` that would campaign.
+    pub(super) async fn transfer_to_first(
+        &self,
+        candidates: &[NodeId],
+    ) -> Result<NodeId, MembershipError> {
+        let role = "one of several reachable voters";
+        let mut error = MembershipError::NotMember { node: self.node_id(), role };
+        for &node in candidates {
+            if self.can_lead(node).await {
+                self.check_leading(None)?;
+                let triggered = self.raft.trigger().transfer_leader(node.0).await;
+                triggered.map_err(|it| MembershipError::Stopped { reason: it.to_string() })?;
+                return Ok(node);
+            }
+            error = MembershipError::CannotLead { node };
+        }
+        Err(error)
+    }
+
+    /// A transfer from term 0 changes nothing, but a node that abstains rejects it.
+    async fn can_lead(&self, node: NodeId) -> bool {
+        let this = self.node_id().0;
+        let probe = TransferLeaderRequest::<TypeConfig<E>>::new(Vote::new(0, this), this, None);
+        let body = encode(&probe).unwrap_or_default();
+        let response = self.links.request(node, kind::TRANSFER, &body);
+        matches!(E::Runtime::timeout(PROBE_TIMEOUT, response).await, Ok(Ok(_)))
+    }
+}
