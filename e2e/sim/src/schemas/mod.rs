@@ -18,7 +18,7 @@ use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_core::validation::Decision;
 use broker_policy::records::{Opaque, Owner};
-use broker_policy::{Edit, Record, RecordKey};
+use broker_policy::{Edit, Record};
 
 use extension::REJECTED_DIVISOR;
 pub(crate) use extension::{Extension, HookFault};
@@ -34,7 +34,6 @@ use crate::liveness::within;
 use crate::node::Node;
 use crate::policy::commit;
 use crate::random::Random;
-use validation::Schema;
 
 /// The common prefix of the three topics below.
 pub(crate) const PREFIX: &str = "checked/";
@@ -174,10 +173,8 @@ pub(crate) async fn start(
     Ok(ledger)
 }
 
-/// A schema has the name of its topic.
 fn put(topic: &str, divisor: u64, diversion: Option<&str>) -> Edit {
-    let (name, diversion) = (topic.to_owned(), diversion.map(str::to_owned));
-    let record = Opaque::of(&Schema { topics: vec![name.clone()], name, divisor, diversion });
+    let record = Opaque::of(&validation::schema(topic, divisor, diversion));
     record.into_iter().map(Record::Other).fold(Edit::new(Owner::Operator), Edit::put)
 }
 
@@ -186,7 +183,7 @@ async fn keep_changing(cluster: Cluster, mut random: Random) {
         cluster.history.note(Event::SchemaChanging);
         let edit = match divisor {
             Some(divisor) => put(CHANGING, divisor, None),
-            None => Edit::new(Owner::Operator).remove(RecordKey::of::<Schema>(CHANGING)),
+            None => Edit::new(Owner::Operator).remove(validation::key_of(CHANGING)),
         };
         commit(&cluster, &edit).await;
         cluster.history.note(Event::SchemaEnforced { divisor });

@@ -1,94 +1,44 @@
-//! A `Gate` whose schemas validate the number in a payload. Pure.
-//!
-//! The simulation tests where and when messages are validated, so it omits real payload formats.
+//! JSON Schemas for the number in a payload, and the broker's validator for them. Pure.
 
-use broker_admin_api::SchemaOutcome;
-use broker_core::codec::packet::Publish;
-use broker_core::router::Message;
-use broker_core::topic::matches;
-use broker_core::types::Millis;
-use broker_core::validation::{
-    Checks, Decision, Failure, Gate, Memory, MessageAction, ValidationInput, ValidationResult,
-};
-use broker_policy::records::Kind;
-use broker_policy::{Policy, Record, RecordKey};
-use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
-/// The record of a schema.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Schema {
-    pub(crate) name: String,
-    pub(crate) topics: Vec<String>,
-    /// Multiples of this number are invalid.
-    pub(crate) divisor: u64,
-    /// The topic for invalid messages; `None` rejects them.
-    pub(crate) diversion: Option<String>,
+use broker_config::{FailureAction, OnFailure, SchemaSpec, SchemaText, SchemaVersion};
+use broker_core::validation::Gate;
+use broker_policy::{Policy, RecordKey};
+use broker_schema::{Schema, SchemaRecord, Schemas};
+use broker_validation::{SchemaValidator, ValidationStats, ValidatorContext};
+
+/// The key of a topic's schema.
+pub(super) fn key_of(topic: &str) -> RecordKey {
+    RecordKey::of::<SchemaRecord>(&name_of(topic))
 }
 
-impl Kind for Schema {
-    const KIND: &'static str = "schema";
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn validate(&self) -> Result<(), String> {
-        Ok(())
-    }
+fn name_of(topic: &str) -> String {
+    topic.replace('/', "-")
 }
 
-#[derive(Debug)]
-struct Schemas(Vec<Schema>);
+/// A schema that rejects the multiples of `divisor`, or sends them to the topic `diversion`.
+pub(super) fn schema(topic: &str, divisor: u64, diversion: Option<&str>) -> SchemaRecord {
+    let source = format!(r#"{{"not": {{"multipleOf": {divisor}}}}}"#);
+    let json_schema = Some(SchemaText { source, file: None });
+    let action = diversion.map_or(FailureAction::Refuse, |_| FailureAction::Divert);
+    SchemaRecord(SchemaSpec {
+        name: name_of(topic),
+        topics: vec![topic.into()],
+        versions: vec![SchemaVersion { version: 1, json_schema, ..SchemaVersion::default() }],
+        on_failure: OnFailure { action, topic: diversion.map(str::to_owned) },
+        ..SchemaSpec::default()
+    })
+}
 
 /// Builds the validator for a policy's schemas; `None` without schemas.
 pub(crate) fn gate_of(policy: &Policy) -> Option<Box<dyn Gate>> {
-    let records = policy.records().of_kind(RecordKey::of::<Schema>(""));
-    let schemas = records.filter_map(|record| match record {
-        Record::Other(opaque) => opaque.read(),
-        _ => None,
-    });
-    let schemas: Vec<Schema> = schemas.collect();
-    if schemas.is_empty() { None } else { Some(Box::new(Schemas(schemas))) }
-}
-
-impl Schema {
-    fn decide(&self, publish: &Publish<'_>) -> Option<Box<Decision>> {
-        let number: u64 = std::str::from_utf8(publish.payload).ok()?.parse().ok()?;
-        if !number.is_multiple_of(self.divisor) {
-            return None;
-        }
-        let (verdict, outcome) = match &self.diversion {
-            Some(topic) => {
-                let diverted = Message::new(&Publish { topic, ..*publish }, Millis::NEVER).ok()?;
-                (MessageAction::Changed(diverted), SchemaOutcome::Diverted)
-            }
-            None => (MessageAction::Refuse, SchemaOutcome::Refused),
-        };
-        let failure = Failure { schema: self.name.clone(), reason: "a multiple".into(), outcome };
-        Some(Box::new(Decision { verdict, failures: vec![failure], ..Decision::default() }))
-    }
-}
-
-impl Gate for Schemas {
-    fn checks(&self, topic: &str) -> Option<Checks> {
-        let covers = |schema: &&Schema| schema.topics.iter().any(|filter| matches(filter, topic));
-        Some(Box::new(self.0.iter().find(covers)?.clone()))
-    }
-
-    fn evaluate(
-        &mut self,
-        checks: &Checks,
-        arrival: &ValidationInput<'_>,
-        _: Option<&mut Memory>,
-    ) -> ValidationResult {
-        let schema = checks.downcast_ref::<Schema>();
-        ValidationResult {
-            steps: 1,
-            decision: schema.and_then(|schema| schema.decide(arrival.publish)),
-        }
-    }
-
-    fn part(&mut self, _: Millis, _: &str, _: Memory) -> Vec<Failure> {
-        Vec::new()
-    }
+    let records = policy.records().of_kind(key_of("")).filter_map(|record| record.read());
+    let compiled = records.filter_map(|SchemaRecord(spec)| Schema::compile(&spec).ok());
+    let schemas = Schemas::new(compiled.map(Arc::new));
+    let site =
+        ValidatorContext { node: "sim".into(), node_id: 1, seed: 1, packet_bytes_max: 1 << 20 };
+    schemas
+        .has_topics()
+        .then(|| Box::new(SchemaValidator::new(schemas, ValidationStats::default(), site)) as _)
 }
