@@ -25,7 +25,7 @@ fetch() {
 
 fetch_python() { python3 -m venv . && echo "$1" >requirements.txt && bin/pip install --quiet --disable-pip-version-check -r requirements.txt; }
 fetch_awsiot() { fetch_python "$1"; }
-fetch_node() { echo "$1" >package.json && npm install --no-audit --no-fund --silent; }
+fetch_node() { echo "$1" >package.json && npm install --ignore-scripts --no-audit --no-fund --silent; }
 fetch_assemblyscript() { cp "$wildcards"/package*.json . && npm ci --ignore-scripts --no-audit --no-fund --silent; }
 fetch_kafka() { fetch_jars org.apache.kafka kafka_2.13 "$1"; }
 fetch_hivemq() { fetch_jars com.hivemq hivemq-mqtt-client "$1"; }

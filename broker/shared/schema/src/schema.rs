@@ -78,6 +78,7 @@ impl Schema {
         });
         let mut versions = versions.collect::<Result<Vec<_>, SchemaError>>()?;
         versions.sort_by_key(|version| Reverse(version.number));
+        avro::share_fingerprints(versions.iter_mut().map(|version| &mut version.format));
         let transform = spec.transform.as_deref().map(Transform::parse).transpose();
         let transform = transform.map_err(|error| SchemaError::of_syntax("transform", error))?;
         let diversion = spec.on_failure.topic.as_deref().map(Diversion::compile).transpose()?;
@@ -118,10 +119,13 @@ impl Schema {
         let ambiguous = self.active().filter_map(|new| {
             let mut older = self.active().filter(|old| old.number < new.number);
             older.find_map(|old| {
-let (field, new, old) = (new.format.misreads(&*old.format)?, new.number, old.number);
-Some(format!("version {new} may misread {field} in a payload of version {old}: send single-object \
-                     headers, or only append fields"))
-})
+                let (field, new, old) =
+                    (new.format.misreads(&*old.format)?, new.number, old.number);
+                Some(format!(
+                    "version {new} may misread {field} in a payload of version {old}: send \
+                     single-object headers, or only append fields"
+                ))
+            })
         });
         all.chain(ambiguous).collect()
     }

@@ -30,13 +30,23 @@ struct Avro {
     table: Table,
     /// The fingerprints accepted in a single-object header.
     fingerprints: [[u8; 8]; 2],
+    /// Those of all versions of the schema.
+    known: Vec<[u8; 8]>,
 }
 
 pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, CompileError> {
     let table = parse::table(&text.source)?;
     let fingerprints =
         [false, true].map(|keeps_braces| table.fingerprint(keeps_braces).to_le_bytes());
-    Ok(Box::new(Avro { table, fingerprints }))
+    Ok(Box::new(Avro { table, fingerprints, known: Vec::new() }))
+}
+
+/// Makes each version reject the headers of the others, instead of reading them as data.
+pub(crate) fn share_fingerprints<'a>(versions: impl Iterator<Item = &'a mut Box<dyn Format>>) {
+    let all = versions.filter_map(|it| (&mut **it as &mut dyn Any).downcast_mut::<Avro>());
+    let mut all = Vec::from_iter(all);
+    let known = Vec::from_iter(all.iter().flat_map(|it| it.fingerprints));
+    all.iter_mut().for_each(|it| it.known.clone_from(&known));
 }
 
 impl Avro {
@@ -48,6 +58,9 @@ impl Avro {
         let object = payload.strip_prefix(&SINGLE_OBJECT).and_then(<[u8]>::split_first_chunk::<8>);
         let datum =
             object.and_then(|(named, datum)| self.fingerprints.contains(named).then_some(datum));
+        if datum.is_none() && object.is_some_and(|(named, _)| self.known.contains(named)) {
+            return Err(fault("has the single-object header of another version"));
+        }
         // A plain datum can start with any bytes, so other markers only explain a failure.
         read::datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(|violation| {
             if datum.is_some() || meter.has_refused() {

@@ -1,6 +1,7 @@
 //! Tests of message validation through the crate's public interface.
 #![cfg(test)]
 
+mod asyncapi;
 mod behaviour;
 mod binary;
 mod functions;

@@ -285,23 +285,23 @@ fn active_avro_versions_that_read_the_same_bytes_differently_are_reported() {
 }
 
 #[test]
-fn asyncapi_embeds_only_the_definitions_that_its_parser_reads() {
-    for (format, source, is_embedded) in [
-        ("json_schema", "items: {$ref: '#'}", true),
-        ("json_schema", "{$anchor: a, items: {$ref: '#a'}}", false),
-        ("json_schema", "enum: [1, 1]", false),
-        ("avro", "{type: record, name: R, fields: []}", true),
-        ("avro", "{type: record, name: a.R, fields: []}", false),
-        ("protobuf", "message A { optional B b = 1; } message B {}", true),
-        ("protobuf", "message A {} message B {}", false),
-        ("protobuf", "message A { message B {} optional A.B b = 1; }", false),
-    ] {
-        let spec = serde_json::from_value(json!({"name": "s", "topics": ["t"], "versions": [{"version": 1, format: {"source": source}}]})).unwrap();
-        let message = &broker_schema::asyncapi("c", [&spec])["components"]["messages"]["s.v1"];
-        assert_eq!(
-            (message["payload"].is_object(), message["x-definition"] == source),
-            (is_embedded, !is_embedded),
-            "{source}"
-        );
+fn a_single_object_header_is_never_read_as_the_data_of_another_version() {
+    let old = r#"{"name":"a","type":"int"},{"name":"b","type":"double"}"#;
+    let [old, new] = [
+        old.to_owned(),
+        format!("{old},{}", old.replace("\"a\"", "\"c\"").replace("\"b\"", "\"d\"")),
+    ]
+    .map(|fields| format!(r#"{{"name":"R","type":"record","fields":[{fields}]}}"#));
+    let parsed = apache_avro::Schema::parse_str(&old).unwrap();
+    let fingerprint = parsed.fingerprint::<apache_avro::rabin::Rabin>().bytes;
+    let payload = [&[0xc3, 1][..], &fingerprint, &[14], &21.5f64.to_le_bytes()].concat();
+    for (retired, expected) in [(false, Some(r#"{"a":7,"b":21.5}"#)), (true, None)] {
+        let versions = json!([
+            {"version": 1, "avro": {"source": old}, "retired": retired},
+            {"version": 2, "avro": {"source": new}},
+        ]);
+        let spec = json!({"name": "s", "topics": ["#"], "versions": versions});
+        let schema = Schema::compile(&serde_json::from_value(spec).unwrap()).unwrap();
+        assert_eq!(decode(&Schemas::new([Arc::new(schema)]), &payload).ok().as_deref(), expected);
     }
 }
