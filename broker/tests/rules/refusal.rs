@@ -98,3 +98,25 @@ fn a_bridge_waits_for_a_full_session_queue() {
         missing.retain(|it| *it != payload);
     }
 }
+
+#[test]
+fn no_message_of_an_ordered_rule_overtakes_one_that_a_full_queue_has_refused() {
+    let action = r#"{ republish = { topic = "out", payload = "${payload}", qos = 1 } }"#;
+    let rule = rule("r", r#"SELECT * FROM "in""#, &[action]);
+    // The larger size needs several Raft entries.
+    for bytes in [1_000, 100_000] {
+        let broker = Single::started(&format!(
+            "[mqtt]\npacket_bytes_max = {0}\n\
+             [sessions]\nqueued_bytes_max = {0}\ninflight_max = 1\nwhen_full = 'refuse'\n{rule}ordered = true",
+            bytes * 5 / 2
+        ));
+        let mut slow = broker.alone.resume("slow");
+        slow.subscribe("out", 1);
+        let payloads =
+            Vec::from_iter((0..16).map(|n| format!("{n:02}") + &" ".repeat([bytes, 0][n % 2])));
+        broker.publish("in", &Vec::from_iter(payloads.iter().map(String::as_str)));
+        for payload in payloads {
+            assert_eq!(slow.acknowledged_message()[..2], payload.as_bytes()[..2]);
+        }
+    }
+}

@@ -7,6 +7,8 @@ mod retained;
 mod validation;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -24,7 +26,7 @@ use futures::future::join_all;
 use tokio::runtime::Handle;
 
 pub use member::Member;
-use validation::PendingResult;
+use validation::{PendingResult, Validated};
 pub use validation::{Validator, ValidatorFactory};
 
 use super::raft::{ProposeError, RaftGroup};
@@ -43,6 +45,12 @@ const RESERVE_BYTES: usize = 4 << 20;
 
 /// Approximate overhead per publication that is charged to the reserve.
 const STAMP_BYTES: usize = 256;
+
+/// Publications that are proposed together.
+struct Part {
+    batches: Vec<Vec<u8>>,
+    results: Vec<PendingResult>,
+}
 
 /// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
 #[derive(Clone)]
@@ -157,8 +165,9 @@ impl<E: Environment> Feeds<E> {
         self.propose(removals(feed, numbers), CommitLevel::AppliedHere).await.map(drop)
     }
 
-    /// Validates and proposes messages immediately, in call order. Resolves once they are routed,
-    /// so that a member cannot outrun the workers.
+    /// Validates and proposes messages immediately, in call order. Only a large call that a queue
+    /// can refuse is proposed part by part. Resolves once the messages are routed, so that a member
+    /// cannot outrun the workers.
     #[must_use]
     pub fn publish<'a>(
         &self,
@@ -173,23 +182,70 @@ impl<E: Environment> Feeds<E> {
             Ok(evaluated) => evaluated,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };
-        let (mut operations, mut answers) = (Vec::new(), Vec::new());
-        for (publication, evaluated) in publications.clone().zip(&evaluated) {
-            answers.push(match self.is_refused_in_memory(publication, evaluated.as_ref()) {
-                true => PendingResult::Given(PublishOutcome::QueueFull),
-                false => PendingResult::prepare(publication, evaluated.as_ref(), &mut operations),
-            });
-        }
-        let proposed = self.propose_operations(operations, CommitLevel::AppliedHere);
+        let count = evaluated.len();
+        let mut parts = self.parts(publications.clone().zip(&evaluated)).into_iter();
+        let propose = |feeds: &Self, Part { batches, results }| {
+            (feeds.propose_batches(batches, CommitLevel::AppliedHere), results)
+        };
+        let mut next = parts.next().map(|part| propose(self, part));
         let is_routed = publications.any(|publication| publication.feed.is_none());
-        let events = self.meta.session_events();
+        let (feeds, events) = (self.clone(), self.meta.session_events());
         Box::pin(async move {
-            let outcomes = proposed.await?;
+            let mut answers = Vec::with_capacity(count);
+            while let Some((proposed, results)) = next {
+                let outcomes = match proposed.await {
+                    Ok(outcomes) => outcomes,
+                    Err(error) if answers.is_empty() => return Err(error),
+                    Err(error) => {
+                        answers.resize(count, PublishOutcome::Retry(error.to_string().into()));
+                        break;
+                    }
+                };
+                answers.extend(results.into_iter().map(|result| result.given(&outcomes)));
+                let is_refused = outcomes.contains(&OperationOutcome::QueueFull);
+                next = parts.next().filter(|_| !is_refused).map(|part| propose(&feeds, part));
+            }
+            answers.resize(count, PublishOutcome::QueueFull);
             if is_routed {
                 events.routed().await;
             }
-            Ok(answers.into_iter().map(|answer| answer.given(&outcomes)).collect())
+            Ok(answers)
         })
+    }
+
+    /// Encodes publications. If a queue can refuse them, a part fits in one batch, within which no
+    /// message overtakes a refused one on its topic.
+    fn parts<'a, 'b>(
+        &self,
+        publications: impl Iterator<Item = (&'a Publication, &'b Option<Validated>)>,
+    ) -> Vec<Part> {
+        let can_refuse = self.meta.session_limits().refuses || self.store.feeds().can_refuse();
+        let (mut parts, mut refused, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let (mut operations, mut results) = (Vec::new(), Vec::new());
+        for (publication, evaluated) in publications {
+            let (evaluated, topic) = (evaluated.as_ref(), publication.message.topic());
+            if publication.feed.is_none() && refused.contains(topic)
+                || self.is_refused_in_memory(publication, evaluated)
+            {
+                refused.insert(topic);
+                results.push(PendingResult::Given(PublishOutcome::QueueFull));
+                continue;
+            }
+            let made = evaluated.into_iter().flat_map(Validated::others);
+            let size: usize =
+                made.chain([&publication.message]).map(|it| it.bytes() + STAMP_BYTES).sum();
+            if can_refuse && bytes > 0 && bytes + size > BATCH_BYTES / 2 {
+                parts.push(Part {
+                    batches: batches(take(&mut operations)),
+                    results: take(&mut results),
+                });
+                bytes = 0;
+            }
+            bytes += size;
+            results.push(PendingResult::prepare(publication, evaluated, &mut operations));
+        }
+        parts.push(Part { batches: batches(operations), results });
+        parts
     }
 
     /// Whether there is disk space for these messages, using the reserve if necessary.
@@ -200,13 +256,13 @@ impl<E: Environment> Feeds<E> {
         if self.refill_reserve() {
             return true;
         }
-        let take = |left: usize, Publication { feed, stamp, message }: &Publication| {
+        let charge = |left: usize, Publication { feed, stamp, message }: &Publication| {
             // An inbound bridge message drains no local queue, and can wait at the remote broker.
             let is_arrival = feed.is_none() && stamp.from_bridge;
             let bytes = message.bytes() + stamp.note.as_ref().map_or(0, String::len) + STAMP_BYTES;
             left.checked_sub(bytes).filter(|_| !is_arrival)
         };
-        let take_all = |left| publications.clone().try_fold(left, take);
+        let take_all = |left| publications.clone().try_fold(left, charge);
         self.reserve.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_all).is_ok()
     }
 
@@ -233,10 +289,19 @@ impl<E: Environment> Feeds<E> {
         operations: Vec<Operation<'_>>,
         reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
+        self.propose_batches(batches(operations), reach)
+    }
+
+    fn propose_batches(
+        &self,
+        batches: Vec<Vec<u8>>,
+        reach: CommitLevel,
+    ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
         let (meta, now) = (self.meta.clone(), self.meta.now());
         let proposed = self.store.has_feature(Feature::Feeds).then(|| {
-            let batches = batches(operations).into_iter();
-            join_all(batches.map(|batch| meta.propose_operations(now, batch.into(), reach)))
+            join_all(
+                batches.into_iter().map(|batch| meta.propose_operations(now, batch.into(), reach)),
+            )
         });
         async move {
             let mut outcomes = Vec::new();

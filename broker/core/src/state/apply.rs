@@ -1,5 +1,6 @@
 //! Applies batches of operations. Deterministic: the outcome depends on the state and the batch.
 
+use std::collections::BTreeSet;
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
 
@@ -73,6 +74,8 @@ pub(super) struct Applier<'a> {
     pub(super) applied: SessionBatchResult,
     /// Whether the cached set of validated topics matches this batch's policy.
     pub(super) knows_coverage: bool,
+    /// The topics on which a full queue has refused a rule's or bridge's message of this batch.
+    pub(super) refused_topics: BTreeSet<Box<str>>,
 }
 
 impl<'a> Applier<'a> {
@@ -96,6 +99,7 @@ impl<'a> Applier<'a> {
             batch_limits: limits,
             context,
             knows_coverage: false,
+            refused_topics: BTreeSet::new(),
             applied: SessionBatchResult {
                 lists_undelivered: store.lists_undelivered(),
                 ..SessionBatchResult::default()

@@ -152,10 +152,15 @@ impl Applier<'_> {
     ) -> OperationOutcome {
         let is_open = |topic: &&str| !self.is_reserved(topic) && !topic.starts_with(EVENTS_PREFIX);
         let Some(topic) = form.topic().filter(is_open) else { return OperationOutcome::Malformed };
+        // A smaller or QoS 0 message must not overtake one that will be retried.
+        if self.refused_topics.contains(topic) {
+            return OperationOutcome::QueueFull;
+        }
         if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
             return OperationOutcome::Refused;
         }
         if self.is_refused_by_any_queue(topic, form, &stamp) {
+            self.refused_topics.insert(topic.into());
             return OperationOutcome::QueueFull;
         }
         // No client ID contains U+0000, so No Local never suppresses this message.

@@ -127,7 +127,14 @@ impl FeedStore {
         found
     }
 
-    /// Whether one of them is full. A feed never refuses its own member, which would wait forever.
+    /// Whether any feed refuses messages when it is full.
+    #[must_use]
+    pub fn can_refuse(&self) -> bool {
+        !self.index.read().unwrap_or_else(PoisonError::into_inner).refusing.is_empty()
+    }
+
+    /// Whether a refusing feed of the topic is full. A feed never refuses its own member, which
+    /// would wait forever.
     pub(crate) fn refuse(&self, topic: &str, stamp: &Stamp) -> bool {
         self.refusing(topic).into_iter().any(|at| {
             let feed = &self.state().feeds[at];
