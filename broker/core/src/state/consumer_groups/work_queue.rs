@@ -25,6 +25,9 @@ const PARKED_MAX: usize = 10_000;
 /// An ordered queue looks this far ahead for a topic that is not in progress.
 const ORDERED_MAX: usize = 8 * SUPPLY;
 
+/// Later messages pass at most this many that wait for a particular member.
+const BLOCKED_MAX: usize = 64;
+
 /// The delay after a failed attempt: none after the first, then from one second up to 30.
 fn backoff_millis(failures: u32) -> u64 {
     failures.checked_sub(2).map_or(0, |doublings| (1_000 << doublings.min(5)).min(30_000))
@@ -231,7 +234,7 @@ impl WorkQueue {
         firsts.chain(unfinished.first()).copied().collect()
     }
 
-    /// Leases waiting messages, oldest first, until no member has capacity for the next.
+    /// Leases waiting messages, oldest first. The members that a message waits for get no later one.
     pub(super) fn deal(&mut self, Rules { tries, is_ordered, now }: Rules) {
         while let Some(&(_, offset)) = self.schedule.retries.first().filter(|it| Some(it.0) <= now)
         {
@@ -243,40 +246,52 @@ impl WorkQueue {
         }
         let mut firsts = is_ordered.then(|| self.first_of_topics().into_iter());
         let goes_alone = |job: &Job| job.failures > 0 || tries == 1;
+        let (mut from, mut blocked, mut reserved) = (0, 0, BTreeSet::new());
         while let Some(&job) = match &mut firsts {
             Some(firsts) => firsts.find_map(|offset| self.waiting.get(&offset)),
-            None => self.waiting.values().next(),
+            None => self.waiting.range(from..).next().map(|(_, job)| job),
         } {
-            let has_room = |(_, member): &(&MemberId, &Member)| {
-                member.leases.values().next().is_none_or(|held| {
-                    member.leases.len() < member.window.into()
-                        && !member.is_failing
-                        && !goes_alone(held)
-                        && !goes_alone(&job)
-                })
+            from = job.offset + 1;
+            let has_room = |(id, member): &(&MemberId, &Member)| {
+                !reserved.contains(*id)
+                    && member.leases.values().next().is_none_or(|held| {
+                        member.leases.len() < member.window.into()
+                            && !member.is_failing
+                            && !goes_alone(held)
+                            && !goes_alone(&job)
+                    })
             };
-            let taker = if let Some(passed) = job.passed {
-                let unasked = self.members.iter().filter(|(_, member)| member.rank > passed);
-                let Some(next) = unasked.min_by_key(|(_, member)| member.rank) else {
-                    self.parked.extend(self.waiting.remove_entry(&job.offset));
-                    continue;
-                };
-                Some(next).filter(has_room)
-            } else {
-                // Stalled members must not exhaust a message's attempts.
-                let is_choosy = job.failures > 0 && self.members.values().any(|it| !it.is_failing);
-                self.in_turn().filter(|(_, it)| !(is_choosy && it.is_failing)).find(has_room)
+            if job.passed.is_some() && self.eligible(&job).next().is_none() {
+                self.parked.extend(self.waiting.remove_entry(&job.offset));
+                continue;
+            }
+            let Some(id) = self.eligible(&job).find(has_room).map(|(id, _)| *id) else {
+                let is_for_all = job.passed.is_none() && job.failures == 0;
+                if is_for_all || now.is_none() || blocked == BLOCKED_MAX {
+                    return;
+                }
+                reserved.extend(self.eligible(&job).map(|(id, _)| *id));
+                blocked += 1;
+                continue;
             };
-            let Some(id) = taker.map(|(id, _)| *id) else { return };
             (self.turn, self.number) = (Some(id), self.number + 1);
             self.waiting.remove_entry(&job.offset);
             self.members.entry(id).or_default().leases.insert(self.number, job);
         }
     }
 
-    fn in_turn(&self) -> impl Iterator<Item = (&MemberId, &Member)> {
+    /// The members that may get a message, in turn.
+    fn eligible(&self, job: &Job) -> impl Iterator<Item = (&MemberId, &Member)> + use<'_> {
+        let next_unasked = job.passed.map(|passed| {
+            let unasked = self.members.iter().filter(|(_, member)| member.rank > passed);
+            unasked.min_by_key(|(_, member)| member.rank).map(|(id, _)| id)
+        });
+        // Stalled members must not exhaust a message's attempts.
+        let is_choosy = job.failures > 0 && self.members.values().any(|it| !it.is_failing);
         let later = self.members.range((self.turn.map_or(Unbounded, Excluded), Unbounded));
-        later.chain(&self.members).take(self.members.len())
+        later.chain(&self.members).take(self.members.len()).filter(move |(id, member)| {
+            next_unasked.map_or(!(is_choosy && member.is_failing), |next| next == Some(id))
+        })
     }
 
     /// Whether this member should scan for more. One member per broker scans, so that a failed

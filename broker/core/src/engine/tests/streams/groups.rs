@@ -345,6 +345,20 @@ fn a_changed_filter_skips_what_was_completed_behind_a_failing_message() {
 }
 
 #[test]
+fn a_retry_that_waits_for_a_busy_member_does_not_stop_an_idle_one() {
+    let mut rig = declared(spec());
+    let busy = rig.reader(connect("a"), GROUP, AtLeastOnce);
+    rig.append("t/a", 0..1);
+    assert_eq!(numbers(&rig.take(busy)), [0]);
+    let idle = rig.reader(connect("b"), GROUP, AtLeastOnce);
+    rig.append("t/a", 1..2);
+    let got = rig.take(idle);
+    reject(&mut rig, idle, &got[0]);
+    rig.append("t/a", 2..3);
+    assert_eq!(rig.consume(idle), [2, 1]);
+}
+
+#[test]
 fn an_ordered_group_holds_a_topic_back_behind_its_failing_message_only() {
     let groups = vec![GroupSpec {
         name: "g".into(),
