@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use test_kit::http::HttpMessage;
+use test_servers::Web;
 
 use super::{Curl, check, column, listener};
 use crate::rules::fixture::Single;
@@ -22,6 +23,22 @@ fn a_full_stream_refuses_qos_0_alone_and_in_batches() {
     check(&curl.post("/topics/t", &large), 429, "");
     check(&curl.post("/topics", &format!("no JSON\n{line}")), 429, "400");
     check(&curl.post("/topics", "no JSON"), 400, "");
+}
+
+#[test]
+fn the_full_queue_of_a_refusing_rule_refuses_qos_0() {
+    let Some((table, address)) = listener("") else { return };
+    let service = Web::start(|_| (503, String::new()));
+    let tables = format!(
+        "{table}\n[[sink]]\nname = 'down'\nhttp.url = {:?}\n\
+         [[rule]]\nname = 'r'\nsql = 'SELECT * FROM \"t\"'\nactions = [{{ sink.name = 'down' }}]\n\
+         queue = {{ messages_max = 2, when_full = 'refuse' }}\n",
+        service.url("/")
+    );
+    let (_broker, curl) = (Single::started(&tables), Curl::plain(address));
+    for status in [200, 200, 429] {
+        check(&curl.post("/topics/t", "x"), status, "");
+    }
 }
 
 #[test]

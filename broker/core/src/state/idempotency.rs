@@ -170,6 +170,10 @@ impl Applier<'_> {
         let Some(topic) = form.topic() else { return OperationOutcome::Malformed };
         let message = Arc::new(form.message());
         let for_feeds = (!topic.starts_with(EVENTS_PREFIX)).then(|| stamp.clone());
+        // The response reports a full feed at QoS 0 too.
+        if form.qos == QoS::AtMostOnce && self.store.feeds().refuse(topic, stamp) {
+            return OperationOutcome::Full;
+        }
         // `publish` would give the message to feeds before it knows whether it can be retained.
         if message.retain()
             && (self.is_refused_by_stream(topic, form, stamp)

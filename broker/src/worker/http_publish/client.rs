@@ -15,7 +15,7 @@ use broker_core::codec::packet::{
 use broker_core::codec::{Sensitive, UserProperties};
 use broker_core::engine::{ConnectionOrigin, HttpCaller, PublishOptions};
 use broker_core::types::{ClientId, ConnectionId, PacketId, ProtocolVersion, QoS, SubscriptionId};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use super::pipe::{Pipe, Wanted, WorkerEnd};
 use super::response::HttpOutcome;
@@ -26,7 +26,7 @@ use crate::worker::state::Worker;
 use crate::worker::transport::{RawSocket, Transport};
 use broker_process::poison_free_lock::lock;
 
-/// Timeout for the engine's responses to one step of a request.
+/// Timeout for each response of the engine.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Poll interval while a message is being validated. A withheld message produces no packet.
@@ -124,12 +124,12 @@ impl MemoryClient {
         self.worker.engine.borrow_mut().set_caller(self.id, terms);
         // A message received before the publish cannot be its reply.
         lock(&self.pipe).message = None;
-        let (mut packets, deadline) = (packets.into_iter(), Instant::now() + ANSWER_TIMEOUT);
+        let mut packets = packets.into_iter();
         let mut room = usize::from(self.worker.shared.engine.mqtt.receive_maximum.min(WINDOW));
         for _ in 0..answers.len() {
             packets.by_ref().take(room).for_each(|packet| lock(&self.pipe).send(packet));
             room = 1;
-            match self.ack(deadline).await {
+            match self.ack().await {
                 Ok((id, answer)) => {
                     if let Some(place) = answers.get_mut(usize::from(id.get()) - 1) {
                         *place = Some(answer);
@@ -214,12 +214,12 @@ impl MemoryClient {
             .encode(ProtocolVersion::V5, &mut bytes)
             .map_err(|it| HttpOutcome::bad(it.to_string()))?;
         lock(&self.pipe).send(bytes);
-        let (_, answer) = self.ack(Instant::now() + ANSWER_TIMEOUT).await?;
+        let (_, answer) = self.ack().await?;
         if answer.status.is_success() { Ok(()) } else { Err(answer) }
     }
 
-    async fn ack(&self, deadline: Instant) -> Result<(PacketId, HttpOutcome), HttpOutcome> {
-        let ack = timeout_at(deadline, self.until(|pipe| pipe.acks.pop_front())).await;
+    async fn ack(&self) -> Result<(PacketId, HttpOutcome), HttpOutcome> {
+        let ack = timeout(ANSWER_TIMEOUT, self.until(|pipe| pipe.acks.pop_front())).await;
         ack.unwrap_or_else(|_| Err(self.give_up()))
     }
 
