@@ -217,6 +217,12 @@ impl Failure {
     }
 }
 
+/// The message that deletes a retained copy.
+fn deletion_of(copy: &Message) -> Option<Message> {
+    let (payload, properties) = Default::default();
+    Message::new(&Publish { payload, properties, ..copy.publish()? }, Millis::NEVER).ok()
+}
+
 impl Decision {
     /// Visits the message that results from schema validation; `None` if it was rejected.
     pub fn outcome<T>(
@@ -240,6 +246,7 @@ impl Decision {
         original: &ValidationInput<'_>,
         gate: Option<&mut Box<dyn Gate>>,
     ) -> Option<Box<Self>> {
+        let mut also = Vec::new();
         let (verdict, failures, remark) = match hook_result {
             HookResult::Pass | HookResult::Filter(..) => return decision,
             HookResult::Message(made) => {
@@ -252,12 +259,16 @@ impl Decision {
                 (MessageAction::Refuse, decision.map(|it| it.failures), remark)
             }
             // The attempt that has a verdict reports the schema failures.
-            HookResult::Failed(remark) => (MessageAction::Retry, None, remark),
+            HookResult::Failed(remark) => {
+                // An edge node already uses the aliases of its new birth, so the old one is void.
+                also.extend(decision.iter().flat_map(|it| &it.also).filter_map(deletion_of));
+                (MessageAction::Retry, None, remark)
+            }
         };
         Some(Box::new(Self {
             verdict,
             failures: failures.unwrap_or_default(),
-            also: Vec::new(),
+            also,
             remark: Some(*remark),
         }))
     }
@@ -297,6 +308,22 @@ impl Decision {
             (self.verdict, self.remark) = (moved.verdict, moved.remark);
         }
         self.failures.splice(..0, moved.failures);
+    }
+
+    /// The message as events show it to rules: with the content that results from validation, and
+    /// with none while it has no verdict.
+    #[must_use]
+    pub fn for_events<'a>(&'a self, now: Millis, publish: &Publish<'a>) -> Publish<'a> {
+        let content = match &self.verdict {
+            MessageAction::Changed(made) => made.publish_at(now),
+            MessageAction::Retry => None,
+            MessageAction::Pass | MessageAction::Refuse | MessageAction::Disconnect => {
+                Some(*publish)
+            }
+        };
+        let (payload, properties) =
+            content.map(|it| (it.payload, it.properties)).unwrap_or_default();
+        Publish { payload, properties, ..*publish }
     }
 
     /// The deciding hook reason or failure, as a Reason String; empty if there is none.

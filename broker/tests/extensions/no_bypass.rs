@@ -199,6 +199,41 @@ fn a_deliver_hook_covers_the_dead_letter_announcements_that_a_bridge_sends() {
 }
 
 #[test]
+fn events_show_rules_only_what_a_hook_has_passed() {
+    let numbers = "versions = [{ version = 1, json_schema.source = 'type: number' }]";
+    let tables = schema("t", &format!("{numbers}\non_failure.action = 'flag'"))
+        + "[[rule]]\nname = 'r'\nordered = true\n\
+           sql = 'SELECT reason, payload FROM \"$events/message_dropped\", \"$events/schema_validation_failed\"'\n\
+           actions = [{ republish = { topic = 'events', qos = 1, payload = '<${payload}>' } }]\n";
+    let module = hook("publish", &cases("PAYLOAD", &[("1", "unreachable")], MASK));
+    let rig = Rig::started(&[("mask", &module, &format!("topics = ['t']{tables}"))]);
+    let (mut events, mut pump) = (rig.reader("events", "events"), rig.peer("pump"));
+    assert_eq!(["1", "2", "flagged"].map(|it| pump.publish("t", it).0), [0x83, 0, 0]);
+    let masked = "events <masked>";
+    assert_eq!(events.messages(), ["events <>", masked, masked, masked]);
+}
+
+#[test]
+fn a_birth_that_is_not_stored_voids_the_earlier_one() {
+    let rule = NAMING_RULE.replace(".name}", "}");
+    let large = birth('b') + "\x2a\x7f" + &"x".repeat(127);
+    let module = hook("publish", &cases("CLIENT_ID", &[("unlucky", "unreachable")], "PASS"));
+    let keys = format!("topics = ['spBv1.0/#']{}{rule}[retained]\nbytes_max = 200\n", aware());
+    let rig = Rig::started(&[("x", &module, &keys)]);
+    let mut names = rig.reader("names", "names");
+    for (node, name) in [("unlucky", None), ("large", Some("b"))] {
+        rig.peer("node").pass(BIRTH, &birth('a'), 1);
+        let mut pump = rig.peer(node);
+        pump.pass(BIRTH, &large, 0);
+        pump.pass("barrier", "", 1);
+        rig.peer("node").pass(DATA, VALUE, 1);
+        let metric: Value = names.message_with(|it| serde_json::from_slice(it.payload)).unwrap();
+        assert_eq!(metric["name"].as_str(), name);
+        rig.reader("host", "$sparkplug/#").assert_quiet();
+    }
+}
+
+#[test]
 fn the_stored_birth_is_the_one_that_hosts_got() {
     let rig = Rig::started(&[("mask", &hook("publish", MASK), &aware())]);
     let mut host = rig.reader("host", "$sparkplug/#");

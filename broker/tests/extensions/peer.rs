@@ -1,5 +1,6 @@
 //! A test client for all MQTT versions that decodes reason codes and properties.
 
+use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};
 
 use broker_core::codec::packet::{Publish, Will, WillProperties};
@@ -22,6 +23,8 @@ pub(super) struct Peer {
     last_id: u16,
     /// The bytes of the current packet.
     last: Vec<u8>,
+    /// The messages that have preceded a SUBACK, as MQTT allows.
+    early: VecDeque<Vec<u8>>,
 }
 
 /// A client with a persistent session.
@@ -66,7 +69,8 @@ impl Peer {
 
     pub(super) fn open_as(address: SocketAddr, version: ProtocolVersion) -> Self {
         let tcp = eventually("the broker listens", || connect_tcp(address).ok());
-        Self { link: BlockingConnection::new(tcp, version), version, last_id: 0, last: Vec::new() }
+        let (last, early) = Default::default();
+        Self { link: BlockingConnection::new(tcp, version), version, last_id: 0, last, early }
     }
 
     /// Logs in to a cluster as `pump`, retrying during an election.
@@ -124,7 +128,13 @@ impl Peer {
 
     pub(super) fn subscribe(&mut self, filter: &str) -> Reply {
         self.ask_for(&[filter]);
-        self.reply()
+        loop {
+            let frame = self.link.receive().unwrap();
+            match frame.packet().unwrap() {
+                Packet::Publish(_) => self.early.push_back(frame.bytes().to_vec()),
+                other => return reply_of(&other),
+            }
+        }
     }
 
     #[track_caller]
@@ -235,7 +245,8 @@ impl Peer {
 
     /// Acknowledges any PUBRELs, and returns the next other packet.
     fn packet_after_releases(&mut self) -> Packet<'_> {
-        let mut bytes = self.link.receive().unwrap().bytes().to_vec();
+        let early = self.early.pop_front();
+        let mut bytes = early.unwrap_or_else(|| self.link.receive().unwrap().bytes().to_vec());
         while let [0x62, _, high, low, ..] = bytes[..] {
             self.write(|out| out.extend([0x70, 2, high, low]));
             bytes = self.link.receive().unwrap().bytes().to_vec();

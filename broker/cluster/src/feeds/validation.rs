@@ -199,7 +199,8 @@ impl<E: Environment> Feeds<E> {
             }
             // The event keeps the hop count, which breaks loops through a republishing rule.
             if self.store.feeds().want(FAILURE_TOPIC)
-                && let Some(message) = failure.event(stamp, arrival.date, Some(&publish))
+                && let Some(message) =
+                    failure.event(stamp, arrival.date, Some(&decision.for_events(now, &publish)))
             {
                 notes.push(Publication { feed: None, stamp: stamp.clone(), message });
             }

@@ -194,7 +194,12 @@ impl ClusterState {
                     self.records.apply(log_index, *command, &self.replicated, &mut effects)
                 }
                 Command::Checksum => Outcome::Checksum,
-                Command::Retain(change) => retain(&mut retained, change, limits),
+                Command::Retain(change) => retain(
+                    &mut retained,
+                    change,
+                    limits,
+                    self.replicated.has_feature(Feature::BirthHistory),
+                ),
                 Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
@@ -260,7 +265,10 @@ fn apply_sessions(
 ) -> state::SessionBatchResult {
     let EntryRules { log_index, feature_level, policy, limits } = entry;
     let retained = RefCell::new(retained);
-    let mut retain = |change| retained.borrow_mut().apply(change, limits).is_ok();
+    let has_births = Feature::BirthHistory.is_in(feature_level);
+    let mut retain = |change| {
+        matches!(retain(&mut retained.borrow_mut(), change, limits, has_births), Outcome::Retained)
+    };
     let is_retained = |message: &Message| retained.borrow().holds(message);
     let is_retained: Option<&dyn Fn(&Message) -> bool> =
         Feature::CurrentRetainedOnly.is_in(feature_level).then_some(&is_retained);
@@ -288,15 +296,20 @@ fn split_effects(
     Outcome::Sessions { outcomes: applied.outcomes }
 }
 
+/// With `has_births`, a Sparkplug birth that does not fit still removes the one that it supersedes.
 fn retain(
     retained: &mut RetainedWriter<'_>,
     change: crate::retained::RetainedChange,
     limits: RetainedLimits,
+    has_births: bool,
 ) -> Outcome {
-    match retained.apply(change, limits) {
-        Ok(()) => Outcome::Retained,
-        Err(refusal) => Outcome::RetainRefused { reason: refusal.to_string() },
+    let is_birth = has_births && change.topic.starts_with("$sparkplug/certificates/");
+    let superseded = is_birth.then(|| change.topic.clone());
+    let Err(refusal) = retained.apply(change, limits) else { return Outcome::Retained };
+    if let Some(topic) = superseded {
+        retained.delete(&topic);
     }
+    Outcome::RetainRefused { reason: refusal.to_string() }
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(super) const CONTROL_PREFIX: &str = "$CONTROL";
 /// The reason code for a PUBLISH, and the commit that its acknowledgement waits for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Outcome {
-    reason_code: ReasonCode,
+    pub(in crate::engine) reason_code: ReasonCode,
     /// The message's Raft proposal, if any.
     proposal: Option<ProposalId>,
     /// Whether the acknowledgement waits for the proposal.
@@ -104,6 +104,7 @@ impl Engine {
         let is_pubrec_first =
             publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
         let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
+        let mut is_reported = false;
         let outcome = match self.admit_publish(now, slot, session, publish)? {
             AdmitResult::Accept(route) => {
                 let (marks, topic_hash) = (self.marks(), route.hash);
@@ -116,6 +117,7 @@ impl Engine {
                 let outcome = self.follow_decision(now, id, session, publish, decision);
                 self.track(id, marks, hash_topic(publish.topic), publish.qos);
                 let Some(outcome) = outcome else { return Ok(()) };
+                is_reported = true;
                 outcome
             }
             AdmitResult::Delay => {
@@ -136,7 +138,9 @@ impl Engine {
         };
         if outcome.reason_code != ReasonCode::Success {
             self.outputs().tap(move |tap| tap.declined(session, publish, outcome.reason_code));
-            self.emit_dropped(now, session, publish, outcome.reason_code);
+            if !is_reported {
+                self.emit_dropped(now, session, publish, outcome.reason_code);
+            }
         }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
         self.acknowledge_publish(id, session, publish, outcome);

@@ -4,6 +4,7 @@ use broker_admin_api::{ClientEventKind, TraceVerdict};
 use broker_policy::realm::name_of;
 
 use super::visitor;
+use crate::codec::ReasonCode;
 use crate::codec::packet::{Disconnect, Packet, Publish};
 use crate::connection::{ConnectionSlot, PauseReason, slot_of};
 use crate::engine::Engine;
@@ -158,7 +159,7 @@ impl Engine {
     ) {
         if !decision.failures.is_empty() && self.durable.has_feeds() {
             let stamp = self.proposals().stamp_of(now, session);
-            self.report(&decision.failures, &stamp, Some(publish));
+            self.report(now, decision, &stamp, publish);
             self.offer_events_of(session);
         }
     }
@@ -176,13 +177,21 @@ impl Engine {
         let made = self.made_by(now, id, session, publish, &decision)?;
         let route = self.router.take_route(made.topic, &self.sessions);
         let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
+        self.publish_copies(now, session, &decision);
+        if outcome.reason_code != ReasonCode::Success {
+            // Rules must not see what a hook has removed.
+            self.emit_dropped(now, session, &made, outcome.reason_code);
+        }
+        Some(outcome)
+    }
+
+    fn publish_copies(&mut self, now: Millis, session: SessionSlot, decision: &Decision) {
         if let Some(client) = self.sessions.get(session).filter(|_| !decision.also.is_empty()) {
             let (client_id, username) =
                 (client.client_id.clone(), client.identity.username.clone());
             let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
             self.publish_further(now, &decision.also, author);
         }
-        Some(outcome)
     }
 
     /// The message to route after validation. `None`: it is rejected and the publisher notified.
@@ -199,7 +208,17 @@ impl Engine {
             MessageAction::Changed(made) => self.packet_of(now, made),
             MessageAction::Refuse | MessageAction::Disconnect | MessageAction::Retry => None,
         };
+        // The transformation of the next message may read a retained copy.
+        if !decision.also.is_empty()
+            && self.durable.store().is_some()
+            && let Some(flow) = self.connections.flow(id)
+        {
+            flow.needs_barrier = true;
+        }
         let Some(made) = made else {
+            if decision.verdict == MessageAction::Retry {
+                self.publish_copies(now, session, decision);
+            }
             self.refuse(now, id, session, publish, decision);
             return None;
         };
@@ -207,13 +226,6 @@ impl Engine {
             let why = || decision.words(publish.topic);
             self.outputs()
                 .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
-        }
-        // The transformation of the next message may read a retained copy.
-        if !decision.also.is_empty()
-            && self.durable.store().is_some()
-            && let Some(flow) = self.connections.flow(id)
-        {
-            flow.needs_barrier = true;
         }
         // The transformed message keeps the original's QoS and packet ID.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
@@ -231,7 +243,7 @@ impl Engine {
         let verdict = self.count_refusal(decision);
         self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
         if code.is_error() {
-            self.emit_dropped(now, session, publish, code);
+            self.emit_dropped(now, session, &decision.for_events(now, publish), code);
         }
         self.connections.note_refusal(slot_of(id), code);
         // In MQTT 3, only a disconnect makes the client resend.
@@ -264,7 +276,7 @@ impl Engine {
             let failures = gate.part(self.durable.date(now), session.client_id.as_str(), memory);
             if !failures.is_empty() {
                 let stamp = self.proposals().stamp_of(now, of);
-                self.report(&failures, &stamp, None);
+                failures.iter().for_each(|it| self.deliveries().emit_failure(it, &stamp, None));
             }
         }
     }

@@ -136,8 +136,8 @@ impl Engine {
         else {
             return self.enter(now, publish, publisher, source, Some(author));
         };
-        let Decision { verdict, also, failures, .. } = &*decision;
-        self.report(failures, &Stamp::of(now, author.client_id, author.username), Some(publish));
+        let Decision { verdict, also, .. } = &*decision;
+        self.report(now, &decision, &Stamp::of(now, author.client_id, author.username), publish);
         // A commit after the partition could follow the client's newer messages.
         let is_best_effort =
             source.0 == WILL && publish.qos == QoS::AtMostOnce && self.is_cut_off();

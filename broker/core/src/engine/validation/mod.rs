@@ -17,7 +17,7 @@ use crate::feed::Stamp;
 use crate::hooks::Hooks;
 use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
-use crate::validation::{Decision, Failure, Gate, Memory, Purpose, ValidationInput};
+use crate::validation::{Decision, Gate, Memory, Purpose, ValidationInput};
 
 /// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
@@ -75,10 +75,11 @@ impl Engine {
     }
 
     /// Emits failure events for rules, and stores a flagged message for review.
-    fn report(&mut self, failures: &[Failure], stamp: &Stamp, publish: Option<&Publish<'_>>) {
-        for failure in failures {
-            self.deliveries().emit_failure(failure, stamp, publish);
-            if let (Some(publish), Some((feed, stamp))) = (publish, failure.review(stamp))
+    fn report(&mut self, now: Millis, decision: &Decision, stamp: &Stamp, publish: &Publish<'_>) {
+        for failure in &decision.failures {
+            let shown = decision.for_events(now, publish);
+            self.deliveries().emit_failure(failure, stamp, Some(&shown));
+            if let Some((feed, stamp)) = failure.review(stamp)
                 && self.durable.has_feeds()
             {
                 self.proposals().offer_to(Some(&feed), publish, stamp);
