@@ -94,8 +94,12 @@ impl FileStore {
             }
         };
         if let Err(error) = self.enforce(files, &files.actor(), &records).await {
-            let error = ErrorChain(&error).to_string();
-            tracing::error!(error, "cannot apply policy files; keeping the old policy");
+            if matches!(error, StandaloneError::NotEnforced) {
+                tracing::error!("policy files are stored, and apply once they have loaded");
+            } else {
+                let error = ErrorChain(&error).to_string();
+                tracing::error!(error, "cannot apply policy files; keeping the old policy");
+            }
             return false;
         }
         tracing::info!(revision = records.revision().short(), "policy files applied");

@@ -10,6 +10,7 @@ use std::sync::{Arc, RwLock};
 use base64::prelude::*;
 use broker_admin_api::IntegrationState::Failed;
 use broker_admin_api::path;
+use broker_core::codec::packet::Will;
 use mqtt_client::Options;
 use serde_json::{Value, json};
 use test_kit::guest::{cases, hook};
@@ -53,7 +54,8 @@ impl Site {
             );
             tables += &format!("remote = {{ address = 'mqtt://{}' }}\n", remote.alone.address);
         }
-        tables += &(relay("entry", "raw", "t/rule") + &relay("exit", "t/#", "copy"));
+        tables += &relay("entry", "raw", "t/rule").replace("{ topic", "{ retain = true, topic");
+        tables += &relay("exit", "t/#", "copy");
         tables += "[[stream]]\nname = 's'\ntopics = ['t/#']\nretention.bytes = 1048576\n";
         let mut rig = Rig::new();
         rig.replace(
@@ -86,36 +88,43 @@ impl Site {
         }
     }
 
-    /// Publishes through an entry point. The acknowledgement, or its absence, must be as expected.
+    /// Retains a message through an entry point. The acknowledgement, or its absence, must be as expected.
     fn send(&self, entry: &str, payload: &str, is_accepted: bool) {
         let (rig, topic) = (&self.rig, &format!("t/{entry}"));
+        let will = Will { retain: true, ..will(topic, payload, 0) };
         match entry {
             "mqtt5" if is_accepted => rig.peer(entry).retain(topic, payload),
             "mqtt5" => assert_eq!(rig.peer(entry).publish(topic, payload).0, 0x83),
-            "mqtt3" if is_accepted => rig.old_peer(entry).pass(topic, payload, 1),
+            "mqtt3" if is_accepted => rig.old_peer(entry).retain(topic, payload),
             "mqtt3" => {
                 let mut device = rig.old_peer(entry);
                 device.send(topic, payload, 1);
                 device.assert_closed();
             }
             "http" => check(
-                &self.curl.post("/topics/t/http?qos=1", payload),
+                &self.curl.post("/topics/t/http?qos=1&retain=true", payload),
                 if is_accepted { 200 } else { 503 },
                 "",
             ),
             "console" => {
-                let request = json!({"topic": topic, "qos": 1, "payload_base64": BASE64_STANDARD.encode(payload)});
+                let request = json!({"topic": topic, "qos": 1, "retain": true, "payload_base64": BASE64_STANDARD.encode(payload)});
                 let response: Value =
                     rig.call("POST", path::MESSAGES_PUBLISH, &request.to_string());
                 assert_eq!(!response.to_string().contains("try again"), is_accepted, "{response}");
             }
-            "will" => drop(rig.peer_with(&Options::new(entry).will(will(topic, payload, 0)))),
-            "durable-will" => drop(rig.peer_with(&durable(entry).will(will(topic, payload, 0)))),
-            "delayed" => rig.peer(entry).pass("$delayed/1/t/delayed", payload, 1),
+            "will" => drop(rig.peer_with(&Options::new(entry).will(will))),
+            "durable-will" => drop(rig.peer_with(&durable(entry).will(will))),
+            "delayed" => rig.peer(entry).retain("$delayed/1/t/delayed", payload),
             "rule" => rig.peer(entry).pass("raw", payload, 1),
-            _ => eventually("the bridge subscribes", || {
-                self.remotes[0].peer(entry).publish(topic, payload).0 == 0
-            }),
+            _ => self.remotes[0].peer(entry).retain(topic, payload),
+        }
+    }
+
+    fn until_poison_is_dead_lettered(&self, is_entry: bool) {
+        self.until_dead_letters("extension", "x", if is_entry { 3 } else { 5 });
+        if is_entry {
+            self.until_dead_letters("rule", "entry", 1);
+            self.until_dead_letters("bridge", "in", 1);
         }
     }
 
@@ -165,6 +174,7 @@ fn run(name: &str, condition: Condition) {
         ("shared", rig.reader("shared", "$share/g/t/#")),
         ("bridge", site.remotes[1].reader("far", "t/#")),
     ];
+    site.rig.until("in", |it| it.connected == Some(true));
     let mut entries = [&SYNCHRONOUS[..], &DEFERRED].concat();
     if condition == Condition::Paused {
         let mut faulty = rig.peer("faulty");
@@ -175,39 +185,45 @@ fn run(name: &str, condition: Condition) {
         poisoned.iter().for_each(|entry| site.send(entry, "bad", !is_entry));
     }
     DEFERRED.iter().for_each(|entry| site.send(entry, entry, true));
-    let is_postponed = is_entry && (is_failing || stall.is_some());
-    if !is_entry || stall.is_none() {
-        SYNCHRONOUS.iter().for_each(|entry| site.send(entry, entry, !is_postponed));
-    }
-    exits.push(("queued", rig.peer_with(&durable("queued"))));
-    exits.push(("replay", rig.reader("replay", "$stream/s/@first/t/#")));
-    let mut retained = rig.reader("retained", "t/mqtt5");
-    if is_failing {
-        check(&site.curl.get("/retained/t/mqtt5"), if is_entry { 404 } else { 503 }, "");
-        rig.until_status("x", |it| it.tally.failures + it.tally.skipped >= 25);
-    }
-    drop(stall);
+    let is_postponed = is_entry && is_failing;
+    std::thread::scope(|scope| {
+        let site = &site;
+        let senders =
+            SYNCHRONOUS.map(|entry| scope.spawn(move || site.send(entry, entry, !is_postponed)));
+        // A slow publish hook delays the acknowledgements.
+        if !is_entry || stall.is_none() {
+            senders.into_iter().for_each(|sender| sender.join().unwrap());
+        }
+        exits.push(("queued", rig.peer_with(&durable("queued"))));
+        exits.push(("replay", rig.reader("replay", "$stream/s/@first/t/#")));
+        exits.push(("retained", rig.reader("retained", "t/#")));
+        if is_failing {
+            for entry in SYNCHRONOUS {
+                let status = if is_entry { 404 } else { 503 };
+                check(&site.curl.get(&format!("/retained/t/{entry}")), status, "");
+            }
+            rig.until_status("x", |it| it.tally.failures + it.tally.skipped >= 25);
+        }
+        drop(stall);
+    });
     state.1.store(false, SeqCst);
     if condition == Condition::NeverLoaded {
         site.install(name, &service, true);
     }
     SYNCHRONOUS.iter().filter(|_| is_postponed).for_each(|entry| site.send(entry, entry, true));
     exits.iter_mut().for_each(|(exit, reader)| expect(exit, reader, &entries, " checked"));
-    expect("retained", &mut retained, &["mqtt5"], " checked");
-    check(&site.curl.get("/retained/t/mqtt5"), 200, "mqtt5 checked");
+    expect("retained later", &mut rig.reader("later", "t/#"), &entries, " checked");
+    for entry in &entries {
+        check(&site.curl.get(&format!("/retained/t/{entry}")), 200, &format!("{entry} checked"));
+    }
     // Rules get messages before the deliver hooks.
     entries.extend(
         (!is_entry && matches!(condition, Condition::Poison | Condition::Paused)).then_some("bad"),
     );
     expect("rule", &mut rule, &entries, if is_entry { " checked" } else { "" });
-    let letters: &[_] = match condition {
-        Condition::Poison if is_entry => {
-            &[("extension", "x", 3), ("rule", "entry", 1), ("bridge", "in", 1)]
-        }
-        Condition::Poison => &[("extension", "x", 5)],
-        _ => &[],
-    };
-    letters.iter().for_each(|(kind, name, count)| site.until_dead_letters(kind, name, *count));
+    if condition == Condition::Poison {
+        site.until_poison_is_dead_lettered(is_entry);
+    }
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! The order and durability of the messages that `connect` and `disconnect` hooks publish.
 
-use test_kit::guest::{Module, cases};
+use broker_core::codec::packet::Will;
+use mqtt_client::Options;
+use test_kit::guest::{Module, cases, hook};
 
-use super::peer::durable;
+use super::peer::{durable, will};
 use super::{Rig, Service, publishing};
 
 /// Guest code that runs `body` only for the client `pump`.
@@ -35,4 +37,21 @@ fn a_shutdown_waits_for_a_disconnect_hook_and_keeps_its_message() {
     assert!(rig.alone.wait().success());
     rig.start_with("");
     assert_eq!(rig.peer_with(&durable("watcher")).message(), "state offline");
+}
+
+#[test]
+fn a_will_that_waits_for_a_hook_precedes_the_messages_of_the_next_connection() {
+    let service = Service::start();
+    let ask = service.post("'will'") + "PASS";
+    let module = hook("publish", &cases("PAYLOAD", &[("offline", &ask)], "PASS"));
+    let rig = Rig::started(&[("slow", &module, &service.grant())]);
+    let mut watcher = rig.reader("watcher", "state");
+    let will = Will { retain: true, ..will("state", "offline", 0) };
+    drop(rig.peer_with(&Options::new("pump").will(will)));
+    let held = service.asked("will");
+    let mut pump = rig.peer("pump");
+    pump.send("state", "online", 1);
+    rig.peer("other").pass("state", "meanwhile", 1);
+    held.answer(200, "");
+    assert_eq!(watcher.messages(), ["state meanwhile", "state offline", "state online"]);
 }

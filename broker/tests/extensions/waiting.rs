@@ -65,6 +65,30 @@ fn calls_wait_side_by_side_and_further_ones_wait_for_an_instance() {
 }
 
 #[test]
+fn the_waiting_calls_of_all_extensions_share_one_memory_budget() {
+    let (service, mut rig) = (Service::start(), Rig::new());
+    // A quarter of the memory is for running calls, so four of them fit.
+    rig.replace("[policy]", "[limits]\nmemory_bytes_max = 1073741824\n[policy]");
+    let (names, module) = (["a", "b", "c", "d", "e", "f"], asking(&service));
+    let keys = |name| {
+        format!("{}topics = ['{name}']\nlimits.memory_bytes = {}", service.grant(), 64 << 20)
+    };
+    rig.start_with(&names.map(|name| rig.table(name, &module, &keys(name))).concat());
+    names.iter().for_each(|name| rig.until_runs(name, &module));
+    let mut devices = names.map(|name| rig.peer(name));
+    devices.iter_mut().zip(names).for_each(|(device, name)| device.send(name, "ask", 1));
+    let mut running = Vec::from_iter((0..4).map(|_| service.next()));
+    for _ in 0..2 {
+        names.iter().for_each(|name| drop(rig.status(name)));
+        assert!(service.is_idle());
+        running.remove(0).answer(200, "");
+        running.push(service.next());
+    }
+    running.into_iter().for_each(|held| held.answer(200, ""));
+    devices.iter_mut().for_each(|device| assert_eq!(device.acknowledgement(), reply(0, "")));
+}
+
+#[test]
 fn connect_and_subscribe_hooks_block_later_packets_and_a_hung_disconnect_hook_blocks_no_login() {
     let service = Service::start();
     let hooks = ["connect", "subscribe", "unsubscribe", "disconnect"];

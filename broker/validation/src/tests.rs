@@ -209,3 +209,14 @@ fn the_behaviour_of_a_connection_outlives_a_gate_and_is_evaluated_at_its_end() {
     assert!(failures.iter().map(|failure| failure.outcome).eq([Noted]));
     assert_eq!(tallies.of(&spec).failed, 2);
 }
+
+#[test]
+fn the_guides_transform_decodes_a_binary_frame() {
+    let guide = include_str!("../../../docs/guides/schemas.md");
+    let transform = guide.lines().find(|it| it.starts_with("SELECT subbits")).map(str::to_owned);
+    let spec = SchemaSpec { transform, versions: Vec::new(), ..spec("a", FailureAction::Refuse) };
+    let frame = Publish { payload: &[87, 0xc9, 0xff], ..publish("") };
+    let decision = gate(&[&spec], &ValidationStats::default()).decide(&arrival(&frame)).unwrap();
+    let MessageAction::Changed(message) = decision.verdict else { panic!("{decision:?}") };
+    assert_eq!(message.publish().unwrap().payload, br#"{"battery":87,"celsius":-5.5}"#);
+}

@@ -308,6 +308,21 @@ async fn a_real_registry_serves_a_plain_tar_layer_with_a_whiteout() {
 }
 
 #[tokio::test]
+async fn in_a_new_cluster_an_extension_closes_its_topics_until_it_loads() {
+    let (server, wasm, world) = (Server::start(|_, _| None).await, module("first"), World::new());
+    world.brokers.set_feature_level(6);
+    world.apply_quickstart();
+    let fields = server.offer("/m", &wasm);
+    server.files.lock().clear();
+    apply(&world, KEY, &fields);
+    let running = world.start();
+    world.until("its topics are closed", |world| record(world, KEY)["module"]["bytes"] == 0).await;
+    server.offer("/m", &wasm);
+    runs(&world, &wasm).await;
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn on_a_running_cluster_only_a_required_extension_closes_its_topics_until_it_loads() {
     let (server, wasm, (world, running)) =
         (Server::start(|_, _| None).await, module("first"), start());

@@ -145,3 +145,26 @@ async fn brokers_that_cannot_check_get_no_schema() {
     assert!(message.contains("feature level 6") && record(&world, KEY).is_null(), "{message}");
     running.stop().await;
 }
+
+#[tokio::test]
+async fn an_invalid_schema_closes_its_topics_in_a_new_cluster_and_later_only_if_required() {
+    const INVALID: &str = "versions: [{version: 1, jsonSchema: {type: numbr}}]";
+    let world = World::new();
+    world.brokers.set_feature_level(6);
+    world.apply_quickstart();
+    let [flagging, later, required] = ["schema/flagging", "schema/later", "schema/required"];
+    apply(&world, KEY, &format!("topics: [a], {INVALID}"));
+    apply(&world, flagging, &format!("topics: [b], onFailure: {{action: Flag}}, {INVALID}"));
+    let running = world.start();
+    let closes = |key, topic| move |world: &World| record(world, key)["topics"] == json!([topic]);
+    world.until("its topics are closed", closes(KEY, "a")).await;
+    push(&world, "after/creation").await;
+    apply(&world, later, &format!("topics: [c], {INVALID}"));
+    until(&world, later, "Ready", "InvalidSchema").await;
+    apply(&world, required, &format!("topics: [d], required: true, {INVALID}"));
+    world.until("its topics are closed", closes(required, "d")).await;
+    assert!(record(&world, flagging).is_null() && record(&world, later).is_null());
+    apply_versions(&world, FIRST);
+    world.until("the valid schema replaces the placeholder", closes(KEY, "a/+")).await;
+    running.stop().await;
+}

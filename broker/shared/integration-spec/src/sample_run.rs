@@ -165,7 +165,7 @@ fn further_fields(event: Event, sample: &Message) -> Value {
         Event::Connected => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
             "clean_start": true, "expiry_interval": 0, "is_bridge": false, "connected_at": now}),
         Event::Disconnected => json!({"proto_name": "MQTT", "proto_ver": 5,
-            "reason": "normal", "disconnected_at": now}),
+            "reason": "normal", "connected_at": now, "disconnected_at": now}),
         Event::Subscribed | Event::Unsubscribed => json!({"topic": "test", "qos": sample.qos}),
         Event::Dropped => dropped("no_subscribers"),
         Event::DeliveryDropped => dropped("queue_full"),

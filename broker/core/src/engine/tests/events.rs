@@ -102,6 +102,16 @@ fn disconnected_says_why() {
 }
 
 #[test]
+fn disconnected_says_when_the_connection_began() {
+    let mut rig = watching("$events/client_disconnected");
+    let (client, began) = (rig.client("c"), rig.now.0);
+    rig.wait(2_000);
+    rig.lose(client);
+    let event = &events(&rig)[0];
+    assert_eq!([&event["connected_at"], &event["disconnected_at"]], [began, began + 2_000]);
+}
+
+#[test]
 fn a_refused_client_makes_one_event_with_the_name_that_it_gave() {
     let mut rig = watching("$events/#");
     rig.answers.authenticate = false;
