@@ -40,7 +40,7 @@ impl Schemas {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
             let decode = |version: &Version| {
-                self.read(&*version.format, (topic, Arrival::Now), payload, &meter)
+                self.read(&*version.format, (topic, Arrival::Displayed), payload, &meter)
             };
             match first_fit(schema.readers(), &meter, decode) {
                 Ok(Some((version, value))) => {

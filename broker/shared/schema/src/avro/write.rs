@@ -212,7 +212,7 @@ impl Writer<'_> {
             }
             (Shape::Null, _) => value.is_null(),
             (Shape::Int | Shape::Long, Value::Int(_))
-            | (Shape::Double, Value::Float(_))
+            | (Shape::Double, Value::Float(_) | Value::Big(_))
             | (Shape::Text { .. } | Shape::Enum { .. }, Value::Text(_))
             | (Shape::Bytes | Shape::Fixed(_), Value::Bytes(_))
             | (Shape::Map(_), Value::Map(_)) => true,

@@ -74,6 +74,10 @@ impl Reader<'_> {
         Ok(match self.header()? {
             Header::Positive(number) => integer(number.into())?,
             Header::Negative(number) => integer(-1 - i128::from(number))?,
+            // JSON has no such number, so a schema's bounds could not check it.
+            Header::Float(number) if !number.is_finite() => {
+                return Err(fault("has a number that is not finite"));
+            }
             Header::Float(number) => {
                 meter.step(20)?;
                 if is_single { Value::from_single(number as f32) } else { from_float(number) }
@@ -134,6 +138,9 @@ fn write(value: &Value, out: &mut Encoder<&mut &mut [u8]>) -> Option<()> {
         Value::Bool(flag) => out.push(Header::Simple(simple::FALSE + u8::from(*flag))),
         Value::Int(number @ 0..) => out.push(Header::Positive(number.cast_unsigned())),
         Value::Int(number) => out.push(Header::Negative(!number.cast_unsigned())),
+        Value::Big(digits) if digits.contains(['.', 'e', 'E']) => {
+            out.push(Header::Float(digits.parse().ok().filter(|it: &f64| it.is_finite())?))
+        }
         Value::Big(digits) => out.push(Header::Positive(digits.parse().ok()?)),
         Value::Float(number) => out.push(Header::Float(*number)),
         Value::Text(text) => out.text(text, None),

@@ -25,6 +25,7 @@ const DECLARATIONS_MAX: usize = 10_000;
 const OPTION_PARTS_MAX: usize = 32;
 /// The compiler copies a name into the full name of every nested declaration.
 const NAME_BYTES_MAX: usize = 200;
+const NO_EDITIONS: &str = r#"editions are not supported; write syntax = "proto3" or "proto2""#;
 
 pub(super) fn mistake(message: impl Into<String>) -> CompileError {
     CompileError { place: None, message: message.into() }
@@ -64,8 +65,15 @@ fn descriptor_set(base64: &str) -> Result<Vec<FileDescriptorProto>, CompileError
     let bytes = bytes.map_err(|_| mistake("the descriptor set is not Base64"))?;
     let set = FileDescriptorSet::decode(&*bytes).ok().filter(|set| !set.file.is_empty());
     let advice = "not a valid descriptor set; generate one with `protoc --include_imports --descriptor_set_out=FILE`";
-    let files = set.ok_or_else(|| mistake(advice))?.file.into_iter();
-    Ok(files.map(|file| FileDescriptorProto { source_code_info: None, ..file }).collect())
+    let files = set.ok_or_else(|| mistake(advice))?.file;
+    // The compiler panics on any other syntax.
+    if files.iter().any(|it| !matches!(it.syntax.as_deref(), None | Some("proto2" | "proto3"))) {
+        return Err(mistake(NO_EDITIONS));
+    }
+    Ok(files
+        .into_iter()
+        .map(|file| FileDescriptorProto { source_code_info: None, ..file })
+        .collect())
 }
 
 #[derive(Default)]
@@ -139,7 +147,7 @@ impl Files {
 fn explain(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {
     let mut message = error.to_string();
     if message.contains("'edition'") || message.contains("'editions'") {
-        message = r#"editions are not supported; write syntax = "proto3" or "proto2""#.into();
+        message = NO_EDITIONS.into();
     } else if error.is_file_not_found() {
         message.push_str("; add it to the imports, or to the descriptor set");
     } else if let Some(help) = error.help() {

@@ -186,19 +186,21 @@ impl Births for Kept {
 fn sparkplug_aliases_get_their_names_from_the_birth_before_them() {
     let declared = r#"{"name":"flow","alias":1},{"name":"rest"},{"name":"heat","alias":-1}"#;
     let births = Kept(DBIRTH, with_metrics(100, declared));
-    let names = |births: &Kept, topic, sent| {
+    let names_at = |arrival, births: &Kept, topic, sent| {
         let metrics =
             r#"{"alias":-1},{"alias":2},{"alias":1},{"alias":1,"name":"own"},{"alias":1}"#;
         let mut value = sparkplug::decode(&with_metrics(sent, metrics), &meter()).unwrap();
-        name_aliases(&mut value, topic, Arrival::Now, Some(births), &meter()).unwrap();
+        name_aliases(&mut value, topic, arrival, Some(births), &meter()).unwrap();
         let json: serde_json::Value = serde_json::from_str(&value.to_json()).unwrap();
         let metrics = json["metrics"].as_array().unwrap().iter();
         metrics.map(|it| it["name"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" ")
     };
+    let names = |births: &Kept, topic, sent| names_at(Arrival::Displayed, births, topic, sent);
     let (data, unnamed) = ("spBv1.0/plant/DDATA/edge/pump", "- - - own -");
     assert_eq!(names(&births, data, 100), "heat - flow own flow");
     assert_eq!(names(&births, "spBv1.0/plant/DCMD/edge/pump", 101), "heat - flow own flow");
     assert_eq!(names(&births, data, 99), unnamed, "the birth is younger");
+    assert_eq!(names_at(Arrival::Now, &births, data, 99), "heat - flow own flow");
     assert_eq!(names(&births, "spBv1.0/plant/DDATA/edge/fan", 100), unnamed);
     assert_eq!(names(&births, NDATA, 100), unnamed);
     assert_eq!(names(&Kept(DBIRTH, b"\x12\x05".to_vec()), data, 100), unnamed);

@@ -212,6 +212,7 @@ fn cbor_is_validated_decoded_and_encoded() {
         (&b"\xa1\x61t\x03"[..], "maximum"),
         (b"\xa2\x01\x01\x611\x01", "duplicate"),
         (b"\x01\x01", "after"),
+        (b"\xa1\x61t\xf9\x7c\x00", "not finite"),
         (b"\x9a\xff\xff\xff\xff", "well-formed"),
         (&[0x81; 100], "nested"),
     ] {
@@ -303,5 +304,27 @@ fn a_single_object_header_is_never_read_as_the_data_of_another_version() {
         let spec = json!({"name": "s", "topics": ["#"], "versions": versions});
         let schema = Schema::compile(&serde_json::from_value(spec).unwrap()).unwrap();
         assert_eq!(decode(&Schemas::new([Arc::new(schema)]), &payload).ok().as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_descriptor_set_of_an_edition_is_refused() {
+    // One file, named `a`, with the syntax `editions`.
+    let version = json!({"protobuf": {"descriptor_set": "Cg0KAWFiCGVkaXRpb25z"}});
+    let error = compile(version, json!({}), &[]).unwrap_err();
+    assert!(error.contains("editions are not supported"), "{error}");
+}
+
+#[test]
+fn a_decimal_with_many_digits_is_encoded_as_a_double() {
+    let union = json!({"avro": {"source": r#"["null", "float", "double"]"#}});
+    let value = broker_sql::Value::from_json(b"1700000000.250000000001").unwrap();
+    let meter = &Meter::for_gate(0);
+    let call = CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic: TOPIC, meter };
+    for schemas in
+        [compile(union, json!({}), &[]).unwrap(), inline(json!({}), json!({"encoding": "cbor"}))]
+    {
+        let encoded = schemas.encode(&call, &value).unwrap();
+        assert_eq!(decode(&schemas, encoded).unwrap(), "1700000000.25");
     }
 }

@@ -28,8 +28,10 @@ pub trait Births: fmt::Debug + Send + Sync {
 /// When a message arrived, which determines its birth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// It is being published or displayed.
+    /// It is being published, so the latest birth is its own.
     Now,
+    /// It is shown to a user, without names if the latest birth has a later timestamp.
+    Displayed,
     /// It has waited in a queue, with this ID.
     Queued(u64),
     /// It is a replay, so only its timestamp tells whether the latest birth is its own.
@@ -50,7 +52,7 @@ pub enum History {
 /// Adds `name` to the metrics of a decoded payload that have only an alias.
 ///
 /// A queued message uses the birth that was current when it arrived. Otherwise the retained
-/// birth applies, unless its timestamp is later than the payload's.
+/// birth applies; to an older message only if its timestamp is not later than the payload's.
 ///
 /// # Errors
 /// The budget is exceeded, or the birth of a queued or replayed message is gone.
@@ -67,7 +69,9 @@ pub fn name_aliases(
     let (Some(topic), Some(births), Value::Map(payload)) = (topic, births, payload) else {
         return Ok(());
     };
-    let sent = payload.get("timestamp").and_then(unsigned).unwrap_or(u64::MAX);
+    // The clock of a host or an edge node may be behind the birth's.
+    let sent = payload.get("timestamp").filter(|_| arrival != Arrival::Now);
+    let sent = sent.and_then(unsigned).unwrap_or(u64::MAX);
     let Some(Value::Array(metrics)) = Arc::make_mut(payload).get_mut("metrics") else {
         return Ok(());
     };
@@ -87,7 +91,7 @@ pub fn name_aliases(
             super::decompress(birth, meter).and_then(|birth| find(&mut names, &birth, sent, meter));
     };
     let history = match arrival {
-        Arrival::Now | Arrival::Unknown => History::Empty,
+        Arrival::Now | Arrival::Displayed | Arrival::Unknown => History::Empty,
         Arrival::Queued(id) => {
             births.with_birth_before(&certificate, id, &mut |birth| read(birth, u64::MAX))
         }
@@ -97,7 +101,7 @@ pub fn name_aliases(
     }
     match found.map(|is_current| is_current && history != History::Superseded) {
         Ok(true) => {}
-        Ok(false) if arrival != Arrival::Now => {
+        Ok(false) if arrival != Arrival::Displayed => {
             return fail("the birth that declares this message's aliases is no longer stored");
         }
         Err(error) if error.is_of_meter => return Err(error),
