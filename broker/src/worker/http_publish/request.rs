@@ -73,6 +73,8 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
     let (mut message, mut reply) = (Message::default(), None);
     if topic.is_some() {
         message.read_headers(&head.headers)?;
+    } else if let Some(name) = head.headers.keys().find(|it| is_property(it.as_str())) {
+        return Err(HttpOutcome::bad(format!("a batch has no {name} header: set it in each line")));
     }
     for pair in head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -109,6 +111,10 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
             Operation::Publish(message, reply)
         }
     })
+}
+
+fn is_property(header: &str) -> bool {
+    header.starts_with("mqtt-") || header.starts_with("x-amz-mqtt5-")
 }
 
 fn reply_time(text: &str) -> Result<Duration, HttpOutcome> {

@@ -239,7 +239,14 @@ impl Engine {
         publish: &Publish<'_>,
         decision: &Decision,
     ) {
-        let (code, reason) = (decision.code(), decision.reason());
+        let (mut code, reason) = (decision.code(), decision.reason());
+        // Over HTTP, this code would ask the caller to repeat a final rejection.
+        if code == ReasonCode::ImplementationSpecificError
+            && decision.is_refusal()
+            && self.callers.contains_key(&id)
+        {
+            code = ReasonCode::NotAuthorized;
+        }
         let verdict = self.count_refusal(decision);
         self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
         if code.is_error() {
