@@ -6,6 +6,7 @@ pub mod capacity;
 pub mod clients;
 pub mod cluster;
 pub mod compare;
+pub mod devices;
 pub mod extensions;
 pub mod fleet;
 pub mod identity;

@@ -17,6 +17,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
+    Devices(mqtt_bench::devices::DevicesArgs),
     Load(mqtt_bench::load::LoadArgs),
     Idle(mqtt_bench::idle::IdleArgs),
     Subscribe(mqtt_bench::subscribe::SubscribeArgs),
@@ -41,6 +42,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let result = match Args::parse().command {
+        Command::Devices(args) => mqtt_bench::devices::main(&args),
         Command::Load(args) => mqtt_bench::load::main(&args),
         Command::Idle(args) => mqtt_bench::idle::main(&args),
         Command::Subscribe(args) => mqtt_bench::subscribe::main(&args),

@@ -10,6 +10,7 @@ mod backup;
 mod cluster;
 mod connection_close;
 mod dashboards;
+mod device_benchmark;
 mod examples;
 mod external_users;
 mod incremental_backups;

@@ -179,7 +179,7 @@ fn start_mosquitto(programs: &Programs, dir: &Path, pem: &Pem) -> Result<Broker>
 }
 
 /// Starts either broker with this mosquitto.conf, and waits until it listens on `PORT`.
-pub(super) fn start_with_conf(program: &Path, conf: &str) -> Result<Launcher> {
+pub(crate) fn start_with_conf(program: &Path, conf: &str) -> Result<Launcher> {
     let mut broker = Launcher::new(program).env("PATH", path_with_sbin()).graceful();
     broker.write("mosquitto.conf", conf);
     broker.listen(&["-c", "mosquitto.conf"])?;

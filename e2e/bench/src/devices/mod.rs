@@ -1,0 +1,173 @@
+//! `mqtt-bench devices`: many connections, a topic for each, and one message at a time.
+
+mod cost;
+mod generator;
+mod row;
+mod servers;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::value_parser;
+use tokio::task::LocalSet;
+
+use crate::output::print_head;
+use crate::process::{allow_connections, binaries, runtime};
+use crate::tally::median;
+use cost::{Cost, SystemCalls};
+use generator::{Deliveries, Generator};
+use row::{Pace, ROWS, Row};
+use servers::{Kind, Servers};
+
+/// The p99 latency that the highest rate must keep.
+const LATENCY_MAX: Duration = Duration::from_millis(50);
+/// The search for that rate begins here, and doubles it at most this often.
+const FIRST_RATE: u32 = 5_000;
+const DOUBLINGS_MAX: u32 = 8;
+/// Then it narrows the range this often.
+const BISECTIONS: u32 = 3;
+
+const COLUMNS: [&str; 9] = [
+    "Row",
+    "Broker",
+    "Per second",
+    "CPU µs",
+    "System calls",
+    "Wake-ups",
+    "p50 ms",
+    "p99 ms",
+    "Missing",
+];
+
+/// Measures the cost of a device fleet on Dunlin and Mosquitto. This is the main benchmark.
+///
+/// Devices and four backends exchange 256 B messages at QoS 1 with MQTT 3.1.1, at a fixed rate.
+/// Costs are per delivered message, summed over all brokers. Counting system calls needs perf and
+/// the permission to read tracepoints.
+#[derive(Clone, Debug, clap::Args)]
+pub struct DevicesArgs {
+    /// Directory with mqtt-broker; default: this binary's directory.
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
+    /// The Mosquitto binary.
+    #[arg(long, default_value = "mosquitto", value_name = "FILE")]
+    mosquitto: PathBuf,
+    /// The brokers to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "one,three,mosquitto")]
+    brokers: Vec<Kind>,
+    /// Only these rows (comma-separated).
+    #[arg(long, value_delimiter = ',', value_parser = ROWS.map(|row| row.name))]
+    only: Vec<String>,
+    /// Number of devices.
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    devices: u32,
+    /// Rounds, alternating between brokers; the median is reported.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// The measured time of a round. Warming up takes a third of it.
+    #[arg(long, default_value_t = 6.0)]
+    seconds: f64,
+}
+
+/// The numeric columns of one round. System calls are NaN if they can't be counted.
+type Figures = [f64; COLUMNS.len() - 2];
+
+/// `mqtt-bench devices`.
+///
+/// # Errors
+/// A broker does not start, refuses a client or delivers nothing.
+pub fn main(args: &DevicesArgs) -> Result<()> {
+    let length = Duration::try_from_secs_f64(args.seconds).context("--seconds")?;
+    ensure!(!length.is_zero(), "--seconds must be above 0");
+    allow_connections(args.devices as usize)?;
+    let dunlin = binaries(args.binaries.as_deref())?.join("mqtt-broker");
+    print_head(&format!("{} devices, medians of {} rounds", args.devices, args.rounds), &COLUMNS);
+    let is_chosen = |row: &&Row| args.only.is_empty() || args.only.iter().any(|it| it == row.name);
+    for row in ROWS.iter().filter(is_chosen) {
+        let kinds = args.brokers.iter().filter(|kind| !(row.has_acls && **kind == Kind::Three));
+        let mut results = Vec::from_iter(kinds.map(|kind| (*kind, Vec::new())));
+        for _ in 0..args.rounds {
+            for (kind, rounds) in &mut results {
+                let program = if *kind == Kind::Mosquitto { &args.mosquitto } else { &dunlin };
+                let round = run_round(*kind, program, row, args.devices as usize, length);
+                rounds.push(round.with_context(|| format!("{} on {kind:?}", row.name))?);
+            }
+        }
+        results.iter().for_each(|(kind, rounds)| print_row(row, *kind, rounds));
+    }
+    Ok(())
+}
+
+fn print_row(row: &Row, kind: Kind, rounds: &[Figures]) {
+    let column = |at: usize| Vec::from_iter(rounds.iter().map(|figures| figures[at]));
+    let [rate, cpu, calls, wake_ups, p50, p99] = std::array::from_fn(|at| median(&column(at)));
+    let calls = if calls.is_nan() { String::new() } else { format!("{calls:.2}") };
+    let missing: f64 = column(6).iter().sum();
+    println!(
+        "| {} | {kind:?} | {rate:.0} | {cpu:.1} | {calls} | {wake_ups:.2} | {p50:.2} | {p99:.2} | {missing} |",
+        row.name
+    );
+}
+
+fn run_round(
+    kind: Kind,
+    program: &Path,
+    row: &Row,
+    devices: usize,
+    length: Duration,
+) -> Result<Figures> {
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
+    let Servers { targets, pids, .. } = &Servers::start(kind, program, row, dir.path())?;
+    LocalSet::new().block_on(&runtime()?, async {
+        let mut generator = Generator::connect(row, targets, devices).await?;
+        let rate = match row.pace {
+            Pace::Fixed(rate) => Some(rate),
+            Pace::Highest => Some(highest_rate(&mut generator, length / 3).await?),
+            Pace::Reconnect => None,
+        };
+        let mut run = async |length| match rate {
+            Some(rate) => generator.run(rate, length).await,
+            None => generator.reconnect().await,
+        };
+        // Counting slows the brokers down, so it happens while they warm up.
+        let calls = SystemCalls::start(pids);
+        let warming = run(length / 3).await;
+        let calls = calls.and_then(SystemCalls::count).map_or(f64::NAN, |count| count as f64);
+        let calls = calls / warming?.latencies.len() as f64;
+        let before = Cost::of(pids)?;
+        let deliveries = run(length).await?;
+        let (cost, count) = (Cost::of(pids)?.since(before), deliveries.latencies.len() as f64);
+        let millis = |percent| percentile(&deliveries, percent).as_secs_f64() * 1e3;
+        Ok([
+            rate.map_or_else(|| count * 1e3 / millis(100), f64::from),
+            cost.cpu.as_secs_f64() * 1e6 / count,
+            calls,
+            cost.wake_ups as f64 / count,
+            millis(50),
+            millis(99),
+            deliveries.missing as f64,
+        ])
+    })
+}
+
+fn percentile(deliveries: &Deliveries, percent: usize) -> Duration {
+    deliveries.latencies[(deliveries.latencies.len() - 1) * percent / 100]
+}
+
+/// Searches for the highest rate at which every message arrives, and p99 is within the limit.
+async fn highest_rate(generator: &mut Generator<'_>, length: Duration) -> Result<u32> {
+    let mut holds = async |rate| {
+        let deliveries = generator.run(rate, length).await?;
+        anyhow::Ok(deliveries.missing == 0 && percentile(&deliveries, 99) < LATENCY_MAX)
+    };
+    let (mut low, mut high) = (1, FIRST_RATE);
+    while high < FIRST_RATE << DOUBLINGS_MAX && holds(high).await? {
+        (low, high) = (high, 2 * high);
+    }
+    for _ in 0..BISECTIONS {
+        let middle = low.midpoint(high);
+        *if holds(middle).await? { &mut low } else { &mut high } = middle;
+    }
+    Ok(low)
+}

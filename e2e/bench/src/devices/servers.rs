@@ -1,0 +1,82 @@
+//! The brokers of `mqtt-bench devices`. Each round starts new ones on loopback.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use test_servers::Pki;
+
+use super::row::Row;
+use crate::brokers::{Brokers, ClusterSettings, loopback};
+use crate::compare::broker::start_with_conf;
+use crate::target::{Target, Tls, Version};
+
+const CLUSTER_BROKERS: usize = 3;
+/// Devices are anonymous, and backends have a username.
+const ACLS: &str = "pattern readwrite devices/%c/#\nuser backend\ntopic readwrite devices/#\n";
+
+/// What to measure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Kind {
+    /// One Dunlin broker, with Mosquitto's configuration file.
+    One,
+    /// A cluster of three Dunlin brokers. It has no rows with per-device ACLs.
+    Three,
+    /// Mosquitto, which does not sync messages to disk.
+    Mosquitto,
+}
+
+/// Running brokers, which stop when dropped.
+pub(super) struct Servers {
+    pub(super) targets: Vec<Target>,
+    pub(super) pids: Vec<u32>,
+    _processes: Box<dyn Send>,
+}
+
+impl Servers {
+    /// Starts `program` with its files in the empty directory `dir`.
+    pub(super) fn start(kind: Kind, program: &Path, row: &Row, dir: &Path) -> Result<Self> {
+        match kind {
+            Kind::Three => Self::cluster(program, row, dir),
+            Kind::One | Kind::Mosquitto => Self::single(program, row, dir),
+        }
+    }
+
+    fn cluster(program: &Path, row: &Row, dir: &Path) -> Result<Self> {
+        let (program, places) = (program.to_owned(), loopback(CLUSTER_BROKERS, dir));
+        let brokers =
+            Brokers::start(&ClusterSettings { program, dir: dir.to_owned(), places, workers: 0 })?;
+        let targets = (0..CLUSTER_BROKERS).map(|it| brokers.target(it, row.is_tls, Version::V311));
+        Ok(Self {
+            targets: targets.collect::<Result<_>>()?,
+            pids: brokers.nodes.iter().filter_map(|node| node.pid()).collect(),
+            _processes: Box::new(brokers),
+        })
+    }
+
+    fn single(program: &Path, row: &Row, dir: &Path) -> Result<Self> {
+        let pki = Pki::for_hosts(dir, 1, vec!["localhost".to_owned()], Duration::from_hours(24));
+        std::fs::write(dir.join("acls"), ACLS)?;
+        let dir = dir.display();
+        let optional = |is_set: bool, lines: String| if is_set { lines } else { String::new() };
+        // Without `user root`, a Mosquitto started by root switches to a user who can't read the key.
+        let conf = [
+            "user root\nallow_anonymous true\nlog_type error\nset_tcp_nodelay true\n".to_owned(),
+            "max_inflight_messages 1000\nmax_queued_messages 60000\n".to_owned(),
+            optional(row.is_durable, format!("persistence true\npersistence_location {dir}/\n")),
+            optional(row.has_acls, format!("acl_file {dir}/acls\n")),
+            "listener PORT 127.0.0.1\n".to_owned(),
+            optional(row.is_tls, format!("certfile {dir}/tls.crt\nkeyfile {dir}/tls.key\n")),
+        ];
+        let broker = start_with_conf(program, &conf.concat())?;
+        let tls = row.is_tls.then(|| Tls::read(&pki.path("ca.crt"), None, "localhost"));
+        let target = Target {
+            address: SocketAddr::from((Ipv4Addr::LOCALHOST, broker.address.port())),
+            tls: tls.transpose()?,
+            login: None,
+            version: Version::V311,
+        };
+        Ok(Self { targets: vec![target], pids: vec![broker.id()], _processes: Box::new(broker) })
+    }
+}
