@@ -1,10 +1,16 @@
 //! Idempotency keys and replies across three brokers.
 
 use broker_admin_api::Role;
+use broker_core::cluster_state::FEATURE_LEVEL_MAX;
+use broker_integration_spec::RuleRecord;
+use broker_policy::Record;
+use serde_json::{from_value, json};
 
 use super::{Curl, brokers, check, next};
+use crate::rules::faults::{add, until};
 use crate::support::broker::Broker;
 use crate::support::eventually;
+use crate::support::node::policy;
 
 fn pump(broker: &Broker) -> Curl {
     Curl::secure(broker).with("-u", "pump:secret")
@@ -47,6 +53,21 @@ fn a_retry_at_any_broker_reaches_nobody_twice_also_at_once_and_after_the_leaders
         eventually("another broker leads", || brokers.iter().any(leads));
     }
     assert_eq!(brokers[1].metric("idempotency_keys"), 6);
+}
+
+#[test]
+fn a_qos_0_message_for_a_rule_gets_no_success_without_a_quorum() {
+    let Some(mut brokers) = brokers(3, |_| {}) else { return };
+    let actions = json!([{"republish": {"topic": "out"}}]);
+    let spec = json!({"name": "r", "sql": r#"SELECT * FROM "in""#, "actions": actions});
+    let rule = Record::of(&RuleRecord(from_value(spec).unwrap())).unwrap();
+    add(&brokers[0], &policy(&["pump"]), vec![rule]);
+    brokers[0].until_feature_level(FEATURE_LEVEL_MAX.into());
+    until(&brokers[0], "r", |status| status.queue.is_some());
+    let curl = pump(&brokers[0]);
+    check(&curl.insist("/topics/in", "kept"), 200, "");
+    brokers.truncate(1);
+    check(&curl.post("/topics/in", "lost"), 503, "");
 }
 
 #[test]

@@ -52,13 +52,13 @@ fn sink(postgres: &Postgres, address: String) -> Record {
     Record::of(&SinkRecord(spec)).unwrap()
 }
 
-pub(super) fn add(broker: &Broker, before: &Policy, records: Vec<Record>) -> Policy {
+pub(crate) fn add(broker: &Broker, before: &Policy, records: Vec<Record>) -> Policy {
     let after = before.apply(&before.change(records, Vec::new()).unwrap()).unwrap();
     broker.change_policy(before, &after);
     after
 }
 
-pub(super) fn until(
+pub(crate) fn until(
     broker: &Broker,
     name: &str,
     is_met: impl Fn(&IntegrationStatus) -> bool,

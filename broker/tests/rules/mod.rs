@@ -4,7 +4,7 @@ mod backfill;
 mod crashes;
 mod databases;
 mod event_order;
-mod faults;
+pub(crate) mod faults;
 pub(crate) mod fixture;
 mod poison_message;
 mod refusal;

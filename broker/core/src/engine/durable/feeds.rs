@@ -84,7 +84,7 @@ impl DurablePart {
     }
 
     /// Whether a feed accepts client messages on the topic.
-    fn feeds_take(&self, topic: &str) -> bool {
+    pub(in crate::engine) fn feeds_take(&self, topic: &str) -> bool {
         !topic.starts_with(EVENTS_PREFIX) && self.feeds_want(topic)
     }
 

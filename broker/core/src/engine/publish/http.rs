@@ -68,14 +68,11 @@ impl Engine {
     /// Whether a QoS 0 message may have to be stored, so that the response must wait for its commit.
     fn needs_confirmation(&self, publish: &Publish<'_>) -> bool {
         let Some(store) = self.durable.store() else { return false };
-        // Validation may move the message to the topic of a stream or a refusing feed.
-        let may_move = || {
-            (!store.streams().is_empty() || store.feeds().can_refuse())
-                && self.gating.covers(publish.topic)
-        };
+        // Validation may move the message to the topic of a stream, rule or bridge.
+        let may_move = || self.durable.has_feeds() && self.gating.covers(publish.topic);
         publish.qos == QoS::AtMostOnce
             && store.has_feature(Feature::ConfirmedPublishes)
-            && (self.durable.needs_commit(publish.topic) || may_move())
+            && (self.durable.feeds_take(publish.topic) || may_move())
     }
 
     fn take_keyed(

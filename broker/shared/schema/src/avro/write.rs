@@ -173,6 +173,7 @@ impl Writer<'_> {
     }
 
     /// Picks the first branch that needs no conversion, or else the first that accepts the value.
+    /// It never rounds to a `float` if there is a `double`.
     fn union(
         &mut self,
         branches: &[usize],
@@ -180,9 +181,14 @@ impl Writer<'_> {
         depth: usize,
     ) -> Result<(), ValidationError> {
         let (start, mut closest) = (self.out.len(), None);
+        let types = &self.table.types;
+        let needs_double = branches.iter().any(|it| matches!(types[*it].shape, Shape::Double))
+            && to_float(value).ok().map(f64::from) != to_double(value).ok();
         for wants_exact in [true, false] {
             for (index, &branch) in branches.iter().enumerate() {
-                if self.is_exact(branch, value)? != wants_exact {
+                if self.is_exact(branch, value)? != wants_exact
+                    || needs_double && matches!(types[branch].shape, Shape::Float)
+                {
                     continue;
                 }
                 self.long(index as i64)?;
@@ -212,7 +218,7 @@ impl Writer<'_> {
             }
             (Shape::Null, _) => value.is_null(),
             (Shape::Int | Shape::Long, Value::Int(_))
-            | (Shape::Double, Value::Float(_) | Value::Big(_))
+            | (Shape::Double, Value::Float(_))
             | (Shape::Text { .. } | Shape::Enum { .. }, Value::Text(_))
             | (Shape::Bytes | Shape::Fixed(_), Value::Bytes(_))
             | (Shape::Map(_), Value::Map(_)) => true,

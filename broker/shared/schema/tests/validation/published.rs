@@ -316,15 +316,17 @@ fn a_descriptor_set_of_an_edition_is_refused() {
 }
 
 #[test]
-fn a_decimal_with_many_digits_is_encoded_as_a_double() {
+fn a_number_that_a_float_would_round_is_encoded_as_a_double() {
     let union = json!({"avro": {"source": r#"["null", "float", "double"]"#}});
-    let value = broker_sql::Value::from_json(b"1700000000.250000000001").unwrap();
     let meter = &Meter::for_gate(0);
     let call = CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic: TOPIC, meter };
     for schemas in
         [compile(union, json!({}), &[]).unwrap(), inline(json!({}), json!({"encoding": "cbor"}))]
     {
-        let encoded = schemas.encode(&call, &value).unwrap();
-        assert_eq!(decode(&schemas, encoded).unwrap(), "1700000000.25");
+        for number in ["1700000000.250000000001", "16777217"] {
+            let value = broker_sql::Value::from_json(number.as_bytes()).unwrap();
+            let decoded = decode(&schemas, schemas.encode(&call, &value).unwrap()).unwrap();
+            assert_eq!(decoded.parse::<f64>(), number.parse());
+        }
     }
 }
