@@ -44,7 +44,7 @@ impl Worker {
         Ok(user)
     }
 
-    /// Enables authorisation requests. The future serves them until the connection must close.
+    /// Enables authorisation requests. The future serves them, and never resolves.
     pub(super) fn serve_permissions(
         self: &Rc<Self>,
         socket: &Socket,
@@ -59,7 +59,7 @@ impl Worker {
             questions
         });
         async move {
-            while let Some(questions) = &mut questions
+            'serving: while let Some(questions) = &mut questions
                 && let Some((action, topics)) = questions.recv().await
             {
                 let mut answers = Vec::new();
@@ -67,7 +67,14 @@ impl Worker {
                     match worker.authorise(connection, &client_id, &user, (action, topic)).await {
                         Some(answer) => answers.push(answer),
                         // Treating the failure as a denial would lose a message.
-                        None => return LoginEnd::Unconfirmed,
+                        None => {
+                            worker
+                                .engine
+                                .borrow_mut()
+                                .end_without_verdict(worker.now(), connection);
+                            worker.flush.set();
+                            break 'serving;
+                        }
                     }
                 }
                 worker.engine.borrow_mut().answered(worker.now(), connection, action, answers);

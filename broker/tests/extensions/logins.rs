@@ -11,7 +11,7 @@ use mqtt_client::{Options, Packet, ReasonCode};
 use serde_json::{Value, json};
 use test_kit::guest::{Module, cases, hook};
 
-use super::peer::{Peer, Reply, reply};
+use super::peer::{Peer, Reply, reply, will};
 use super::{Service, change, install, until_in_cluster};
 use crate::console::ask;
 use crate::support::broker::Broker;
@@ -224,6 +224,10 @@ fn authorise_decides_what_no_rule_does_and_its_answers_are_kept_for_their_lifeti
     assert_eq!(ann.message(), "news/open x");
     assert_eq!(["ann 2 news/#", "ann 1 news/closed", "pump "].map(questions), [1, 1, 0]);
 
-    ann.send("bug", "x", 1);
-    assert!(matches!(ann.packet(), Packet::Disconnect(it) if it.reason_code.is_error()));
+    let options = Options::new("bob").login(Some("bob"), Some(b"x")).will(will("kept", "gone", 0));
+    let mut bob = Peer::open(broker.process.listener("plain")).accepted(&options);
+    let mut watcher = pump.subscribed("kept");
+    bob.send("bug", "x", 1);
+    assert_eq!(bob.reply().0, 0x83);
+    assert_eq!(watcher.message(), "kept gone");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_core::codec::packet::Packet;
-use mqtt_client::{Options, request};
+use mqtt_client::{Options, ProtocolVersion, request};
 use test_kit::guest::{Module, cases, hook};
 
 use super::peer::{Peer, reply, reply_of, shown};
@@ -125,6 +125,15 @@ fn connect_and_subscribe_hooks_block_later_packets_and_a_hung_disconnect_hook_bl
     again.begin(&Options::new("slow"));
     service.asked("connect").answer(403, "");
     assert_eq!(again.reply().0, 0x87);
+}
+
+#[test]
+fn an_mqtt_3_client_gets_no_unsuback_if_the_hook_fails() {
+    let rig = Rig::started(&[("x", &hook("unsubscribe", "unreachable"), "")]);
+    let mut old = rig.old_peer("old").subscribed("t");
+    let id = old.next_id();
+    old.write(|out| request::unsubscribe(ProtocolVersion::V311, id, &["t"], out).unwrap());
+    old.assert_closed();
 }
 
 #[test]

@@ -34,6 +34,13 @@ impl Engine {
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
+    /// Disconnects a client whose `authorise` hook has failed. Its login stays valid, so its will
+    /// is published, and the reason code invites a retry.
+    pub fn end_without_verdict(&mut self, now: Millis, connection: ConnectionId) {
+        let fault = Fault::Code(ReasonCode::ImplementationSpecificError);
+        self.close(now, connection, Some(fault), WillAction::Published);
+    }
+
     /// Disconnects a client with a revoked certificate (0x98), and drops its will.
     pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
         self.close(now, connection, Some(Fault::Revoked), WillAction::Dropped);

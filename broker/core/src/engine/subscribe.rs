@@ -16,7 +16,7 @@ use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
 use crate::engine::receive::Handled;
 use crate::engine::split_borrows::{Deliveries, Outputs, Registry};
-use crate::hooks::HookEvent;
+use crate::hooks::{HookEvent, HookResult};
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
@@ -233,6 +233,12 @@ impl Engine {
         if self.connections.wants(|hooks| hooks.unsubscribe) {
             let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
             hook_results = self.rule_filters(now, slot_of(id), subjects)?;
+            // An MQTT 3 UNSUBACK always means success.
+            if !self.connections.version(slot_of(id)).is_v5()
+                && hook_results.iter().any(|it| matches!(it, HookResult::Failed(_)))
+            {
+                return Err(ReasonCode::ImplementationSpecificError.into());
+            }
             self.connections.explain(slot_of(id), unsubscribe.packet_id, &hook_results);
         }
         let served = self.unsubscribe_readers(now, slot, unsubscribe, &hook_results);

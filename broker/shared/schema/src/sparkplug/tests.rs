@@ -203,6 +203,8 @@ fn sparkplug_aliases_get_their_names_from_the_birth_before_them() {
     assert_eq!(names_at(Arrival::Now, &births, data, 99), "heat - flow own flow");
     assert_eq!(names(&births, "spBv1.0/plant/DDATA/edge/fan", 100), unnamed);
     assert_eq!(names(&births, NDATA, 100), unnamed);
+    let twice = with_metrics(100, &format!(r#"{declared},{{"name":"other","alias":1}}"#));
+    assert_eq!(names(&Kept(DBIRTH, twice), data, 100), "heat - - own -");
     assert_eq!(names(&Kept(DBIRTH, b"\x12\x05".to_vec()), data, 100), unnamed);
 }
 

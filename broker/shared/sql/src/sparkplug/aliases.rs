@@ -1,6 +1,6 @@
 //! Resolves Sparkplug metric aliases to the names declared in the birth certificate.
 //!
-//! The birth is re-read as far as needed for each message, so there is no cache to go stale.
+//! The birth is read again for each message, so there is no cache to go stale.
 
 use std::fmt;
 use std::sync::Arc;
@@ -135,18 +135,19 @@ fn slot(names: &mut [(u64, Value)], alias: u64) -> Option<&mut Value> {
 
 /// Fills in the names. Returns whether the birth is no newer than `sent`.
 fn find(names: &mut [(u64, Value)], birth: &[u8], sent: u64, meter: &Meter) -> Result<bool> {
-    let (mut fields, mut missing, mut born) = (Fields::of(birth), names.len(), None);
-    while (missing > 0 || born.is_none())
-        && let Some(field) = fields.next(meter)?
-    {
+    let (mut fields, mut born) = (Fields::of(birth), None);
+    while let Some(field) = fields.next(meter)? {
         match field {
             ("timestamp", Item::Number(timestamp)) => born = Some(timestamp),
             ("metrics", Item::Message(metric)) => {
                 if let Some((alias, name)) = declared(metric, meter)?
-                    && let Some(slot @ Value::Undefined) = slot(names, alias)
+                    && let Some(slot) = slot(names, alias)
                 {
-                    *slot = meter.text(name)?;
-                    missing -= 1;
+                    *slot = match slot {
+                        Value::Undefined => meter.text(name)?,
+                        // A flagged birth may use an alias twice.
+                        _ => Value::Null,
+                    };
                 }
             }
             _ => {}
