@@ -23,6 +23,7 @@ fn a_full_stream_refuses_qos_0_alone_and_in_batches() {
     check(&curl.post("/topics/t", &large), 429, "");
     check(&curl.post("/topics", &format!("no JSON\n{line}")), 429, "400");
     check(&curl.post("/topics", "no JSON"), 400, "");
+    check(&curl.with("-H", "Transfer-Encoding: gzip, chunked").post("/topics/x", "x"), 415, "");
     let expiring = curl.with("-H", "Mqtt-Message-Expiry: 5");
     check(&expiring.post("/topics", r#"{"topic": "other"}"#), 400, "in each line");
 }

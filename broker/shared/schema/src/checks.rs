@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use crate::outcome::outcome_of;
 use crate::owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, is_mark};
+use crate::schema::Version;
 use crate::{
     Disposition, Failure, OwnedMessage, Passed, PublishHistory, Schema, SchemaReport, Schemas,
     sparkplug,
@@ -298,8 +299,9 @@ impl CheckResults<'_> {
     /// Chains the transformations of the schemas that the message passed.
     fn transform(&mut self, message: &Message, context: &Context) -> Option<OwnedMessage> {
         let (mut made, mut is_changed) = (OwnedMessage::of(message), false);
+        let mut is_json = false;
         for passed in self.passed.clone() {
-            match self.transform_once(passed, &made, message, context) {
+            match self.transform_once(passed, (&made, &mut is_json), message, context) {
                 Ok(None) => {}
                 Ok(Some(next)) => (made, is_changed) = (next, true),
                 Err(error) => {
@@ -316,10 +318,11 @@ impl CheckResults<'_> {
         is_changed.then_some(made)
     }
 
+    /// `is_json` tracks whether a transformation has written the payload as JSON.
     fn transform_once(
         &self,
         passed: Passed,
-        made: &OwnedMessage,
+        (made, is_json): (&OwnedMessage, &mut bool),
         original: &Message,
         context: &Context,
     ) -> Result<Option<OwnedMessage>, EvalError> {
@@ -328,11 +331,17 @@ impl CheckResults<'_> {
         // The message is copied, and setting a user property scans all the others.
         meter.allocate(made.bytes())?;
         meter.step(64 * made.user_properties.len())?;
+        // A short JSON text can also be valid in a binary format.
+        let reads_json = |version: &&Version| {
+            schema.spec().versions[version.index].json_schema.is_some()
+                && schema.spec().json.encoding != PayloadEncoding::Cbor
+        };
         let version = passed.version.and_then(|number| schema.version(number));
+        let version = version.filter(|it| !*is_json || reads_json(it));
         let decode = || match version
             .map(|it| it.format.decode(original.topic, &made.payload, meter))
         {
-            // An earlier transformation may have converted the payload to JSON.
+            // An earlier transformation may have written something else.
             Some(Err(_)) if made.payload != original.payload && !meter.has_refused() => Ok(None),
             decoded => decoded.transpose().map_err(|violation| EvalError::new(violation.reason())),
         };
@@ -349,7 +358,11 @@ impl CheckResults<'_> {
             let now = Message { payload: scalar.as_deref().unwrap_or(now.payload), ..*now };
             transform.run(&now, &context, meter, || early.clone().map_or_else(decode, Ok))
         })?;
-        change.map(|change| made.changed(change).map_err(EvalError::new)).transpose()
+        let Some(change) = change else { return Ok(None) };
+        let writes_json = if change.payload.is_some() { change.is_json } else { *is_json };
+        let changed = made.changed(change).map_err(EvalError::new)?;
+        *is_json = writes_json;
+        Ok(Some(changed))
     }
 
     /// The original message, moved to the schema's diversion topic.

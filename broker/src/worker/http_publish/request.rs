@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, ORIGIN};
+use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, ORIGIN, TRANSFER_ENCODING};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use base64::Engine as _;
@@ -62,6 +62,10 @@ pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
             let text = "compressed bodies are not supported: omit Content-Encoding";
             Err(HttpOutcome::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
         }
+        Some(_) if head.headers.get_all(TRANSFER_ENCODING).iter().any(is_compression) => {
+            let text = "compressed bodies are not supported: use only the chunked transfer coding";
+            Err(HttpOutcome::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+        }
         Some(_) => Ok(()),
     }
 }
@@ -111,6 +115,10 @@ pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
             Operation::Publish(message, reply)
         }
     })
+}
+
+fn is_compression(coding: &HeaderValue) -> bool {
+    !coding.as_bytes().eq_ignore_ascii_case(b"chunked")
 }
 
 fn is_property(header: &str) -> bool {

@@ -186,7 +186,8 @@ impl Writer<'_> {
             && to_float(value).ok().map(f64::from) != to_double(value).ok();
         for wants_exact in [true, false] {
             for (index, &branch) in branches.iter().enumerate() {
-                if self.is_exact(branch, value)? != wants_exact
+                // A default belongs to the first branch that accepts it.
+                if (self.is_default || self.is_exact(branch, value)?) != wants_exact
                     || needs_double && matches!(types[branch].shape, Shape::Float)
                 {
                     continue;

@@ -115,7 +115,7 @@ impl FileResolver for Files {
 }
 
 impl Files {
-    /// Rejects a declaration that would take the compiler too much time or stack.
+    /// Rejects a declaration that would take the compiler too much time or stack, or make it panic.
     fn bound(&self, declaration: &DynamicMessage) -> Result<(), String> {
         self.declarations.update(|count| count + 1);
         if self.declarations.get() > DECLARATIONS_MAX {
@@ -123,6 +123,7 @@ impl Files {
                 "there are more than {DECLARATIONS_MAX} declarations; remove the unused ones"
             ));
         }
+        let is_file = declaration.descriptor().name() == "FileDescriptorProto";
         for (field, value) in declaration.fields() {
             let parts = match (field.name(), value) {
                 ("name", Value::List(parts)) => parts.len(),
@@ -131,6 +132,14 @@ impl Files {
                     return Err(format!(
                         "a name is longer than {NAME_BYTES_MAX} bytes; shorten it"
                     ));
+                }
+                ("name", Value::String(name)) if !is_file && !is_identifier(name) => {
+                    return Err(format!("{name:?} is not a valid name; generate the file again"));
+                }
+                ("package", Value::String(name))
+                    if !name.is_empty() && !name.split('.').all(is_identifier) =>
+                {
+                    return Err(format!("{name:?} is not a valid name; generate the file again"));
                 }
                 _ => 0,
             };
@@ -142,6 +151,11 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// The compiler assumes this of the names in a descriptor set.
+fn is_identifier(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 fn explain(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {

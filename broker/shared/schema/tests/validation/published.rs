@@ -308,11 +308,15 @@ fn a_single_object_header_is_never_read_as_the_data_of_another_version() {
 }
 
 #[test]
-fn a_descriptor_set_of_an_edition_is_refused() {
-    // One file, named `a`, with the syntax `editions`.
-    let version = json!({"protobuf": {"descriptor_set": "Cg0KAWFiCGVkaXRpb25z"}});
-    let error = compile(version, json!({}), &[]).unwrap_err();
-    assert!(error.contains("editions are not supported"), "{error}");
+fn a_descriptor_set_that_the_compiler_cannot_handle_is_refused() {
+    // One file with the syntax `editions`, and one with a message named `.`.
+    for (set, reason) in
+        [("Cg0KAWFiCGVkaXRpb25z", "editions"), ("CggKAWEiAwoBLg==", "not a valid name")]
+    {
+        let error =
+            compile(json!({"protobuf": {"descriptor_set": set}}), json!({}), &[]).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
 }
 
 #[test]
@@ -329,4 +333,15 @@ fn a_number_that_a_float_would_round_is_encoded_as_a_double() {
             assert_eq!(decoded.parse::<f64>(), number.parse());
         }
     }
+}
+
+#[test]
+fn the_default_of_a_union_is_written_as_its_first_branch() {
+    let source =
+        r#"{type: record, name: R, fields: [{name: a, type: [double, long], default: 1}]}"#;
+    let schemas = compile(json!({"avro": {"source": source}}), json!({}), &[]).unwrap();
+    let meter = &Meter::for_gate(0);
+    let call = CodecCall { schema: "s", arrival: Arrival::Now, message: None, topic: TOPIC, meter };
+    let encoded = schemas.encode(&call, &broker_sql::Value::from_json(b"{}").unwrap()).unwrap();
+    assert_eq!(encoded, [&[0][..], &1f64.to_le_bytes()].concat());
 }

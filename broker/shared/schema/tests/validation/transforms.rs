@@ -141,3 +141,11 @@ fn a_payload_that_the_schema_declares_as_a_number_is_a_number() {
     let schemas = set([schema("s", "in", &[number, &sql("SELECT payload * 2 AS t")])]);
     assert_eq!(made(evaluate(&schemas, &message("in", "21.25"))).payload, br#"{"t":42.5}"#);
 }
+
+#[test]
+fn a_json_result_is_not_decoded_as_the_binary_format_of_the_next_schema() {
+    let avro = r#"versions = [{ version = 1, avro.source = '"int"' }]"#;
+    let steps = [("a", "SELECT payload + 0 AS mqtt.payload"), ("b", "SELECT int(payload) AS t")];
+    let schemas = set(steps.map(|(name, text)| schema(name, "t", &[avro, &sql(text)])));
+    assert_eq!(made(evaluate(&schemas, &message("t", "\x0a"))).payload, br#"{"t":5}"#);
+}
