@@ -10,6 +10,7 @@ use super::authentication::AuthMethods;
 use super::connection::accept;
 use super::drain::set_pace;
 use super::flush::tell_dropping;
+use super::pacing::urgent;
 use super::state::Worker;
 use broker_cluster::inter_thread::{ToHub, ToWorker};
 use broker_process::wake_batching::gathered;
@@ -34,7 +35,7 @@ const STOP_POLL: Duration = Duration::from_millis(5);
 pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     let mut messages = Vec::with_capacity(MESSAGES_PER_TURN);
     loop {
-        let count = gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN)).await;
+        let count = urgent(gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN))).await;
         if count == 0 {
             return;
         }
@@ -61,7 +62,7 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
 fn delivered_bytes(message: &ToWorker) -> usize {
     match message {
         ToWorker::Deliver { batch } => batch.len(),
-        ToWorker::DeliverLocal { batch } => batch.len(),
+        ToWorker::DeliverLocal { batch, .. } => batch.len(),
         ToWorker::PublishLive(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
         ToWorker::PublishLocal(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
         _ => 0,
@@ -124,8 +125,8 @@ impl Worker {
             }
             ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
             ToWorker::Deliver { batch } => engine.deliver(now, &batch),
-            ToWorker::DeliverLocal { batch } => {
-                engine.deliver(now, &batch);
+            ToWorker::DeliverLocal { from, batch } => {
+                engine.deliver_from(now, Some(from.destination()), &batch);
                 engine.recycle_forward(batch);
             }
             ToWorker::Policy(policy) => {

@@ -282,7 +282,7 @@ impl Worker {
             None => self.hub.push(ToHub::Forward { destination, batch }),
             Some(other) => {
                 if let Some(Some(outbox)) = self.workers.get(usize::from(other.0)) {
-                    outbox.push(ToWorker::DeliverLocal { batch });
+                    outbox.push(ToWorker::DeliverLocal { from: self.id(), batch });
                 }
             }
         }

@@ -249,6 +249,8 @@ pub enum ToWorker {
     },
     /// Messages published on another worker of this node.
     DeliverLocal {
+        /// That worker.
+        from: WorkerId,
         /// One batch. The receiver reuses the buffer.
         batch: Vec<u8>,
     },

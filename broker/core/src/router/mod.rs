@@ -11,6 +11,7 @@ mod recipients;
 mod route_cache;
 mod shared;
 mod shared_route;
+mod turn_exchange;
 
 #[cfg(test)]
 mod router_test;

@@ -146,7 +146,10 @@ impl Worker {
                     Some(other) => {
                         if let Some(other) = self.parts.workers.get(usize::from(other.0)) {
                             // A worker stops only with its process.
-                            drop(other.inbox.try_send(ToWorker::DeliverLocal { batch }));
+                            drop(other.inbox.try_send(ToWorker::DeliverLocal {
+                                from: self.parts.worker,
+                                batch,
+                            }));
                         }
                     }
                 }

@@ -223,7 +223,9 @@ impl Worker {
             }
             ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
             ToWorker::Deliver { batch } => engine.deliver(now, &batch),
-            ToWorker::DeliverLocal { batch } => engine.deliver(now, &batch),
+            ToWorker::DeliverLocal { from, batch } => {
+                engine.deliver_from(now, Some(from.destination()), &batch)
+            }
             ToWorker::Policy(policy) => {
                 let serial = policy.serial();
                 engine.set_gate(gate_of(&policy));

@@ -12,6 +12,7 @@ use crate::codec::packet::Publish;
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::{Source, TracedDrop};
 use crate::forward_batch_format::visit_batch;
+use crate::interest::Destination;
 use crate::message_store::Health;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions, share_tag};
@@ -66,6 +67,11 @@ impl Engine {
     /// Delivers a batch from another engine's [`take_forward`](Self::take_forward) to local
     /// sessions only.
     pub fn deliver(&mut self, now: Millis, batch: &[u8]) {
+        self.deliver_from(now, None, batch);
+    }
+
+    /// Like [`Self::deliver`], with the worker that has sent the batch, if it is on this node.
+    pub fn deliver_from(&mut self, now: Millis, source: Option<Destination>, batch: &[u8]) {
         let is_whole = visit_batch(batch, |forwarded| {
             self.counters.forwards_received += 1;
             let mut route = self.router.take_route(forwarded.publish.topic, &self.sessions);
@@ -75,7 +81,7 @@ impl Engine {
                 None => self.deliver_here(now, &mut outgoing, &route),
                 Some(shared) => {
                     self.durable.refresh_durable(&mut route, forwarded.publish.qos);
-                    self.receive_shared(now, &mut outgoing, shared, &route);
+                    self.receive_shared(now, &mut outgoing, (shared, source), &route);
                     self.durable.propose_forwarded(forwarded, &outgoing.for_state);
                 }
             }

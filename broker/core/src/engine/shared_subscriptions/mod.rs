@@ -84,7 +84,7 @@ impl Engine {
         &mut self,
         now: Millis,
         outgoing: &mut Outgoing<'_>,
-        shared: Shared<'_>,
+        (shared, source): (Shared<'_>, Option<Destination>),
         route: &Route,
     ) {
         let (publish, no_member) = (outgoing.publish, TracedDrop::NoMember(shared.filter));
@@ -107,6 +107,11 @@ impl Engine {
             return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
         };
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
+        if let Some((source, turn)) =
+            source.filter(|_| shared.hops == 0).zip(self.router.turn(group.group))
+        {
+            turn.exchanges.received(now, source);
+        }
         let choice = self.choose_here(draw, shared.position, shared.hops);
         if choice.is_none() {
             self.outputs().tap(|tap| tap.lost(None, publish, no_member));
@@ -191,7 +196,7 @@ impl Sharing<'_> {
                 is_wanted = true;
                 continue;
             }
-            let choice = self.choose(draw);
+            let choice = self.choose(now, draw);
             is_wanted |= choice.is_some();
             if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
                 outgoing.for_state.has_member(&group.key);
@@ -255,7 +260,7 @@ impl Sharing<'_> {
         let draw = Candidates::new(group, route, qos, route.hash);
         // The replicated state has already tried its connected members.
         let among = Candidates { durable: None, ..draw };
-        match (self.choose(among), draw.durable) {
+        match (self.choose(now, among), draw.durable) {
             (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
             (None, Some(known)) if group.denied > 0 && self.durable.has_work_queues() => {
                 // Otherwise the local members would take it back from the state at once.
@@ -281,7 +286,7 @@ impl Sharing<'_> {
         route: &Route,
     ) -> bool {
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
-        let Some(choice) = self.choose(draw) else { return false };
+        let Some(choice) = self.choose(now, draw) else { return false };
         self.hand_to(now, outgoing, group, choice, 0);
         true
     }
@@ -305,6 +310,9 @@ impl Sharing<'_> {
                 if self.forwards.push_shared(publish, expires_at, shared, destination) {
                     self.counters.forwards_sent += 1;
                 }
+                if let Some(turn) = self.router.turn(group.group).filter(|_| hops == 0) {
+                    turn.exchanges.sent(now, destination);
+                }
             }
             Choice::State(pick) => {
                 let has_live = group.total(Presence::Live) > 0;
@@ -314,7 +322,7 @@ impl Sharing<'_> {
     }
 
     /// Selects among all local and remote members.
-    fn choose<'a>(&mut self, draw: Candidates<'a>) -> Option<Choice<'a>> {
+    fn choose<'a>(&mut self, now: Millis, draw: Candidates<'a>) -> Option<Choice<'a>> {
         let present = draw.present();
         let has_busy =
             || draw.group.total(Presence::Connected).min(draw.group.total(Presence::Offline)) > 0;
@@ -335,7 +343,7 @@ impl Sharing<'_> {
                 Position::Other(position) => draw.group.locate(position, presence)?,
             },
         };
-        let offset = match place {
+        let offset = match self.exchange_turn(now, draw, place) {
             MemberPlace::There(destination, position) => {
                 return Some(Choice::There(destination, position));
             }
@@ -355,6 +363,23 @@ impl Sharing<'_> {
         }
         self.remember(draw.group.group, target);
         Some(Choice::Here(target))
+    }
+
+    /// Lets a local member take the turn of another worker's, if that worker does the same.
+    fn exchange_turn(
+        &mut self,
+        now: Millis,
+        draw: Candidates<'_>,
+        place: MemberPlace,
+    ) -> MemberPlace {
+        if let MemberPlace::There(other, position) = place
+            && self.config.mqtt.shared_subscription_strategy == Strategy::RoundRobin
+            && !draw.group.here(draw.present()).is_empty()
+            && let Some(turn) = self.router.turn(draw.group.group)
+        {
+            return turn.exchanges.take_turn(now, other, position);
+        }
+        place
     }
 
     /// Applies the strategy to the durable members followed by those with this `presence`.

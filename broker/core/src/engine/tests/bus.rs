@@ -87,7 +87,7 @@ impl Bus {
                     }
                     has_moved = true;
                     let rig = &mut self.rigs[to];
-                    rig.engine.deliver(rig.now, &batch);
+                    rig.engine.deliver_from(rig.now, Some(destination(from)), &batch);
                     rig.settle();
                 }
             }

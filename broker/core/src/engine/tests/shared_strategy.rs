@@ -53,6 +53,39 @@ fn in_turn_each_member_of_the_cluster_gets_every_sixth_message() {
     }
 }
 
+/// Publishes one message every `gap` milliseconds, on the engines of `pattern` in turn. Returns how
+/// many each member has received, and how many were forwarded.
+fn shares(pattern: &[usize], gap: u64, count: usize) -> ([usize; 6], u64) {
+    let (mut bus, members) = cluster(Strategy::RoundRobin);
+    let publishers = [0, 1, 2].map(|it| (it, bus.rigs[it].client(&format!("publisher-{it}"))));
+    let mut counts = [0; 6];
+    for &engine in pattern.iter().cycle().take(count) {
+        let [member] = publish_on(&mut bus, &members, publishers[engine], "t")[..] else {
+            panic!("not exactly one recipient")
+        };
+        counts[member] += 1;
+        bus.rigs.iter_mut().for_each(|rig| rig.wait(gap));
+    }
+    (counts, bus.rigs.iter().map(|rig| rig.engine.counters().forwards_sent).sum())
+}
+
+#[test]
+fn busy_engines_exchange_turns_instead_of_messages_and_every_member_keeps_its_share() {
+    for (pattern, forwards_max) in
+        [(&[0, 1, 2][..], 1_000), (&[0, 1], 2_500), (&[0, 0, 0, 0, 1, 1, 2], 2_500)]
+    {
+        let (counts, forwards) = shares(pattern, 1, 6_000);
+        assert!(counts.iter().all(|it| it.abs_diff(1_000) <= 30), "{pattern:?}: {counts:?}");
+        assert!(forwards <= forwards_max, "{pattern:?}: {forwards}");
+    }
+}
+
+#[test]
+fn one_publisher_or_a_slow_group_keeps_a_strict_round_robin() {
+    assert_eq!(shares(&[1], 1, 900), ([150; 6], 600));
+    assert_eq!(shares(&[0, 1, 2], 1_000, 900), ([150; 6], 600));
+}
+
 #[test]
 fn at_random_everyone_gets_some_and_each_message_goes_to_one() {
     let (mut bus, members) = cluster(Strategy::Random);
