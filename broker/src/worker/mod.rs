@@ -23,6 +23,7 @@ mod key_pinning;
 mod linger;
 mod mosquitto_api_login;
 mod outbox;
+mod pacing;
 mod policy_update;
 mod poller;
 mod proxy_protocol;
@@ -133,6 +134,8 @@ pub fn start(
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
+            .on_thread_park(pacing::before_park)
+            .on_thread_unpark(pacing::after_park)
             .build_local(LocalOptions::default())?;
         let result = runtime.block_on(run(shared, handle, inbox));
         // Tasks that still wait for a client are dropped, and their sockets closed.

@@ -72,6 +72,7 @@ pub(super) async fn run(worker: Rc<Worker>) {
             Ok(has_more) => has_more,
             Err(error) => return tracing::error!(%error, "cannot poll sockets"),
         };
+        super::pacing::note_input(&events);
         events.iter().for_each(|event| take(&worker, event));
         if has_more {
             tokio::task::yield_now().await;

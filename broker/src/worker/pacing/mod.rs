@@ -1,0 +1,58 @@
+//! Limits how often a worker wakes while many connections each send a little, because waking costs
+//! more than handling a message. Other threads end the pause, so a message is delayed only once.
+
+mod schedule;
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use mio::Events;
+
+use schedule::Schedule;
+
+thread_local! {
+    static SCHEDULE: RefCell<Schedule> = RefCell::new(Schedule::new(Instant::now()));
+}
+
+/// Lets socket events accumulate before the worker's runtime waits for them.
+pub(super) fn before_park() {
+    if let Some(pause) = SCHEDULE.with_borrow(|it| it.pause(Instant::now())) {
+        thread::park_timeout(pause);
+    }
+}
+
+pub(super) fn after_park() {
+    // The coming iteration handles whatever would have ended a pause. Setting the token first
+    // lets it be cleared without a system call.
+    thread::current().unpark();
+    thread::park_timeout(Duration::ZERO);
+    SCHEDULE.with_borrow_mut(|it| it.woke(Instant::now()));
+}
+
+pub(super) fn note_input(events: &Events) {
+    SCHEDULE.with_borrow_mut(|it| events.iter().for_each(|event| it.note_input(event.token().0)));
+}
+
+struct Interrupter(Waker, Thread);
+
+impl Wake for Interrupter {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_by_ref();
+        self.1.unpark();
+    }
+}
+
+/// Awaits a future whose wake-up also ends this thread's pause.
+pub(super) async fn urgent<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        let interrupter = Interrupter(context.waker().clone(), thread::current());
+        future.as_mut().poll(&mut Context::from_waker(&Arc::new(interrupter).into()))
+    })
+    .await
+}
