@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::row::{Row, Shape};
-use crate::target::{Connection, Target};
+use crate::target::{Connection, PER_SOURCE, Target};
 
 const BACKENDS: usize = 4;
 const PAYLOAD_BYTES: usize = 256;
@@ -23,6 +25,10 @@ const CONNECTING_MAX: usize = 500;
 const GRACE: Duration = Duration::from_secs(5);
 /// A prime, so that consecutive messages visit all devices in a scattered order.
 const STRIDE: usize = 1_000_003;
+
+/// Numbers the connections of all rounds, so that each round has its own source addresses. The ports
+/// of earlier ones stay in use for a minute.
+static OPENED: AtomicUsize = AtomicUsize::new(PER_SOURCE);
 
 type Shared<T> = Rc<RefCell<T>>;
 
@@ -83,7 +89,8 @@ impl<'a> Generator<'a> {
                 if is_durable { Session::Resumed { seconds: 600 } } else { Session::Clean };
             let username = (row.has_acls && role == "backend").then_some(role);
             let options = Options::new(&id).session(session).keep_alive(600).login(username, None);
-            let (mut link, _) = targets[n % targets.len()].connect(n, options).await?;
+            let (mut link, _) =
+                targets[n % targets.len()].connect(OPENED.fetch_add(1, Relaxed), options).await?;
             if let Some(filter) = filter {
                 let (version, qos) = (link.version(), QoS::AtLeastOnce);
                 request::subscribe(version, PacketId::MIN, &[&filter], qos, link.output())?;
