@@ -124,5 +124,7 @@ fn a_cluster_without_faults_agrees_with_the_model_of_one_broker() {
 /// A broker applies two wills of one client after a partition, while that client connects to it.
 #[test]
 fn a_superseded_will_is_not_delivered_late() {
-    assert_eq!(run(5282).violation.map(|it| it.to_string()), None);
+    for seed in [261, 5282] {
+        assert_eq!(run(seed).violation.map(|it| it.to_string()), None);
+    }
 }

@@ -30,6 +30,10 @@ const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum wait for the old connection's will in a takeover. The other node waits three seconds.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A node that catches up this quickly is current. It tries at most so often before routing late wills.
+const CURRENT_WITHIN: Duration = Duration::from_millis(20);
+const CATCH_UPS_MAX: usize = 4;
+
 /// Interval between checks for the wills of failed brokers.
 const ORPHANS_PAUSE: Duration = Duration::from_millis(250);
 
@@ -161,7 +165,14 @@ impl<E: Environment> RaftGroup<E> {
         let meta = self.clone();
         let waiting = events.transit.late.subscribe();
         spawn::<E>(async move {
-            meta.views.catch_up().await;
+            // A client may reconnect while this node catches up.
+            for _ in 0..CATCH_UPS_MAX {
+                let began = InstantOf::<E>::now();
+                meta.views.catch_up().await;
+                if began.elapsed() <= CURRENT_WITHIN {
+                    break;
+                }
+            }
             let latest = late.into_iter().filter(|will| events.transit.take(will));
             for will in latest.filter(|will| meta.node_of_client(will).is_none()) {
                 events.live(LiveMessage { will_at: None, ..will });
