@@ -5,9 +5,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use broker_admin_api::path;
+use mqtt_client::Options;
 use serde_json::{Value, json};
 
-use super::rig::{Listening, ROOMY, Reader, add_streams, publish, single, table};
+use super::rig::{DURABLE, Listening, ROOMY, Reader, add_streams, connect, publish, single, table};
 use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
@@ -92,6 +93,34 @@ fn damage_that_a_reader_or_a_start_finds_is_repaired_from_a_peer() {
         replay(&*broker).expect(0..COUNT);
         eventually("no damage is left", || broker.metric("stream_chunks_damaged") == 0);
     }
+}
+
+#[test]
+fn a_qos_2_reader_gets_its_queue_once_despite_damage_a_leader_failure_and_retention() {
+    let mut brokers = Broker::cluster_with(3, |raw| raw.sessions.durable_cache_bytes = 1);
+    brokers.iter().for_each(|broker| broker.until_feature_level(9));
+    add_streams(&brokers, &table("plant", "retention.bytes = 1048576"));
+    publish(&brokers[0], "plant/a", 0..COUNT);
+    let leader = eventually("a broker leads", || {
+        brokers.iter().position(|it| it.metric(r#"raft_role{role="leader"}"#) == 1)
+    });
+    brokers.swap(0, leader);
+    eventually("it has all messages", || brokers[1].metric(MESSAGES) == COUNT);
+    damage(&brokers[1], 300);
+
+    let options = || Options::new("reader").session(DURABLE);
+    let logged = brokers[0].metric("log_bytes_total");
+    let mut reader =
+        Reader::connect(&brokers[0], options()).subscribed("$stream/plant/@first/#", 2);
+    eventually("all are queued", || {
+        brokers[1].metric(r#"durable_queued{unit="messages"}"#) == COUNT
+    });
+    assert!(brokers[0].metric("log_bytes_total") - logged < COUNT * 50);
+    reader.expect(0..100);
+    publish(&brokers[0], "plant/a", COUNT..COUNT + 1_000);
+    brokers[0].process.kill();
+    reader.link = connect(&brokers[1], options());
+    reader.expect(100..COUNT);
 }
 
 #[test]

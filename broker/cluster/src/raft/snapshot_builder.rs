@@ -64,15 +64,21 @@ impl<E: Environment> SnapshotBuilder<E> {
             let written = E::blocking(move || {
                 let file = machine.store.begin(machine.group, &meta).map_err(into_io);
                 match file.and_then(|file| machine.segments.write_snapshot(&state, moment, file)) {
-                    Err(error) if is_full(&error) => Ok(None),
-                    written => written.map(Some),
+                    Err(error) if is_full(&error) => {
+                        Ok(Err("not enough disk space for a snapshot"))
+                    }
+                    Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
+                        Ok(Err("a snapshot needs a message that is being repaired"))
+                    }
+                    written => written.map(Ok),
                 }
             });
-            if let Some(content) = written.await? {
-                return Ok(content);
-            }
+            let obstacle = match written.await? {
+                Ok(content) => return Ok(content),
+                Err(obstacle) => obstacle,
+            };
             if !std::mem::replace(&mut has_told, true) {
-                tracing::warn!("not enough disk space for a snapshot: waiting");
+                tracing::warn!("{obstacle}: waiting");
             }
             E::Runtime::sleep(FULL_PAUSE).await;
             // Data may have been deleted meanwhile, so that a newer state fits.

@@ -172,7 +172,11 @@ fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs
         true => {
             let links = facts.queued_messages * LINK_BYTES;
             let state = (rest.min(grown) + links).max(whole.min(growth.snapshot_bytes));
-            state + replicated.streams().tail_bytes() + machine.segments.room_needed()
+            let streams = replicated.streams();
+            state
+                + streams.tail_bytes()
+                + streams.referenced_bytes()
+                + machine.segments.room_needed()
         }
         false => whole.min(grown),
     }

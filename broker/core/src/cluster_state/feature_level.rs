@@ -103,6 +103,10 @@ pub enum Feature {
     BirthHistory,
     /// An HTTP response can wait for the commit of a QoS 0 message.
     ConfirmedPublishes,
+    /// A durable reader queues stream messages by reference.
+    StreamReferences,
+    /// Brokers exchange the round-robin turns of shared subscriptions. Negotiated per link.
+    TurnExchange,
 }
 
 impl Feature {
@@ -137,7 +141,9 @@ impl Feature {
             | Self::QuotaDebts
             | Self::HookRetries
             | Self::BirthHistory
-            | Self::ConfirmedPublishes => 9,
+            | Self::ConfirmedPublishes
+            | Self::StreamReferences
+            | Self::TurnExchange => 9,
         }
     }
 

@@ -170,6 +170,8 @@ pub(crate) struct Connection {
     pub(crate) wants_problem_information: bool,
     /// The client's Receive Maximum, or ours if that is less.
     pub(crate) send_window: u16,
+    /// Whether the client has sent a Receive Maximum.
+    pub(crate) has_receive_maximum: bool,
     /// `None` until the client sets one.
     pub(crate) topic_aliases: Option<Box<TopicAliases>>,
     /// `None` if the client accepts no Topic Aliases.
@@ -221,6 +223,7 @@ impl Connection {
             packet_bytes_max: u32::MAX,
             wants_problem_information: true,
             send_window: u16::MAX,
+            has_receive_maximum: false,
             topic_aliases: None,
             outbound_aliases: None,
             pending_acks: None,

@@ -38,6 +38,7 @@ impl Engine {
         connection.packet_bytes_max = properties.packet_bytes_max.unwrap_or(u32::MAX);
         let window = properties.receive_maximum.unwrap_or(u16::MAX);
         connection.send_window = window.min(self.config.sessions.inflight_max);
+        connection.has_receive_maximum = properties.receive_maximum.is_some();
         let aliases = properties.topic_alias_maximum.unwrap_or(0);
         let own = self.config.options(connection.listener).topic_alias_maximum_outbound;
         let most = own.unwrap_or(self.config.mqtt.topic_alias_maximum_outbound);

@@ -139,8 +139,8 @@ impl Block {
     /// [`Self::move_to`].
     ///
     /// # Errors
-    /// A message is unreadable, but the error may be transient. Corrupt messages become
-    /// placeholders instead.
+    /// `ResourceBusy` if a message is unreadable, but the error may be transient. Corrupt messages
+    /// become placeholders instead.
     pub fn extent(&self) -> io::Result<Extent> {
         let mut content = self.content();
         let (slots, patched) = (content.slots.clone(), content.patches.keys().copied().collect());
@@ -180,7 +180,7 @@ impl Block {
                 self.read_failed(number, place, &error);
                 append_placeholder(head, out);
                 if let Some(Fault::Unreadable(_)) = self.content().fault(number) {
-                    result = Err(error);
+                    result = Err(io::Error::new(io::ErrorKind::ResourceBusy, error));
                 }
             }
         }

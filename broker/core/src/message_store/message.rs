@@ -44,6 +44,18 @@ enum Body {
     Record(MessageHead, Vec<u8>),
 }
 
+impl Body {
+    fn into_message(self) -> Arc<Message> {
+        match self {
+            Self::Message(message) => message,
+            Self::Record(MessageHead { qos, retain, expires_at, .. }, record) => {
+                let frame = &record[MESSAGE_HEADER_BYTES..];
+                Arc::new(Message::from_frame(qos, retain, expires_at, frame))
+            }
+        }
+    }
+}
+
 impl StoredMessage {
     /// Creates a handle that the slot's reference count already includes.
     pub(super) const fn counted(block: Arc<Block>, number: u16) -> Self {
@@ -127,25 +139,24 @@ impl<Tag> StoredMessage<Tag> {
     /// # Errors
     /// The message is unreadable or corrupt. The first failure starts its repair.
     pub fn load(&self) -> Result<Arc<Message>, MessageLost> {
-        match self.body()? {
-            Body::Message(message) => Ok(message),
-            Body::Record(MessageHead { qos, retain, expires_at, .. }, record) => {
-                let frame = &record[MESSAGE_HEADER_BYTES..];
-                Ok(Arc::new(Message::from_frame(qos, retain, expires_at, frame)))
-            }
-        }
+        self.body(false).map(Body::into_message)
+    }
+
+    /// Like [`Self::load`], but also reads a message that awaits repair, and returns the real error.
+    pub(crate) fn reload(&self) -> Result<Arc<Message>, MessageLost> {
+        self.body(true).map(Body::into_message)
     }
 
     /// Appends the message in its file format.
     pub(super) fn append_record(&self, out: &mut Vec<u8>) -> Result<(), MessageLost> {
-        match self.body()? {
+        match self.body(false)? {
             Body::Message(message) => append(&message, out),
             Body::Record(_, record) => out.extend_from_slice(&record),
         }
         Ok(())
     }
 
-    fn body(&self) -> Result<Body, MessageLost> {
+    fn body(&self, ignores_fault: bool) -> Result<Body, MessageLost> {
         let content = self.block.content();
         let position = content.slots.position(self.number);
         let (place, span) = match &content.bodies {
@@ -161,7 +172,7 @@ impl<Tag> StoredMessage<Tag> {
         }
         let (head, fault) = (content.slots.head(position), content.fault(self.number));
         drop(content);
-        if fault.is_some() {
+        if fault.is_some() && !ignores_fault {
             return Err(self.damaged());
         }
         let record = place.record(span.start, head).map_err(|source| {

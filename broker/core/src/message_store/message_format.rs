@@ -22,11 +22,11 @@ const PLACEHOLDER_MASK: u32 = u32::MAX;
 
 /// The message metadata that queues need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct MessageHead {
-    pub(super) expires_at: Millis,
-    pub(super) bytes: u32,
-    pub(super) qos: QoS,
-    pub(super) retain: bool,
+pub(crate) struct MessageHead {
+    pub(crate) expires_at: Millis,
+    pub(crate) bytes: u32,
+    pub(crate) qos: QoS,
+    pub(crate) retain: bool,
 }
 
 impl MessageHead {
@@ -35,7 +35,7 @@ impl MessageHead {
         Self { expires_at, bytes, qos: message.qos(), retain: message.retain() }
     }
 
-    pub(super) const fn record_bytes(self) -> usize {
+    pub(crate) const fn record_bytes(self) -> usize {
         MESSAGE_HEADER_BYTES + self.bytes as usize
     }
 }

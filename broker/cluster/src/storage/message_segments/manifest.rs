@@ -66,7 +66,8 @@ impl Segments {
         Watermark { spilled_bytes, rewrites: self.rewrites.load(Relaxed) }
     }
 
-    /// Writes a snapshot, and makes all its messages durable. Only one may be under way.
+    /// Writes a snapshot, and makes all its messages durable. Only one may be under way. Fails with
+    /// `ResourceBusy` while a message that it must copy awaits repair.
     pub fn write_snapshot(
         &self,
         state: &StateSnapshot,
@@ -74,6 +75,10 @@ impl Segments {
         mut file: Box<dyn NewSnapshot>,
     ) -> io::Result<SnapshotContent> {
         let blocks = state.write_local(&mut file)?;
+        if state.has_links() {
+            // Release the chunks that references keep first, or erased ones would count as alive.
+            self.move_blocks(&blocks, |it| it.placement().is_none() && !it.is_in_memory())?;
+        }
         let (sparse, has_more) = self.sparse(&blocks, moment);
         // This also frees an earlier snapshot that messages are read from.
         let is_outside = |block: &Block| {

@@ -17,7 +17,9 @@ use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::message_store::Health;
 use crate::retained::RetainedMessage;
+use crate::router::Message;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
+use crate::state::streams::ReaderProperties;
 use crate::state::{
     LeaseEnd, LiveMessage, MessageForm, Operation, Outbound, ReassignmentId, SessionRef,
     needs_release, packet_id_of, seq_of,
@@ -143,6 +145,10 @@ impl Proposals<'_> {
         let message = match message.load() {
             Ok(message) => message,
             Err(_) if message.health() == Health::Lost => {
+                if let Some(tag) = share.filter(|tag| ReaderTag::is(tag)) {
+                    *self.readers.destroyed.entry((session.client_id.clone(), tag)).or_default() +=
+                        1;
+                }
                 self.finish_seq(slot, seq);
                 return None;
             }
@@ -176,6 +182,7 @@ impl Proposals<'_> {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
         let (number, since) = (0, Since::UNKNOWN);
+        let message = self.with_gap(slot, share.as_ref(), &message).unwrap_or(message);
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
@@ -185,6 +192,18 @@ impl Proposals<'_> {
             self.finish_seq(slot, seq);
         }
         None
+    }
+
+    /// The message with the number of its reader's destroyed messages, if it follows any.
+    fn with_gap(
+        &mut self,
+        slot: SessionSlot,
+        tag: Option<&Arc<str>>,
+        message: &Message,
+    ) -> Option<Arc<Message>> {
+        let tag = tag.filter(|_| !self.readers.destroyed.is_empty())?;
+        let reader = (self.sessions.get(slot)?.client_id.clone(), Arc::clone(tag));
+        ReaderProperties::add_missed(message, self.readers.destroyed.remove(&reader)?).map(Arc::new)
     }
 
     /// Makes the next attempt start with this message.

@@ -19,8 +19,11 @@ use crate::state::{
 use crate::topic::matches;
 use crate::types::{Millis, PacketId};
 
-/// Maximum leases per member, further capped by its Receive Maximum.
-const WINDOW_MAX: u16 = 64;
+/// Maximum leases of a member that sends a Receive Maximum.
+const WINDOW_MAX: u16 = SUPPLY as u16;
+
+/// Maximum leases of other members, which may be too slow for more.
+const WINDOW_DEFAULT: u16 = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -250,7 +253,7 @@ impl Engine {
             let Job { offset, failures, .. } = lease.job;
             // Reuse the page: most leases are adjacent, and reading near the tail copies data.
             let near = last.take().filter(|(from, page)| {
-                (*from..page.end().min(from + u64::from(WINDOW_MAX))).contains(&offset)
+                (*from..page.end().min(from + u64::from(WINDOW_DEFAULT))).contains(&offset)
             });
             let (from, found) = match near {
                 Some((from, page)) => (from, Read::Page(page)),
@@ -296,9 +299,14 @@ impl Engine {
     ) {
         let is_join = std::mem::take(&mut member.wants_join);
         let operation = if is_join {
-            let window = self.connections.at(turn.connection).map_or(1, |it| it.send_window);
-            let (selection, window) = (reader.selection.clone(), window.min(WINDOW_MAX));
-            ConsumerOperation::Join { selection, member: member.id, window }
+            let window = self.connections.at(turn.connection).map_or(1, |it| {
+                it.send_window.min(if it.has_receive_maximum { WINDOW_MAX } else { WINDOW_DEFAULT })
+            });
+            ConsumerOperation::Join {
+                selection: reader.selection.clone(),
+                member: member.id,
+                window,
+            }
         } else if let Some(supply) = scan.and_then(|request| self.scan(turn, reader, request)) {
             supply
         } else if is_retry_due {

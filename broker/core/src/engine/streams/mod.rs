@@ -84,6 +84,8 @@ struct Turn<'a> {
     /// The messages for that queue with their offsets, and their total size.
     batch: Vec<(u64, Message)>,
     batch_bytes: usize,
+    /// Whether one of them has a property that the stream does not determine.
+    needs_bodies: bool,
     work: usize,
     /// A buffer for a message's identifier.
     id_text: String,
@@ -144,9 +146,19 @@ impl Engine {
             return None;
         };
         let is_queued = session.durable.is_some() && reader.state.options.qos != QoS::AtMostOnce;
-        let (batch, batch_bytes, work, id_text) = Default::default();
-        let mut turn =
-            Turn { now, store, key, connection, is_queued, batch, batch_bytes, work, id_text };
+        let (batch, batch_bytes, needs_bodies, work, id_text) = Default::default();
+        let mut turn = Turn {
+            now,
+            store,
+            key,
+            connection,
+            is_queued,
+            batch,
+            batch_bytes,
+            needs_bodies,
+            work,
+            id_text,
+        };
         let Selection { stream, group, filter, .. } = &reader.state.selection;
         let denial = session.authorizer.stream_denial(stream, group.as_deref(), group.is_some());
         let next = match group {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Key, RETRY_MILLIS, Reader, Turn};
+use crate::cluster_state::Feature;
 use crate::engine::durable::{Completion, ProposalResult, is_lost};
 use crate::engine::{CommitLevel, Engine};
 use crate::session::SessionSlot;
@@ -55,12 +56,18 @@ impl Engine {
         };
         let (session, text) =
             (SessionRef { client_id: &client_id, attachment }, of.state.tag.text());
-        let messages =
-            turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it))).collect();
+        let may_refer = !turn.needs_bodies && turn.store.has_feature(Feature::StreamReferences);
+        let refer = || turn.store.streams().refer(&of.state.selection, &turn.batch);
+        let fill = match may_refer.then(refer).flatten() {
+            Some(messages) => ConsumerOperation::FillByReference { session, text, messages, to },
+            None => {
+                let messages = turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it)));
+                ConsumerOperation::Fill { session, text, messages: messages.collect(), to }
+            }
+        };
         let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
         // Propose the client's acknowledgements first, to free queue space.
         self.proposals().flush_session(turn.key.slot);
-        let fill = ConsumerOperation::Fill { session, text, messages, to };
         self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
         self.readers.begin_fill(bytes);
         (of.is_filling, of.is_rewound) = (true, false);

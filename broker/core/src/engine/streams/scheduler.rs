@@ -90,6 +90,8 @@ pub(in crate::engine) struct Readers {
     pub(super) opening: BTreeMap<ConnectionId, PendingSubscribe>,
     /// Reports to retry, and when. Bounded, because members get no new leases meanwhile.
     pub(super) lost: VecDeque<(Millis, Box<Report>)>,
+    /// Queued messages that disk damage destroyed, by client and reader, until its next message.
+    pub(in crate::engine) destroyed: BTreeMap<(crate::types::ClientId, Arc<str>), u64>,
     waker: Option<Waker>,
 }
 

@@ -1,15 +1,14 @@
 //! Sends one stream message to one client, subject to the current ACLs.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use broker_config::stream_address::StreamAddress;
 use broker_policy::{Action, Authorizer};
 
 use super::scheduler::Key;
 use super::{Turn, WaitFor};
+use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
-use crate::codec::{PublishHeader, UserProperties};
 use crate::connection::ConnectionSlot;
 use crate::engine::Engine;
 use crate::engine::config::size;
@@ -20,15 +19,9 @@ use crate::engine::split_borrows::{Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::router::Message;
 use crate::session::{ReaderTag, SessionSlot, Since};
-use crate::state::streams::{ID_PROPERTY as ID, Item};
+use crate::state::streams::{ID_PROPERTY as ID, Item, ReaderProperties, TRY_PROPERTY as TRY};
 use crate::state::{ConsumerOperation, Operation, Position, ReaderState, Selection, SessionRef};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
-
-/// The User Property that counts the preceding messages lost to retention.
-const MISSED: &str = "stream-missed";
-
-/// The User Property that counts a group message's delivery attempts, set on redeliveries.
-const TRY: &str = "stream-try";
 
 /// A reader's share of the output buffer. The remainder is reserved for live messages.
 const OUTPUT_BYTES: usize = 128 * 1024;
@@ -84,30 +77,17 @@ impl Engine {
             return SendResult::Refused;
         }
         (publish.qos, publish.retain) = (qos, publish.retain && reader.options.retain_as_published);
+        let properties = ReaderProperties { id: item.id, missed: reader.position.missed, failures };
+        let has_properties =
+            qos != QoS::AtMostOnce || self.connections.version(turn.connection).is_v5();
+        turn.needs_bodies |= properties.missed > 0 || failures > 0;
         let mut id = std::mem::take(&mut turn.id_text);
-        let (only_id, counts, pairs): ([_; 1], [_; 2], Vec<_>);
-        if qos != QoS::AtMostOnce || self.connections.version(turn.connection).is_v5() {
-            id.clear();
-            let _ = write!(id, "{}", item.id);
-            only_id = [(ID, id.as_str())];
-            let (theirs, missed) = (publish.properties.user_properties, reader.position.missed);
-            publish.properties.user_properties = UserProperties::from_pairs(&only_id);
-            if !theirs.is_empty() || missed > 0 || failures > 0 {
-                counts = [
-                    (missed > 0).then(|| (MISSED, missed.to_string())),
-                    (failures > 0).then(|| (TRY, (failures + 1).to_string())),
-                ];
-                // A consumer may have republished a message together with these properties.
-                let theirs = theirs.iter().filter(|(name, _)| ![ID, MISSED, TRY].contains(name));
-                let counts = counts.iter().flatten().map(|(name, count)| (*name, count.as_str()));
-                pairs = theirs.chain(only_id).chain(counts).collect();
-                publish.properties.user_properties = UserProperties::from_pairs(&pairs);
-            }
-        }
-        let sending = match turn.is_queued {
-            true => turn.add(item, &publish),
-            false => self.send_now(turn, reader, Outgoing::new(&publish, item.expires_at)),
+        let mut send = |publish: &Publish<'_>| match turn.is_queued {
+            true => turn.add(item, publish),
+            false => self.send_now(turn, reader, Outgoing::new(publish, item.expires_at)),
         };
+        let sending =
+            if has_properties { properties.add(&publish, &mut id, send) } else { send(&publish) };
         turn.id_text = id;
         if sending != SendResult::Refused {
             reader.position.missed = 0;

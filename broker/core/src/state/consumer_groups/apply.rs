@@ -8,11 +8,13 @@ use super::{ConsumerOperation, Job, Position, ReaderState, Report, Scan, Selecti
 use crate::cluster_state::Feature;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
+use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::Since;
 use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
 use crate::state::apply_cost::MESSAGE;
 use crate::state::sessions::queue_entry::Entry;
+use crate::state::streams::StreamReference;
 use crate::state::{Applier, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 
@@ -28,7 +30,10 @@ impl Applier<'_> {
         let (store, now) = (self.store, self.backoff_time());
         let outcome = match operation {
             Op::Look => return Done,
-            Op::Open { session, .. } | Op::Close { session, .. } | Op::Fill { session, .. }
+            Op::Open { session, .. }
+            | Op::Close { session, .. }
+            | Op::Fill { session, .. }
+            | Op::FillByReference { session, .. }
                 if !self.is_current(session) =>
             {
                 return Stale;
@@ -44,7 +49,17 @@ impl Applier<'_> {
                     .map_or(NoFeed, |_| Done);
             }
             Op::Fill { session, text, messages, to } => {
-                return self.fill_session(session, text, messages, to).unwrap_or(NoFeed);
+                let keep = |(_, form): &(u64, MessageForm<'_>)| {
+                    store.messages().keep(Arc::new(form.message()))
+                };
+                let keep_all = |_: &_, all: &[_]| Some(all.iter().map(keep).collect());
+                return self.fill_session(session, text, messages, to, keep_all).unwrap_or(NoFeed);
+            }
+            Op::FillByReference { session, text, messages, to } => {
+                let messages = StreamReference::with_offsets(&messages);
+                let resolve =
+                    |of: &_, all: &[_]| store.streams().resolve(of, all, store.messages());
+                return self.fill_session(session, text, messages, to, resolve).unwrap_or(NoFeed);
             }
             Op::Create { selection, start } => {
                 return store.consumers.lock().groups.create(
@@ -118,12 +133,13 @@ impl Applier<'_> {
         Done
     }
 
-    fn fill_session(
+    fn fill_session<T>(
         &mut self,
         session: SessionRef<'_>,
         text: &str,
-        mut messages: Vec<(u64, MessageForm<'_>)>,
+        mut messages: Vec<(u64, T)>,
         to: Option<Position>,
+        keep: impl FnOnce(&Selection, &[(u64, T)]) -> Option<Vec<StoredMessage>>,
     ) -> Option<OperationOutcome> {
         if !messages.is_empty() && !self.has_room_for_reader(session.client_id) {
             return Some(Full);
@@ -132,19 +148,17 @@ impl Applier<'_> {
         let mut reading = store.consumers.lock();
         let readers = reading.readers.get_mut(session.client_id)?;
         let reader = readers.iter_mut().find(|reader| reader.tag.text() == text)?;
-        if let Some(to) = to {
-            // A worker that received no outcome proposes the same messages again.
-            messages.retain(|(offset, _)| *offset >= reader.position.offset);
-            if to.offset > reader.position.offset {
-                reader.position = to;
-            }
+        // A worker that received no outcome proposes the same messages again.
+        messages.retain(|(offset, _)| to.is_none() || *offset >= reader.position.offset);
+        let Some(messages) = keep(&reader.selection, &messages) else { return Some(Stale) };
+        if let Some(to) = to.filter(|to| to.offset > reader.position.offset) {
+            reader.position = to;
         }
         let (id, share) = (reader.id, reader.tag.to_share());
         drop(reading);
         self.control.work.total += messages.len() as u64 * MESSAGE;
-        let entries = messages.iter().map(|(_, form)| {
-            let message = store.messages().keep(Arc::new(form.message()));
-            let mut entry = Entry::new(&message, message.qos(), message.retain());
+        let entries = messages.iter().map(|message| {
+            let mut entry = Entry::new(message, message.qos(), message.retain());
             entry.set_since(since);
             entry.by(id.map(|id| [id].into()), Some(Arc::clone(&share)))
         });

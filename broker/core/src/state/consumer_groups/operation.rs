@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::ReaderTag;
+use crate::state::streams::StreamReference;
 use crate::state::{MessageForm, SessionRef};
 use crate::types::{NodeId, SubscriptionId};
 
@@ -168,4 +169,17 @@ pub enum ConsumerOperation<'a> {
     SupplyOrdered(Selection, Scan, Vec<u64>),
     /// Finishes the messages at these offsets, whose leases had timed out. Since feature level 9.
     AcknowledgeLate(Selection, Vec<u64>),
+    /// Like `Fill`, without the bodies. The outcome is `Stale` if the stream may no longer have one
+    /// of them. Since feature level 9.
+    FillByReference {
+        /// The session.
+        #[serde(borrow)]
+        session: SessionRef<'a>,
+        /// The reader's whole Topic Filter.
+        text: &'a str,
+        /// The messages.
+        messages: Vec<StreamReference>,
+        /// As in `Fill`.
+        to: Option<Position>,
+    },
 }

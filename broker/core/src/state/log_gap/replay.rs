@@ -2,7 +2,7 @@
 
 use super::{Replay, UNBOUNDED};
 use crate::state::feeds::FeedOperation;
-use crate::state::streams::StreamOperation;
+use crate::state::streams::{StreamOperation, StreamReference};
 use crate::state::{
     Applier, ConsumerOperation, LeaseEnd, Operation, OperationOutcome, ReplicatedState, StampedForm,
 };
@@ -99,8 +99,17 @@ impl Replay {
             Op::Leave { session, .. } => {
                 self.sessions.entry(ClientId::new(session.client_id)).or_default().by = UNBOUNDED;
             }
+            // Its offsets now belong to other messages. Omitting them shifts the session's queue.
+            Op::Reading(ConsumerOperation::FillByReference { session, text, messages, .. })
+                if self.has_shifted(store, (session.client_id, text), messages) =>
+            {
+                self.sessions.entry(ClientId::new(session.client_id)).or_default().by = UNBOUNDED;
+                return false;
+            }
             // An earlier fill may be lost, or this one may have been rejected originally.
-            Op::Reading(ConsumerOperation::Fill { to, .. }) => *to = None,
+            Op::Reading(
+                ConsumerOperation::Fill { to, .. } | ConsumerOperation::FillByReference { to, .. },
+            ) => *to = None,
             Op::Reading(operation) if self.stream_shift > 0 => {
                 if matches!(operation, ConsumerOperation::Report(report)
                     if report.ends.iter().any(|(_, end)| *end == LeaseEnd::Failed))
@@ -113,6 +122,19 @@ impl Replay {
             _ => return self.reliable.is_none_or(|last| narrow_unbounded(store, operation, last)),
         }
         true
+    }
+
+    fn has_shifted(
+        &self,
+        store: &ReplicatedState,
+        (client_id, text): (&str, &str),
+        messages: &[StreamReference],
+    ) -> bool {
+        let readers = store.consumers().readers_of(client_id);
+        readers.iter().find(|it| it.tag.text() == text).is_some_and(|reader| {
+            let is_shifted = |offset| self.offset(&reader.selection.stream, offset) != offset;
+            StreamReference::with_offsets(messages).into_iter().any(|it| is_shifted(it.0))
+        })
     }
 
     /// Stream consumers do not advance, and so read the messages again.

@@ -134,7 +134,13 @@ fn step(machine: &mut Machine, choice: usize, payload: &str) -> Option<SessionBa
             let (session, messages) =
                 (session("reader", 5), vec![(*offset, MessageForm::of(message))]);
             let to = Some(Position { offset: offset + 1, ..Position::default() });
-            Operation::Reading(Reading::Fill { session, text: "r", messages, to })
+            let batch = [(*offset, message.clone())];
+            Operation::Reading(match machine.store.streams().refer(&selection, &batch) {
+                Some(messages) if offset % 2 == 1 => {
+                    Reading::FillByReference { session, text: "r", messages, to }
+                }
+                _ => Reading::Fill { session, text: "r", messages, to },
+            })
         }
         8 => {
             let ((offset, _, message), from) = (next(1)?, machine.store.feeds().place("backfill"));
@@ -254,6 +260,18 @@ fn only_recipients_of_a_lost_message_are_reported_and_release_packet_identifiers
         "topics (b",
     ];
     assert_eq!(report, names.map(|name| format!("1 messages for 1 {name}: 1)")));
+}
+
+#[test]
+fn a_shifted_stream_reference_affects_no_other_session() {
+    let (mut original, mut log) = (start(), Vec::new());
+    // Three messages, two fills of which the second is by reference, and an acknowledgement.
+    for (choice, payload) in [(13, "b"), (14, "a"), (14, "a"), (7, ""), (7, ""), (1, "")] {
+        let batch = step(&mut original, choice, payload).unwrap();
+        log.push(commit(&mut original, batch));
+    }
+    let (machine, _) = replay(&log, &[0], |it| Some(it.clone()));
+    assert_eq!((machine.waiting("a"), machine.payloads("reader")), (vec![], vec!["b".to_owned()]));
 }
 
 fn commit_each(operations: &[Operation<'_>]) -> Vec<(SessionBatch, EntrySummary)> {

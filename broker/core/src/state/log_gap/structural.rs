@@ -55,7 +55,9 @@ impl Operation<'_> {
             | Self::DropExpired { .. }
             | Self::QuotaDebt { .. }
             | Self::Feed(Feed::Remove { .. } | Feed::RetainedDone { .. } | Feed::Fill { .. })
-            | Self::Reading(Reading::Look | Reading::Fill { .. })
+            | Self::Reading(
+                Reading::Look | Reading::Fill { .. } | Reading::FillByReference { .. },
+            )
             | Self::Reading(Reading::SupplyOrdered(..) | Reading::AcknowledgeLate(..))
             | Self::Reading(Reading::Supply(..) | Reading::Report(_)) => false,
             // The end of the replay releases all Packet Identifiers instead.

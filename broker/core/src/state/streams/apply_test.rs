@@ -268,21 +268,7 @@ fn an_erasure_keeps_all_other_messages_in_place_and_a_late_one_brings_nothing_ba
 #[test]
 fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
     let mut machine = filled(spec(64_000), 0..63);
-    let (session, text) = (session("r", machine.attach("r")), "$stream/s/@first/#");
-    let reader = Cow::Owned(ReaderState {
-        tag: ReaderTag::new(text, ""),
-        selection: Selection {
-            stream: "s".into(),
-            incarnation: 1,
-            group: None,
-            filter: "#".into(),
-        },
-        options: Default::default(),
-        id: None,
-        past_id: 0,
-        position: Position::default(),
-    });
-    machine.one(Operation::Reading(ConsumerOperation::Open { session, reader, goes_on: false }));
+    let (session, text) = (open_reader(&mut machine), READER);
     let (ids, _) = read(&machine, 0);
     for at in [0_usize, 2, 40, 60, 62] {
         let (plain, id) =
@@ -303,4 +289,110 @@ fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
         commit(&mut machine, operations);
     }
     assert_eq!(machine.payloads("r"), ["2", "62"]);
+}
+
+const READER: &str = "$stream/s/@first/#";
+
+fn selection() -> Selection {
+    Selection { stream: "s".into(), incarnation: 1, group: None, filter: "#".into() }
+}
+
+/// Gives the session `r` a reader.
+fn open_reader(machine: &mut Machine) -> SessionRef<'static> {
+    let session = session("r", machine.attach("r"));
+    let (tag, (options, id, past_id, position)) = (ReaderTag::new(READER, ""), Default::default());
+    let reader =
+        Cow::Owned(ReaderState { tag, selection: selection(), options, id, past_id, position });
+    machine.one(Operation::Reading(ConsumerOperation::Open { session, reader, goes_on: false }));
+    session
+}
+
+/// The operation that queues these offsets by reference, unless it needs their bodies.
+fn refer(
+    machine: &Machine,
+    session: SessionRef<'static>,
+    offsets: impl IntoIterator<Item = u64>,
+) -> Option<Operation<'static>> {
+    let (streams, mut loaded) = (machine.store.streams(), Vec::new());
+    let copy = |offset| loop {
+        match streams.read("s", offset, machine.now) {
+            Read::Page(page) => {
+                let item = page.iter().next().unwrap();
+                return (item.offset, item.for_reader(QoS::ExactlyOnce, false).unwrap());
+            }
+            Read::Loading => loaded.extend(streams.load_wanted(1)),
+            other => panic!("{other:?}"),
+        }
+    };
+    let batch = Vec::from_iter(offsets.into_iter().map(copy));
+    let to = Some(Position { offset: batch.last()?.0 + 1, ..Position::default() });
+    let messages = streams.refer(&selection(), &batch)?;
+    Some(Operation::Reading(ConsumerOperation::FillByReference {
+        session,
+        text: READER,
+        messages,
+        to,
+    }))
+}
+
+fn queued(machine: &Machine) -> Vec<u64> {
+    // An erased QoS 2 message leaves its PUBREL.
+    let payloads = machine.payloads("r").into_iter().filter(|it| it != "-");
+    payloads.map(|it| it.trim().parse().unwrap()).collect()
+}
+
+#[test]
+fn references_are_queued_once_and_outlive_their_chunks() {
+    let mut machine = filled(spec(64_000), 0..63);
+    let session = open_reader(&mut machine);
+    machine.restore();
+    for offsets in [0..40, 30..63] {
+        assert_eq!(machine.one(refer(&machine, session, offsets).unwrap()), Done);
+    }
+    assert!(machine.store.streams().referenced_bytes() > 40 * 100);
+    fill(&mut machine, 63..700);
+    assert!(stats(&machine).bounds.first > 63);
+    assert_eq!(queued(&machine), Vec::from_iter(0..63));
+    machine.restore();
+    assert_eq!(queued(&machine), Vec::from_iter(0..63));
+}
+
+#[test]
+fn a_late_reference_to_a_removed_or_erased_message_changes_nothing() {
+    let changes: [fn(&mut Machine); 2] =
+        [|machine| fill(machine, 63..700), |machine| _ = commit(machine, search(machine, "ann").1)];
+    for (change, offsets) in changes.into_iter().flat_map(|it| [(it, 0..20), (it, 60..63)]) {
+        let mut machine = filled(spec(64_000), 0..63);
+        let session = open_reader(&mut machine);
+        let late = refer(&machine, session, offsets).unwrap();
+        change(&mut machine);
+        assert_eq!((machine.one(late), queued(&machine)), (Stale, vec![]));
+        assert_eq!(machine.store.consumers().position_of("r", READER), Some(Position::default()));
+    }
+}
+
+#[test]
+fn erasure_reaches_references_and_then_releases_their_chunks() {
+    let mut machine = filled(spec(64_000), 0..63);
+    let session = open_reader(&mut machine);
+    machine.one(refer(&machine, session, 0..16).unwrap());
+    for _ in 0..2 {
+        let (_, operations) = search(&machine, "ann");
+        commit(&mut machine, operations);
+    }
+    assert_eq!(queued(&machine), Vec::from_iter((2..10).chain(12..16)));
+    assert!(!String::from_utf8_lossy(&machine.encoded()).contains("ann"));
+    assert_eq!(refer(&machine, session, 2..22), None, "the chunk has erased messages");
+    let seqs = machine.waiting("r").iter().map(|it| it.0).collect();
+    machine.one(Operation::Acknowledge { session, seqs });
+    assert_eq!(machine.store.streams().referenced_bytes(), 0);
+}
+
+#[test]
+fn a_sparse_reader_proposes_bodies() {
+    let mut machine = filled(spec(64_000), 0..63);
+    let session = open_reader(&mut machine);
+    assert_eq!(refer(&machine, session, [0]), None);
+    fill(&mut machine, 63..300);
+    assert_eq!(refer(&machine, session, (0..200).step_by(10)), None);
 }

@@ -107,7 +107,15 @@ impl Chunk {
     /// Loads the body, from disk if necessary. It stays available to readers until the result is
     /// dropped. After a failure, the chunk is no longer [`Health::Whole`].
     pub(super) fn load(&self) -> Result<Body, MessageLost> {
-        let loaded = self.stored.load();
+        self.share(self.stored.load())
+    }
+
+    /// Like [`Self::load`], even if an earlier read has failed.
+    pub(super) fn reload(&self) -> Result<Body, MessageLost> {
+        self.share(self.stored.reload())
+    }
+
+    fn share(&self, loaded: Result<Arc<Message>, MessageLost>) -> Result<Body, MessageLost> {
         let mut local = lock(&self.local);
         local.is_wanted = false;
         let body = loaded.map(|body| local.loaded.upgrade().unwrap_or(body))?;

@@ -12,6 +12,8 @@ mod chunk_format;
 mod page;
 mod personal_data;
 mod read;
+mod reader_properties;
+mod references;
 mod repair;
 mod signal;
 mod snapshot;
@@ -28,6 +30,8 @@ pub use backup::{ChunkOutput, StreamChunks};
 pub use chunk::{Body, Chunk, ChunkHead};
 pub use page::{Item, Page, Read};
 pub use personal_data::STREAMS_SHARD;
+pub(crate) use reader_properties::{ID_PROPERTY, ReaderProperties, TRY_PROPERTY};
+pub use references::StreamReference;
 pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
 
 use crate::message_store::{AwaitRepair, Health};
@@ -37,9 +41,6 @@ use crate::topic::FilterTrie;
 use crate::types::Millis;
 use signal::Signal;
 use stream::Stream;
-
-/// The User Property that carries a message's ID to readers.
-pub(crate) const ID_PROPERTY: &str = "stream-id";
 
 /// A stream's offset range.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -118,6 +119,7 @@ pub struct StreamStore {
     /// Chunks for the loader, and its signal.
     wanted: Mutex<VecDeque<Weak<Chunk>>>,
     wishes: Signal,
+    referenced: Arc<references::Referenced>,
     damaged: AtomicU64,
     repaired: AtomicU64,
 }

@@ -49,6 +49,17 @@ fn a_group_keeps_its_backlog_without_members_and_shares_what_comes() {
 }
 
 #[test]
+fn a_members_window_follows_its_receive_maximum() {
+    for (receive_maximum, leases) in [(5, 5), (300, 300), (u16::MAX, 512)] {
+        let mut rig = declared(spec());
+        rig.append("t/a", 0..700);
+        let member = rig.reader(with_window(connect("a"), receive_maximum), GROUP, AtLeastOnce);
+        assert_eq!(status(&rig).in_flight, leases);
+        assert_eq!(rig.consume(member), Vec::from_iter(0..700));
+    }
+}
+
+#[test]
 fn a_group_that_starts_at_a_date_gets_messages_from_before_a_clock_correction() {
     let mut rig = broker();
     rig.append("t/a", 0..2);

@@ -52,6 +52,31 @@ fn readers_share_short_passes_and_a_message_wakes_only_those_that_it_matches() {
 }
 
 #[test]
+fn durable_readers_add_few_bytes_to_the_log() {
+    let mut rig = broker();
+    let mut other = rig.second_broker();
+    let readers = ["a", "b", "c", "d"].map(|id| rig.reader(returning(id), FIRST, AtLeastOnce));
+    rig.answers.sessions = false;
+    let (mut bytes, mut received) = (0, [(); 4].map(|()| Vec::new()));
+    for first in (0..1_000).step_by(25) {
+        other.append(&format!("t/{}", "x".repeat(256)), first..first + 25);
+        for _ in 0..3 {
+            for (reader, numbers) in readers.iter().zip(&mut received) {
+                numbers.extend(rig.consume(*reader));
+            }
+            for effect in &rig.effects {
+                if let crate::engine::Effect::ProposeSessions { operations, .. } = effect {
+                    bytes += operations.len();
+                }
+            }
+            rig.commit_held();
+        }
+    }
+    assert_eq!(received, [(); 4].map(|()| Vec::from_iter(0..1_000)));
+    assert!((1..16).contains(&(bytes / 4_000)), "{bytes} bytes for 4,000 deliveries");
+}
+
+#[test]
 fn durable_readers_take_turns_at_the_log() {
     let mut rig = broker();
     let readers = Vec::from_iter(

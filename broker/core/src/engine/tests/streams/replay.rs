@@ -294,3 +294,21 @@ fn a_durable_reader_gets_no_unsent_message_that_exceeds_the_age_limit() {
     let reader = rig.come(returning("a"));
     assert_eq!(rig.consume(reader), [0]);
 }
+
+#[test]
+fn queued_messages_that_disk_damage_destroyed_count_as_missed() {
+    let mut rig = broker();
+    rig.append("t/a", 0..5);
+    let reader = rig.reader(with_window(returning("r"), 1), FIRST, AtLeastOnce);
+    let first = rig.take(reader);
+    rig.reload_state();
+    let (sessions, mut queue) = (rig.store().sessions(), Vec::new());
+    sessions.read("r", sessions.holding("r").unwrap().1, 2, 2, &mut queue).unwrap();
+    queue.iter().for_each(|it| it.message.as_ref().unwrap().give_up());
+    rig.finish(reader, &first);
+    for expected in [(3, Some(2)), (4, None)] {
+        let got = rig.take(reader);
+        assert_eq!((got[0].number, got[0].property("stream-missed")), expected);
+        rig.finish(reader, &got);
+    }
+}
