@@ -5,8 +5,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Effect, Profile};
-use broker_core::types::{ClientId, ConnectionId};
+use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, CommitLevel, Effect, Profile};
+use broker_core::types::{ClientId, ConnectionId, ProposalId};
 use broker_policy::realm::{name_of, without_attributes};
 use broker_policy::{PasswordHash, RefusalReason, VerificationCost, scram};
 use zeroize::Zeroizing;
@@ -17,6 +17,7 @@ use super::authentication::{
 };
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
+use super::pacing;
 use super::rejections::{QUOTA_USED, Why};
 use super::socket::{Input, Phase, Socket};
 use super::state::Worker;
@@ -199,10 +200,15 @@ impl Worker {
                 self.hub.push(ToHub::Propose { worker, proposal, change });
             }
             Effect::ProposeSessions { proposal, operations, reach } => {
-                let operations = operations.into();
-                self.hub.push(ToHub::ProposeSessions { worker, proposal, operations, reach });
+                self.propose(proposal, operations, reach);
             }
         }
+    }
+
+    fn propose(&self, proposal: ProposalId, operations: Vec<u8>, reach: CommitLevel) {
+        let (worker, operations, is_fleet) = (self.id(), operations.into(), pacing::is_fleet());
+        let message = ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet };
+        if message.is_urgent() { self.hub.push(message) } else { self.hub.push_quietly(message) }
     }
 
     /// Passes a client's Authentication Data to the handler of its exchange.

@@ -34,11 +34,15 @@ const STOP_POLL: Duration = Duration::from_millis(5);
 /// Handles messages until stopped or until all senders are dropped.
 pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     let mut messages = Vec::with_capacity(MESSAGES_PER_TURN);
+    let mut is_from_peers = false;
     loop {
-        let count = urgent(gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN))).await;
+        let receive = gathered(inbox.recv_many(&mut messages, MESSAGES_PER_TURN));
+        // Peers' messages come in series, and are paced like those from sockets.
+        let count = if is_from_peers { receive.await } else { urgent(receive).await };
         if count == 0 {
             return;
         }
+        is_from_peers = messages.iter().all(|it| matches!(it, ToWorker::Deliver { .. }));
         let mut left = BYTES_PER_TURN;
         for message in messages.drain(..) {
             left = left.saturating_sub(delivered_bytes(&message));
@@ -61,7 +65,7 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
 /// The most bytes that a message can add to one client's output.
 fn delivered_bytes(message: &ToWorker) -> usize {
     match message {
-        ToWorker::Deliver { batch } => batch.len(),
+        ToWorker::Deliver { batch, .. } => batch.len(),
         ToWorker::DeliverLocal { batch, .. } => batch.len(),
         ToWorker::PublishLive(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
         ToWorker::PublishLocal(messages) => messages.iter().map(|live| live.message.bytes()).sum(),
@@ -124,7 +128,7 @@ impl Worker {
                 engine.rest_fetched(now, claim, messages);
             }
             ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
-            ToWorker::Deliver { batch } => engine.deliver(now, &batch),
+            ToWorker::Deliver { from, batch } => engine.deliver_from(now, from, &batch),
             ToWorker::DeliverLocal { from, batch } => {
                 engine.deliver_from(now, Some(from.destination()), &batch);
                 engine.recycle_forward(batch);

@@ -151,7 +151,8 @@ async fn run(
 ) -> std::io::Result<()> {
     let worker = handle.id.destination().get();
     let config = EngineConfig { seed: seed()?, worker, ..shared.engine.clone() };
-    let engine = Engine::new(config, Arc::clone(&shared.policy), Arc::clone(&shared.retained));
+    let engine = Engine::new(config, Arc::clone(&shared.policy), Arc::clone(&shared.retained))
+        .with_peer_exchanges(Arc::clone(&handle.peer_exchanges));
     let engine = match &shared.sessions {
         Some(sessions) => engine.with_durable_sessions(Arc::clone(sessions)),
         None => engine.with_feeds_only(Arc::clone(&shared.feeds)),

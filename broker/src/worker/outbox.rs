@@ -3,7 +3,9 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
+use futures::task::AtomicWaker;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -14,17 +16,33 @@ use super::wake_flag::Signal;
 #[derive(Debug)]
 pub(super) struct Outbox<T> {
     channel: mpsc::Sender<T>,
+    /// Wakes a receiver that is not watching its channel.
+    doorbell: Option<Arc<AtomicWaker>>,
     waiting: RefCell<VecDeque<T>>,
     has_work: Signal,
 }
 
 impl<T> Outbox<T> {
     pub(super) fn new(channel: mpsc::Sender<T>) -> Self {
-        Self { channel, waiting: RefCell::default(), has_work: Signal::default() }
+        Self { channel, doorbell: None, waiting: RefCell::default(), has_work: Signal::default() }
+    }
+
+    pub(super) fn with_doorbell(self, doorbell: Arc<AtomicWaker>) -> Self {
+        Self { doorbell: Some(doorbell), ..self }
     }
 
     /// Sends the message, or queues it behind pending ones.
     pub(super) fn push(&self, message: T) {
+        self.push_quietly(message);
+        self.ring();
+    }
+
+    fn ring(&self) {
+        self.doorbell.iter().for_each(|doorbell| doorbell.wake());
+    }
+
+    /// Like [`Self::push`], without the doorbell.
+    pub(super) fn push_quietly(&self, message: T) {
         let mut waiting = self.waiting.borrow_mut();
         if !waiting.is_empty() {
             waiting.push_back(message);
@@ -49,6 +67,7 @@ impl<T> Outbox<T> {
     pub(super) async fn run(&self, emptied: impl Fn()) {
         loop {
             self.has_work.wait().await;
+            self.ring();
             while self.waiting() > 0 {
                 let Ok(room) = self.channel.reserve().await else {
                     self.waiting.borrow_mut().clear();
@@ -57,6 +76,7 @@ impl<T> Outbox<T> {
                 let next = self.waiting.borrow_mut().pop_front();
                 if let Some(message) = next {
                     room.send(message);
+                    self.ring();
                 }
             }
             emptied();

@@ -175,8 +175,13 @@ pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
         return worker.engine.borrow_mut().send_away(now, socket.connection);
     }
     socket.bytes_in.update(|sum| sum + bytes.len() as u64);
-    match worker.engine.borrow_mut().receive(now, socket.connection, bytes) {
+    let mut engine = worker.engine.borrow_mut();
+    let proposed = engine.proposed_bytes();
+    match engine.receive(now, socket.connection, bytes) {
         ReadState::Open => {}
         ReadState::Paused => socket.pause(),
+    }
+    if engine.proposed_bytes() > proposed {
+        super::pacing::note_proposal(socket.token());
     }
 }

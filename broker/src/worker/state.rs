@@ -92,7 +92,7 @@ impl Worker {
             .collect();
         Self {
             proofs: RefCell::new(shared.listeners.iter().map(AuthMethods::of).collect()),
-            hub: Outbox::new(shared.hub.clone()),
+            hub: Outbox::new(shared.hub.clone()).with_doorbell(Arc::clone(&handle.doorbell)),
             workers,
             handle,
             shared,

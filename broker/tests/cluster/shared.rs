@@ -103,3 +103,26 @@ fn the_others_of_a_group_go_on_when_members_leave_and_when_a_broker_is_lost() {
     let heard = hear(&mut members, 60);
     assert_once_each(&heard, 60..120);
 }
+
+#[test]
+fn members_of_a_busy_group_keep_equal_shares_however_they_are_placed() {
+    let brokers = Broker::cluster_with(3, |raw| raw.workers = 2);
+    let mut members = [0, 0, 0, 1, 2]
+        .into_iter()
+        .enumerate()
+        .map(|(number, at)| {
+            let mut member = brokers[at].plain(&format!("member-{number}"));
+            member.subscribe(FILTER, 0);
+            member
+        })
+        .collect::<Vec<_>>();
+    let mut publishers =
+        Vec::from_iter((0..12).map(|it| brokers[it % 3].plain(&format!("p-{it}"))));
+    for first in (0..6_000).step_by(12) {
+        publish(&mut publishers, first..first + 12);
+    }
+    let heard = hear(&mut members, 6_000);
+    assert_once_each(&heard, 0..6_000);
+    let shares = Vec::from_iter(heard.iter().map(Vec::len));
+    assert!(shares.iter().all(|it| it.abs_diff(1_200) < 120), "{shares:?}");
+}

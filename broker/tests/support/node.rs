@@ -124,7 +124,8 @@ fn listeners(options: &Options) -> Arc<[Listener]> {
 fn handle(number: u8) -> (WorkerHandle, mpsc::Receiver<ToWorker>) {
     let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
     let (counters, lease) = Default::default();
-    (WorkerHandle { id: WorkerId(number), inbox, counters, lease }, queue)
+    let (doorbell, peer_exchanges) = Default::default();
+    (WorkerHandle { id: WorkerId(number), inbox, counters, lease, doorbell, peer_exchanges }, queue)
 }
 
 impl Node {

@@ -249,6 +249,8 @@ fn meta_config(random: &mut Random, features: Features, directory: &DataDirector
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
         sessions_at_once: if features.small_batches { 3 } else { SESSIONS_AT_ONCE },
+        // A leader then often fails with several entries in flight.
+        entry_bytes: if features.small_batches { 1 } else { RaftTiming::default().entry_bytes },
         reclaim_delay: random.millis(2_000, 30_000),
         scrub_interval: Duration::from_secs(2),
         checksum_interval: random.millis(3_000, 20_000),

@@ -1,6 +1,8 @@
 //! The hub's event loop: passes worker messages, leadership, policy and timers to the core.
 
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use broker_config::{Durability, SharedSubscriptionStrategy};
@@ -159,7 +161,7 @@ impl<E: Environment> HubTask<E> {
                     lock(&self.core).publish_counters();
                     counters.looked(self.clock.now());
                 }
-                count = gathered(self.queue.recv_many(&mut batch, BATCH_MESSAGES_MAX)), if takes => {
+                count = gathered(receive(&mut self.queue, &self.meta, &self.workers, &mut batch)), if takes => {
                     if count == 0 {
                         return;
                     }
@@ -194,7 +196,10 @@ impl<E: Environment> HubTask<E> {
                 });
                 None
             }
-            ToHub::ProposeSessions { worker, proposal, operations, reach } => {
+            ToHub::ProposeSessions { worker, proposal, operations, reach, is_fleet } => {
+                if is_fleet && reach <= CommitLevel::Committed {
+                    self.meta.intake().note_fleet();
+                }
                 let now = self.meta.now();
                 let proposed = self.meta.propose_operations(now, operations, reach);
                 if reach == CommitLevel::Retained {
@@ -336,6 +341,31 @@ impl<E: Environment> HubTask<E> {
         };
         lock(&self.core).tell_workers(drain);
     }
+}
+
+/// Receives a batch from the workers. While the proposer's intake is closed, only their doorbells
+/// wake this task.
+async fn receive<E: Environment>(
+    queue: &mut mpsc::Receiver<ToHub>,
+    meta: &RaftGroup<E>,
+    workers: &[WorkerHandle],
+    batch: &mut Vec<ToHub>,
+) -> usize {
+    poll_fn(|context| {
+        let is_closed = meta.intake().is_closed(context.waker());
+        let Some(worker) = workers.first().filter(|_| is_closed) else {
+            return queue.poll_recv_many(context, batch, BATCH_MESSAGES_MAX);
+        };
+        worker.doorbell.register(context.waker());
+        let quiet = &mut Context::from_waker(Waker::noop());
+        let received = queue.poll_recv_many(quiet, batch, BATCH_MESSAGES_MAX);
+        if received.is_pending() && !queue.is_empty() {
+            // The task has used up its budget.
+            context.waker().wake_by_ref();
+        }
+        received
+    })
+    .await
 }
 
 /// Adds the batch's filter and claim changes to `taken`. At the limit, resets it and returns the

@@ -28,11 +28,13 @@ use broker_core::interest::{
 };
 use broker_core::memory_budget::Pressure;
 use broker_core::retained::RetainedChange;
+use broker_core::router::PeerExchanges;
 use broker_core::session::{HandoverItem, SessionState};
 use broker_core::state::{Drops, LiveMessage};
 use broker_core::types::{Claim, ClientId, ConnectionId, ProposalId};
 use broker_policy::Policy;
 use bytes::Bytes;
+use futures::task::AtomicWaker;
 use tokio::io::ReadBuf;
 use tokio::sync::{mpsc, oneshot};
 
@@ -173,6 +175,8 @@ pub enum ToHub {
         operations: Bytes,
         /// The replication stage to await before responding.
         reach: CommitLevel,
+        /// Whether the worker has many connections that each propose a little.
+        is_fleet: bool,
     },
     /// Messages for a peer node, in the format of `broker_core::forward_batch_format`.
     Forward {
@@ -244,6 +248,8 @@ pub enum ToWorker {
     },
     /// Messages published on a peer node, in the format of `broker_core::forward_batch_format`.
     Deliver {
+        /// The peer, if it exchanges round-robin turns.
+        from: Option<Destination>,
         /// One batch; shared by the workers it goes to.
         batch: Bytes,
     },
@@ -392,6 +398,16 @@ impl Drop for ConnectionSlot {
     }
 }
 
+impl ToHub {
+    /// False for a small proposal, which the hub needs only when the next Raft round begins.
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        const SMALL_BYTES: usize = 4 << 10;
+        !matches!(self, Self::ProposeSessions { operations, reach, .. }
+            if *reach <= CommitLevel::Committed && operations.len() < SMALL_BYTES)
+    }
+}
+
 /// A handle to a worker for other threads.
 #[derive(Debug, Clone)]
 pub struct WorkerHandle {
@@ -403,16 +419,22 @@ pub struct WorkerHandle {
     pub counters: Arc<WorkerCounters>,
     /// Its lease for processing client packets.
     pub lease: Arc<super::Lease>,
+    /// Shared by all workers. They ring it after sending the hub a message that [is urgent](ToHub::is_urgent).
+    pub doorbell: Arc<AtomicWaker>,
+    /// Shared by all workers.
+    pub peer_exchanges: Arc<PeerExchanges>,
 }
 
 impl WorkerHandle {
     /// Creates `count` worker handles and their queue receivers.
     #[must_use]
     pub fn queues(count: u8) -> (Arc<[Self]>, Vec<mpsc::Receiver<ToWorker>>) {
+        let shared = <(Arc<AtomicWaker>, Arc<PeerExchanges>)>::default();
         let one = |number| {
             let (inbox, queue) = mpsc::channel(WORKER_QUEUE_MESSAGES_MAX);
-            let (counters, lease) = Default::default();
-            (Self { id: WorkerId(number), inbox, counters, lease }, queue)
+            let ((counters, lease), (doorbell, peer_exchanges)) =
+                (Default::default(), shared.clone());
+            (Self { id: WorkerId(number), inbox, counters, lease, doorbell, peer_exchanges }, queue)
         };
         let (handles, queues): (Vec<_>, _) = (0..count).map(one).unzip();
         (handles.into(), queues)

@@ -15,6 +15,7 @@ use futures::future::{join, join_all};
 use openraft::AsyncRuntime;
 
 use super::RaftGroup;
+use super::intake::Intake;
 use super::read_lease::{APPLIED_TIMEOUT, numbers};
 use super::rpc_client::kind;
 use super::sessions::AppliedIndex;
@@ -39,11 +40,17 @@ pub(super) struct Progress {
     pub(super) settled: AppliedIndex,
     /// The last entry that the proposer has committed.
     pub(super) log_index: AtomicU64,
+    pub(super) intake: Intake,
     /// Peers that have missed a barrier. Barriers skip them until they respond in time again.
     lagging: Mutex<BTreeSet<NodeId>>,
 }
 
 impl<E: Environment> RaftGroup<E> {
+    /// The state of the proposer's intake.
+    pub(crate) fn intake(&self) -> &Intake {
+        &self.proposals.progress.intake
+    }
+
     /// Records that the proposal just queued has a retained message.
     pub(crate) fn note_retained(&self) {
         let progress = &self.proposals.progress;

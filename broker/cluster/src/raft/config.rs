@@ -58,6 +58,8 @@ pub struct RaftTiming {
     pub session_interval: Duration,
     /// Maximum sessions per batch. All members must agree, so only simulations change it.
     pub sessions_at_once: u64,
+    /// Maximum size of a log entry with several commands. It bounds the time to apply one.
+    pub entry_bytes: usize,
     /// How often the leader checks whether all members support the next feature level.
     pub feature_interval: Duration,
     /// Minimum pause between two passes of the scrub.
@@ -78,6 +80,7 @@ impl Default for RaftTiming {
             expiry_interval: Duration::from_secs(10),
             session_interval: Duration::from_millis(500),
             sessions_at_once: SESSIONS_AT_ONCE,
+            entry_bytes: 512 << 10,
             feature_interval: Duration::from_secs(1),
             scrub_interval: Duration::from_secs(30),
             checksum_interval: Duration::from_secs(60),

@@ -5,6 +5,7 @@
 
 mod backup_restore;
 mod barriers;
+mod batching;
 mod clock_sync;
 mod config;
 mod disk_pressure;
@@ -14,6 +15,7 @@ mod feature_level;
 mod fetch_intact_messages;
 mod file_repair;
 mod identify;
+mod intake;
 mod joint_consensus;
 mod leadership_transfer;
 mod log_repair;

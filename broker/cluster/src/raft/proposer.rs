@@ -1,9 +1,9 @@
 //! Batches proposals into log entries, and writes them locally or forwards them to the leader.
 //!
-//! Each node has one entry in flight; proposals that arrive meanwhile form the next. This preserves
-//! their order across retries, and shares each fsync more widely as load rises. After an entry with
-//! several commands, the leader delays the next by a few milliseconds, unless
-//! [`ENTRY_BYTES_ENOUGH`] have accumulated.
+//! Each node has one *round* in flight; proposals that arrive meanwhile form the next. This preserves
+//! their order across retries, and shares each fsync more widely as load rises. The leader appends
+//! all entries of a round in one term, and replicates them together. `batching` sets the delay
+//! between rounds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,15 +11,19 @@ use std::time::Duration;
 
 use broker_core::cluster_state::{CommandBatch, Outcome, RetainedLimits};
 use broker_core::message_store::MessageStore;
-use broker_core::state::{OperationOutcome, ReplicatedState};
+use broker_core::state::ReplicatedState;
 use broker_core::types::NodeId;
 use bytes::{BufMut, BytesMut};
+use futures::StreamExt as _;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::ClientWriteError;
+use openraft::raft::WriteResponse;
 use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::mpsc;
 
 use super::barriers::Progress;
+use super::batching::{Completed, Delay};
+use super::config::RaftConfig;
 use super::disk_pressure::PeerDisks;
 use super::encoding::{decode_form, encode_form};
 use super::proposals::{
@@ -31,46 +35,27 @@ use super::type_config::Raft;
 use crate::runtime_traits::{Environment, PeerLinks};
 use crate::storage::{LogWriter, SpillStore};
 
-/// Maximum batch size per log entry. A larger proposal gets its own entry, so that every entry fits
-/// in a peer frame.
-const ENTRY_BYTES: usize = 512 << 10;
+/// Maximum size of a round with several proposals. It fits in one peer frame.
+const ROUND_BYTES: usize = 4 << 20;
 
-/// Maximum proposals per log entry.
-const ENTRY_UNITS: usize = 4096;
+/// The same within the disk reserve.
+const ROUND_BYTES_IN_RESERVE: usize = 512 << 10;
 
-/// Batch size at which an entry is written without further delay.
-const ENTRY_BYTES_ENOUGH: usize = 32 << 10;
+/// Maximum proposals per round.
+const ROUND_UNITS: usize = 4096;
 
-/// Entries with at most this many commands cause no batching delay. That covers one synchronous
-/// publisher and its subscriber.
-const COMMANDS_FEW: usize = 2;
-
-/// Batching delay per additional command in the leader's previous entry, up to [`TICK_MAX`]. It
-/// amortises the round trip and fsyncs of an entry.
-const TICK_STEP: Duration = Duration::from_millis(1);
-
-/// Maximum batching delay.
-const TICK_MAX: Duration = Duration::from_millis(5);
+/// The size at which a round begins without further delay.
+const ROUND_BYTES_ENOUGH: usize = 32 << 10;
 
 /// Maximum batching delay for non-urgent proposals, such as subscriber acknowledgements.
 const COMPANY_MAX: Duration = Duration::from_millis(10);
 
-/// Maximum delay per entry while spilling to disk lags. It slows publishers, whose in-flight
+/// Maximum delay per round while spilling to disk lags. It slows publishers, whose in-flight
 /// windows are bounded, while acknowledgements, which free space, still get through.
 const HOLD_MAX: Duration = Duration::from_millis(200);
 
 /// Interval between checks that the disk has caught up.
 const HOLD_PAUSE: Duration = Duration::from_millis(10);
-
-/// Like [`TICK_STEP`], per client attached by an entry. It batches the attach, subscribe and detach
-/// operations of a reconnect storm.
-const ARRIVAL_STEP: Duration = Duration::from_micros(250);
-
-/// Maximum of that delay, which bounds the added latency for connected publishers.
-const ARRIVAL_TICK_MAX: Duration = Duration::from_millis(2);
-
-/// Entries that attach at most this many clients cause no delay.
-const ARRIVALS_FEW: usize = 1;
 
 /// The log's maximum growth rate within the disk reserve, so that snapshots purge it in time.
 const RESERVE_BYTES_PER_MILLI: usize = 4 << 10;
@@ -86,15 +71,32 @@ pub(super) struct Proposer<E: Environment> {
     writer: LogWriter,
     disks: Arc<PeerDisks>,
     limits: RetainedLimits,
+    entry_bytes: usize,
     receiver: mpsc::Receiver<PendingProposal<E>>,
-    /// Already dequeued for the next entry.
+    /// Already dequeued for the next round.
     next: Option<PendingProposal<E>>,
     queued_bytes: Arc<AtomicUsize>,
     progress: Arc<Progress>,
     /// Proposals with deadlines up to this one predate the most recent timeout.
     given_up: Option<InstantOf<E>>,
-    /// On the leader: the earliest start of the next entry.
-    next_entry: Option<InstantOf<E>>,
+    /// The end of the last round, and the delay that it causes.
+    delay: Option<(InstantOf<E>, Delay)>,
+}
+
+/// Proposals that are written or forwarded together.
+struct Round<E: Environment> {
+    units: Vec<PendingProposal<E>>,
+    bytes: usize,
+    bytes_max: usize,
+    /// The proposals that followers have forwarded.
+    followers: usize,
+}
+
+/// The log index and the outcome of each command of a round.
+#[derive(Default)]
+struct Committed {
+    log_indexes: Vec<u64>,
+    outcomes: Vec<Outcome>,
 }
 
 impl<E: Environment> Proposer<E> {
@@ -104,36 +106,36 @@ impl<E: Environment> Proposer<E> {
         links: E::Links,
         messages: SpillStore,
         (writer, disks): (LogWriter, Arc<PeerDisks>),
-        limits: RetainedLimits,
-        command_bytes_max: usize,
+        config: &RaftConfig,
     ) -> (Self, ProposalQueue<E>) {
-        let (queue, receiver, queued_bytes) = ProposalQueue::new(command_bytes_max);
-        let (next, given_up, next_entry) = (None, None, None);
+        let (queue, receiver, queued_bytes) = ProposalQueue::new(config.command_bytes_max);
+        let (next, given_up, delay) = (None, None, None);
         let proposer = Self {
             raft,
             links,
             messages,
             writer,
             disks,
-            limits,
+            limits: config.retained_limits,
+            entry_bytes: config.timing.entry_bytes,
             receiver,
             next,
             queued_bytes,
             progress: Arc::clone(&queue.progress),
             given_up,
-            next_entry,
+            delay,
         };
         (proposer, queue)
     }
 
     /// Runs until every queue handle is dropped.
     pub(super) async fn run(mut self, state: Arc<ReplicatedState>) {
-        while let Some(units) = self.take_units().await {
-            let bytes: usize = units.iter().map(|unit| unit.items.len()).sum();
+        while let Some(Round { units, bytes, followers, .. }) = self.take_round(&state).await {
+            let has_fleet = self.progress.intake.close();
             hold_back::<E>(&self.messages).await;
             let last =
                 units.iter().fold(self.progress.settled.get(), |last, it| last.max(it.number));
-            self.settle(units).await;
+            self.settle(units, followers, has_fleet).await;
             self.progress.settled.set(last);
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             if bytes >= RESERVE_BYTES_PER_MILLI && state.allowance().is_in_reserve() {
@@ -148,47 +150,69 @@ impl<E: Environment> Proposer<E> {
         !self.writer.is_stalled() && !self.disks.is_own_stale.load(Ordering::Relaxed)
     }
 
-    /// Collects the next entry's proposals; `None` once the queue is closed.
-    async fn take_units(&mut self) -> Option<Vec<PendingProposal<E>>> {
-        let first = match self.next.take() {
-            Some(unit) => unit,
-            None => self.receiver.recv().await?,
-        };
-        let mut bytes = first.items.len();
-        let mut company = first.can_wait.then(|| InstantOf::<E>::now() + COMPANY_MAX);
-        let mut units = vec![first];
-        while bytes < ENTRY_BYTES && units.len() < ENTRY_UNITS {
-            let Some(unit) = self.another_unit(bytes, company).await else { break };
-            company = company.filter(|_| unit.can_wait);
-            bytes += unit.items.len();
-            if bytes > ENTRY_BYTES {
-                self.next = Some(unit);
-                break;
-            }
-            units.push(unit);
+    /// Collects the next round's proposals; `None` once the queue is closed.
+    async fn take_round(&mut self, state: &ReplicatedState) -> Option<Round<E>> {
+        let bytes_max =
+            if state.allowance().is_in_reserve() { ROUND_BYTES_IN_RESERVE } else { ROUND_BYTES };
+        let mut round = Round { units: Vec::new(), bytes: 0, bytes_max, followers: 0 };
+        if let Some(unit) = self.next.take() {
+            self.add(&mut round, unit);
         }
-        Some(units)
+        let (ended, delay) = std::mem::take(&mut self.delay).unzip();
+        let until = |round: &Round<E>| Some(ended? + delay?.with(round.followers));
+        self.gather(&mut round, until).await;
+        self.progress.intake.open().await;
+        if round.units.is_empty() {
+            let first = self.receiver.recv().await?;
+            self.add(&mut round, first);
+        }
+        let company = InstantOf::<E>::now() + COMPANY_MAX;
+        self.gather(&mut round, |it| it.units.iter().all(|it| it.can_wait).then_some(company))
+            .await;
+        Some(round)
     }
 
-    /// Returns another proposal for the entry, waiting up to the leader's batching delay. A
-    /// non-urgent entry waits until `company`.
-    async fn another_unit(
+    /// Adds the queued proposals, and waits for more until the given time.
+    async fn gather(
         &mut self,
-        bytes: usize,
-        company: Option<InstantOf<E>>,
-    ) -> Option<PendingProposal<E>> {
-        if let Ok(unit) = self.receiver.try_recv() {
-            return Some(unit);
+        round: &mut Round<E>,
+        until: impl Fn(&Round<E>) -> Option<InstantOf<E>>,
+    ) {
+        while self.next.is_none() {
+            let unit = match self.receiver.try_recv() {
+                Ok(unit) => Some(unit),
+                Err(_) if round.bytes >= ROUND_BYTES_ENOUGH => None,
+                Err(_) => match until(round).filter(|at| *at > InstantOf::<E>::now()) {
+                    Some(at) => {
+                        E::Runtime::timeout_at(at, self.receiver.recv()).await.ok().flatten()
+                    }
+                    None => None,
+                },
+            };
+            let Some(unit) = unit else { return };
+            self.add(round, unit);
         }
-        let begins = self.next_entry.max(company)?;
-        if bytes >= ENTRY_BYTES_ENOUGH || begins <= InstantOf::<E>::now() {
-            return None;
+    }
+
+    /// Adds a proposal, or keeps it for the next round if this one is full.
+    fn add(&mut self, round: &mut Round<E>, unit: PendingProposal<E>) {
+        let bytes = round.bytes + unit.items.len();
+        if round.bytes > 0 && (bytes > round.bytes_max || round.units.len() == ROUND_UNITS) {
+            self.next = Some(unit);
+            return;
         }
-        E::Runtime::timeout_at(begins, self.receiver.recv()).await.ok().flatten()
+        round.bytes = bytes;
+        round.followers += usize::from(matches!(unit.origin, Origin::Forwarded { .. }));
+        round.units.push(unit);
     }
 
     /// Retries until every proposal has a result.
-    async fn settle(&mut self, mut units: Vec<PendingProposal<E>>) {
+    async fn settle(
+        &mut self,
+        mut units: Vec<PendingProposal<E>>,
+        followers: usize,
+        has_fleet: bool,
+    ) {
         loop {
             self.give_up_late(&mut units);
             if units.is_empty() {
@@ -204,22 +228,12 @@ impl<E: Environment> Proposer<E> {
             if has_failed {
                 return fail(units);
             }
-            let result = if state == ServerState::Leader {
+            let (begun, is_forwarded) = (InstantOf::<E>::now(), state != ServerState::Leader);
+            let result = if !is_forwarded {
                 keep_of_term(&mut units, term);
-                let commands = units.iter().map(|unit| unit.count).sum();
-                let begun = InstantOf::<E>::now();
-                self.next_entry = Some(begun + tick(commands));
-                let written = self.write(&mut units).await;
-                if let Some((_, outcomes)) = &written {
-                    let arrivals = outcomes.iter().map(arrivals).sum();
-                    let gathered = tick(commands).max(arrival_tick(arrivals));
-                    self.next_entry = Some(begun + gathered);
-                }
-                written
+                self.write(&mut units).await
             } else {
                 keep_local(&mut units);
-                // The leader batches forwarded proposals.
-                self.next_entry = None;
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) && self.can_apply() => {
                         self.forward(leader, &mut units).await
@@ -228,9 +242,20 @@ impl<E: Environment> Proposer<E> {
                 }
             };
             match result {
-                Some((log_index, outcomes)) => {
-                    self.progress.log_index.store(log_index, Ordering::Release);
-                    return answer(units, log_index, outcomes);
+                Some(Committed { log_indexes, outcomes }) => {
+                    let (outcomes_of, duration) = (&outcomes[..], begun.elapsed());
+                    let round = Completed {
+                        outcomes: outcomes_of,
+                        duration,
+                        has_fleet,
+                        is_forwarded,
+                        followers,
+                    };
+                    self.delay = Some((begun + duration, Delay::after(round)));
+                    if let Some(last) = log_indexes.last() {
+                        self.progress.log_index.store(*last, Ordering::Release);
+                    }
+                    return answer(units, &log_indexes, outcomes);
                 }
                 None => E::Runtime::sleep(RETRY_PAUSE).await,
             }
@@ -260,34 +285,42 @@ impl<E: Environment> Proposer<E> {
         }
     }
 
-    /// Writes a log entry locally; `None` if this node is no longer leader.
-    async fn write(&self, units: &mut [PendingProposal<E>]) -> Option<(u64, Vec<Outcome>)> {
+    /// Writes the round's log entries locally; `None` unless all are committed.
+    async fn write(&self, units: &mut [PendingProposal<E>]) -> Option<Committed> {
         if units.is_empty() {
             return None;
         }
-        let batch = CommandBatch::new(self.limits, units.iter().map(|unit| &unit.items));
-        let written = E::Runtime::timeout_at(latest(units), self.raft.client_write(batch)).await;
-        match written {
-            Ok(Ok(response)) => Some((response.log_id.index, response.data.outcomes)),
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => None,
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "log entry was not written");
-                mark_unclear(units);
-                None
+        let entries = CommandBatch::split(
+            self.limits,
+            units.iter().map(|unit| &unit.items),
+            self.entry_bytes,
+        );
+        let mut committed = Committed::default();
+        let write = async {
+            let mut results = self.raft.client_write_many(entries).await.ok()?;
+            while let Some(result) = results.next().await {
+                let WriteResponse { log_id, response } = match result.ok()? {
+                    Ok(written) => written,
+                    Err(error) => return Some(Err(error)),
+                };
+                committed.log_indexes.extend(response.outcomes.iter().map(|_| log_id.index));
+                committed.outcomes.extend(response.outcomes);
             }
-            Err(_) => {
+            Some(Ok(()))
+        };
+        match E::Runtime::timeout_at(latest(units), write).await.ok().flatten() {
+            Some(Ok(())) => return Some(committed),
+            Some(Err(ClientWriteError::ForwardToLeader(_))) if committed.outcomes.is_empty() => {}
+            result => {
+                tracing::debug!(?result, "log entries were not confirmed");
                 mark_unclear(units);
-                None
             }
         }
+        None
     }
 
     /// Forwards proposals to the leader; `None` if they failed or the result is unknown.
-    async fn forward(
-        &self,
-        leader: NodeId,
-        units: &mut [PendingProposal<E>],
-    ) -> Option<(u64, Vec<Outcome>)> {
+    async fn forward(&self, leader: NodeId, units: &mut [PendingProposal<E>]) -> Option<Committed> {
         if units.is_empty() {
             return None;
         }
@@ -296,7 +329,10 @@ impl<E: Environment> Proposer<E> {
         match E::Runtime::timeout_at(latest(units), request).await {
             Ok(Ok(body)) => match decode_form("forward response", &body) {
                 Ok(ForwardResponse::Committed { log_index, outcomes }) => {
-                    return Some((log_index, outcomes));
+                    return Some(Committed {
+                        log_indexes: vec![log_index; outcomes.len()],
+                        outcomes,
+                    });
                 }
                 Ok(ForwardResponse::NotLeader) => return None,
                 Err(error) => {
@@ -318,27 +354,6 @@ pub(super) async fn hold_back<E: Environment>(messages: &SpillStore) {
     while messages.is_behind() && InstantOf::<E>::now() < until {
         E::Runtime::sleep(HOLD_PAUSE).await;
     }
-}
-
-/// The batching delay after the start of an entry with this many commands.
-fn tick(commands: usize) -> Duration {
-    let more = commands.saturating_sub(COMMANDS_FEW);
-    let more = u32::try_from(more).unwrap_or(u32::MAX);
-    TICK_STEP.saturating_mul(more).min(TICK_MAX)
-}
-
-/// Counts the clients that attached to their sessions.
-fn arrivals(outcome: &Outcome) -> usize {
-    let Outcome::Sessions { outcomes } = outcome else { return 0 };
-    let is_arrival =
-        |outcome: &&OperationOutcome| matches!(outcome, OperationOutcome::Attached { .. });
-    outcomes.iter().filter(is_arrival).count()
-}
-
-/// The batching delay after the start of an entry that attached this many clients.
-fn arrival_tick(arrivals: usize) -> Duration {
-    let more = u32::try_from(arrivals.saturating_sub(ARRIVALS_FEW)).unwrap_or(u32::MAX);
-    ARRIVAL_STEP.saturating_mul(more).min(ARRIVAL_TICK_MAX)
 }
 
 fn encode_forwarded<E: Environment>(units: &[PendingProposal<E>]) -> BytesMut {
@@ -404,14 +419,25 @@ fn fail_unit<E: Environment>(unit: PendingProposal<E>) {
     }
 }
 
-fn answer<E: Environment>(units: Vec<PendingProposal<E>>, log_index: u64, outcomes: Vec<Outcome>) {
+fn answer<E: Environment>(
+    units: Vec<PendingProposal<E>>,
+    log_indexes: &[u64],
+    outcomes: Vec<Outcome>,
+) {
     let expected = units.iter().map(|unit| unit.count).sum::<usize>();
     if outcomes.len() != expected {
-        tracing::error!(log_index, expected, found = outcomes.len(), "outcomes don't match");
+        tracing::error!(
+            log_index = log_indexes.last(),
+            expected,
+            found = outcomes.len(),
+            "outcomes don't match"
+        );
         return fail(units);
     }
-    let mut outcomes = outcomes.into_iter();
+    let (mut outcomes, mut answered) = (outcomes.into_iter(), 0);
     for unit in units {
+        answered += unit.count;
+        let log_index = log_indexes[..answered].last().copied().unwrap_or(0);
         match unit.origin {
             Origin::Local { answer } => {
                 if let Some(outcome) = outcomes.next() {
@@ -461,21 +487,5 @@ mod tests {
             let error = receiver.try_recv().unwrap().unwrap_err();
             assert_eq!(matches!(error, ProposeError::TimedOut), is_unclear);
         }
-    }
-
-    #[test]
-    fn the_tick_grows_with_the_commands_of_an_entry_and_few_have_none() {
-        let ticks = [0, 1, 2, 3, 5, 7, 8, usize::MAX].map(|commands| tick(commands).as_millis());
-        assert_eq!(ticks, [0, 0, 0, 1, 3, 5, 5, 5]);
-    }
-
-    #[test]
-    fn clients_that_come_in_numbers_share_entries_and_one_that_comes_alone_waits_for_nobody() {
-        let ticks = [0, 1, 2, 5, 9, usize::MAX].map(|count| arrival_tick(count).as_micros());
-        assert_eq!(ticks, [0, 0, 250, 1000, 2000, 2000]);
-        let attached = OperationOutcome::Attached { attachment: 1, session_present: true };
-        let outcomes = vec![attached, OperationOutcome::Done, attached];
-        assert_eq!(arrivals(&Outcome::Sessions { outcomes }), 2);
-        assert_eq!(arrivals(&Outcome::Retained), 0);
     }
 }

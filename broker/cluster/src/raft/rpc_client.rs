@@ -5,13 +5,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_core::types::NodeId;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, Stream, StreamExt as _};
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RPCTypes, RaftMetrics};
 
@@ -89,6 +91,9 @@ pub(super) struct SnapshotPart {
     /// Length of the content that follows the encoded part.
     pub(super) content_bytes: u32,
 }
+
+type AppendResults<'s, E> =
+    BoxStream<'s, Result<StreamAppendResult<TypeConfig<E>>, RPCError<TypeConfig<E>>>>;
 
 /// Set once Raft has started.
 type Metrics<E> = Arc<OnceLock<WatchReceiverOf<TypeConfig<E>, RaftMetrics<TypeConfig<E>>>>>;
@@ -290,6 +295,29 @@ fn cut_to_frame(entries: &mut Vec<Entry>) -> bool {
 
 impl<E: Environment> RaftNetworkV2<TypeConfig<E>> for Network<E> {
     type SnapshotData = SnapshotContent;
+
+    /// Sends the commit index that follows a batch of entries without awaiting a response, which
+    /// would only repeat the last one. If it is lost, the next heartbeat carries it.
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s, E>, RPCError<TypeConfig<E>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<E>>> + OptionalSend + Unpin + 'static,
+    {
+        // The next request is taken only after the follower has accepted the previous one.
+        let (links, target, mut accepted) = (self.links.clone(), self.target, None);
+        let requests = requests.filter(move |request| {
+            let is_sent = request.entries.is_empty()
+                && accepted.is_some()
+                && request.prev_log_id == accepted
+                && encode(request).is_ok_and(|it| links.send(target, kind::APPEND, &it).is_ok());
+            accepted = request.entries.last().map(|entry| entry.log_id).or(accepted);
+            std::future::ready(!is_sent)
+        });
+        stream_append_sequential(self, requests, option)
+    }
 
     async fn append_entries(
         &mut self,

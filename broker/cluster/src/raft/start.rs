@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use tokio::sync::watch;
 
 use super::clock_sync::NodeTime;
@@ -61,12 +62,11 @@ impl<E: Environment> RaftGroup<E> {
         let this = links.node_id();
         let Stores { writer, log, messages, machine, start, voting } =
             Stores::<E>::recover(&config, this, directory)?;
-        let raft = Box::pin(start_raft(&config, &links, &log, &machine, voting.doubt)).await?;
-        let (retained, longest) = (config.retained_limits, config.command_bytes_max);
+        let raft = start_raft(&config, &links, &log, &machine, voting.doubt).boxed().await?;
         let peer_disks = Arc::<PeerDisks>::default();
         let disk = (writer.clone(), Arc::clone(&peer_disks));
         let (proposer, proposals) =
-            Proposer::new(raft.clone(), links.clone(), messages.clone(), disk, retained, longest);
+            Proposer::new(raft.clone(), links.clone(), messages.clone(), disk, &config);
         spawn::<E>(proposer.run(machine.state()));
         let (sender, leadership) = watch::channel(Leadership::default());
         spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));

@@ -290,3 +290,16 @@ fn a_command_on_records_keeps_its_form() {
     let stored = CommandBatch::new(RetainedLimits::default(), [&item.into()]);
     assert_eq!(stored.decode().unwrap().1, [put(7, 1, Owner::Console, sink())]);
 }
+
+#[test]
+fn a_round_is_split_between_commands_and_keeps_their_order() {
+    let commands =
+        [30, 30, 30, 200, 30].map(|bytes| Command::DeleteRetained("t".repeat(bytes).into()));
+    let items = commands.each_ref().map(|it| it.encode().unwrap());
+    // A follower's commands arrive concatenated.
+    let items = [items[0].clone(), items[1..].concat().into()];
+    let limits = RetainedLimits { messages_max: 1, bytes_max: 1 };
+    let batches = CommandBatch::split(limits, &items, 70);
+    let decoded = Vec::from_iter(batches.iter().map(|it| it.decode().unwrap().1));
+    assert_eq!(decoded, [&commands[..2], &commands[2..3], &commands[3..4], &commands[4..]]);
+}

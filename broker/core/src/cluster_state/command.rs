@@ -149,6 +149,9 @@ impl Default for RetainedLimits {
     }
 }
 
+/// An item starts with its kind and length.
+const ITEM_HEADER_BYTES: usize = 5;
+
 /// The encoded commands of one Raft log entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CommandBatch {
@@ -251,7 +254,7 @@ impl Command {
         // Operations are most of the log's bytes, so they are copied only once.
         let rest: &[u8] = if let Self::Sessions(batch) = self { &batch.operations } else { &[] };
         let length = u32::try_from(body.len() + rest.len()).map_err(|e| failed(e.to_string()))?;
-        let mut item = Vec::with_capacity(5 + length as usize);
+        let mut item = Vec::with_capacity(ITEM_HEADER_BYTES + length as usize);
         item.put_u8(kind);
         item.put_u32_le(length);
         item.put_slice(&body);
@@ -323,6 +326,29 @@ impl CommandBatch {
             bytes.put_slice(item);
         }
         Self { bytes: Bytes::from(bytes) }
+    }
+
+    /// Like [`Self::new`], in batches of at most `bytes_max`. A larger command gets its own batch.
+    #[must_use]
+    pub fn split<'a>(
+        limits: RetainedLimits,
+        items: impl IntoIterator<Item = &'a Bytes>,
+        bytes_max: usize,
+    ) -> Vec<Self> {
+        let (mut batches, mut commands, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for mut rest in items.into_iter().cloned() {
+            while let Some(mut header) = rest.get(1..ITEM_HEADER_BYTES) {
+                let length = rest.len().min(ITEM_HEADER_BYTES + header.get_u32_le() as usize);
+                if bytes > 0 && bytes + length > bytes_max {
+                    batches.push(Self::new(limits, &std::mem::take(&mut commands)));
+                    bytes = 0;
+                }
+                commands.push(rest.split_to(length));
+                bytes += length;
+            }
+        }
+        batches.push(Self::new(limits, &commands));
+        batches
     }
 
     /// Wraps bytes from the log or from a peer; they are checked when they are applied.

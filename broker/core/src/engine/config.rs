@@ -10,8 +10,8 @@ use super::{AutoSubscription, DelayedLimits, DurabilityRule};
 use crate::topic::Rewrite;
 use crate::types::{NodeId, QoS};
 
-/// The uncommitted bytes of all engines of a broker. With the light clients' extra quarter, they fit
-/// in one log entry.
+/// The initial limit of uncommitted bytes for all engines of a broker. With the light clients' extra
+/// quarter, they fit in one log entry.
 pub const UNCOMMITTED_BYTES_MAX: u64 = 384 << 10;
 
 /// The settings and client limits of an engine.

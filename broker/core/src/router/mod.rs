@@ -30,6 +30,7 @@ pub(crate) use recipients::{OwnMessages, Route, RouteChecks, Target, merge};
 pub(crate) use route_cache::{hash_topic, scale};
 pub(crate) use shared::{GroupIndex, LocalMember, MemberHolder, MemberPlace, PickState};
 pub(crate) use shared_route::{Presence, SharedRoute};
+pub use turn_exchange::PeerExchanges;
 
 use cache_invalidation::Changes;
 use entry::{FilterEntry, Wanted};
@@ -60,6 +61,7 @@ pub(crate) struct Router {
     changes: Changes,
     routes_made: u64,
     cache: RouteCache,
+    pub(crate) peer_exchanges: Arc<PeerExchanges>,
     matched: Vec<Subscriber>,
     interest: Interest,
     durability: DurabilityRules,
@@ -90,6 +92,7 @@ impl Router {
             changes: Changes::default(),
             routes_made: 0,
             cache: RouteCache::default(),
+            peer_exchanges: Arc::default(),
             matched: Vec::new(),
             interest: Interest::default(),
             durability: DurabilityRules::new(&[], seed),

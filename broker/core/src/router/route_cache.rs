@@ -2,8 +2,11 @@
 
 use super::recipients::Route;
 
-/// Number of cache slots. Each topic maps to one slot, and a collision evicts its route.
+/// Number of cache slots. Each topic maps to one slot.
 const SLOTS: usize = 4096;
+/// One collision in this many evicts the slot's route. The others reuse one spare route, which stays
+/// in the CPU's cache while a fleet's many topics pass through.
+const COLLISIONS_PER_EVICTION: u8 = 17;
 /// Targets in all routes kept, so that memory is bounded whatever the fan-out.
 const TARGETS_MAX: usize = 1 << 20;
 
@@ -11,24 +14,38 @@ const TARGETS_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct RouteCache {
     slots: Vec<Option<Box<Route>>>,
+    /// The hash of each slot's route, so that a collision does not touch the route.
+    hashes: Vec<u32>,
+    spare: Option<Box<Route>>,
+    collisions: u8,
     targets: usize,
 }
 
 impl RouteCache {
-    /// Takes the route in the topic's slot, which may be another topic's, or creates one.
+    /// Takes the topic's route, another topic's route to overwrite, or a new one.
     #[inline]
     pub(super) fn take(&mut self, hash: u64) -> Box<Route> {
-        let taken = self.slots.get_mut(place(hash)).and_then(Option::take);
+        let taken = match self.hashes.get(place(hash)) == Some(&(hash as u32)) {
+            true => self.slots[place(hash)].take(),
+            false => self.take_other(place(hash)),
+        };
         let route = taken.unwrap_or_default();
         self.targets -= route.size();
         route
     }
 
-    pub(super) fn routes(&mut self) -> impl Iterator<Item = &mut Route> {
-        self.slots.iter_mut().flatten().map(|route| &mut **route)
+    #[inline(never)]
+    fn take_other(&mut self, place: usize) -> Option<Box<Route>> {
+        let slot = self.slots.get_mut(place).filter(|slot| slot.is_some())?;
+        self.collisions = (self.collisions + 1) % COLLISIONS_PER_EVICTION;
+        if self.collisions == 0 { slot.take() } else { self.spare.take() }
     }
 
-    /// Returns a route to its slot.
+    pub(super) fn routes(&mut self) -> impl Iterator<Item = &mut Route> {
+        self.slots.iter_mut().chain([&mut self.spare]).flatten().map(|route| &mut **route)
+    }
+
+    /// Returns a route to its slot, or makes it the spare if that is occupied.
     #[inline]
     pub(super) fn put(&mut self, route: Box<Route>) {
         let size = route.size();
@@ -37,10 +54,16 @@ impl RouteCache {
         }
         if self.slots.is_empty() {
             self.slots.resize_with(SLOTS, || None);
+            self.hashes.resize(SLOTS, 0);
         }
         self.targets += size;
         let place = place(route.hash);
-        self.slots[place] = Some(route);
+        if self.slots[place].is_none() {
+            self.hashes[place] = route.hash as u32;
+            self.slots[place] = Some(route);
+        } else if let Some(replaced) = self.spare.replace(route) {
+            self.targets -= replaced.size();
+        }
     }
 }
 
@@ -93,6 +116,20 @@ mod tests {
         let route = cache.take(hash);
         assert_eq!((&*route.topic, route.stamp), ("a/b", 7));
         assert_eq!(cache.take(hash).stamp, 0);
+    }
+
+    #[test]
+    fn a_colliding_topic_takes_the_slot_only_after_several_uses() {
+        let mut cache = RouteCache::default();
+        let mut is_cached = |hash| {
+            let mut route = cache.take(hash);
+            let is_cached = std::mem::replace(&mut route.hash, hash) == hash;
+            cache.put(route);
+            is_cached
+        };
+        assert_eq!([1, 2, 3, 1].map(&mut is_cached), [false, false, false, true]);
+        (0..COLLISIONS_PER_EVICTION).for_each(|_| _ = is_cached(2));
+        assert_eq!([3, 2, 1].map(is_cached), [false, true, false]);
     }
 
     #[test]

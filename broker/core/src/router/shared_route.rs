@@ -165,6 +165,11 @@ impl SharedRoute {
         (first, sum(&self.remote, &|other| other == node) + self.here(presence).len() as u32)
     }
 
+    /// Whether a destination with members is another broker.
+    pub(crate) fn is_peer(&self, destination: Destination, node: NodeId) -> bool {
+        self.remote.iter().any(|it| it.destination == destination && it.holder.node != node)
+    }
+
     /// Whether a destination has such members.
     pub(crate) fn has(&self, destination: Destination, presence: Presence) -> bool {
         let mut remote = self.remote.iter();

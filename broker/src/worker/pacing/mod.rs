@@ -1,5 +1,6 @@
 //! Limits how often a worker wakes while many connections each send a little, because waking costs
-//! more than handling a message. Other threads end the pause, so a message is delayed only once.
+//! more than handling a message. Other workers and commits end the pause, except during a series of
+//! peers' messages.
 
 mod schedule;
 
@@ -11,7 +12,7 @@ use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use mio::Events;
+use mio::{Events, Token};
 
 use schedule::Schedule;
 
@@ -36,6 +37,15 @@ pub(super) fn after_park() {
 
 pub(super) fn note_input(events: &Events) {
     SCHEDULE.with_borrow_mut(|it| events.iter().for_each(|event| it.note_input(event.token().0)));
+}
+
+pub(super) fn note_proposal(connection: Token) {
+    SCHEDULE.with_borrow_mut(|it| it.note_proposal(connection.0));
+}
+
+/// Whether many connections each propose a little.
+pub(super) fn is_fleet() -> bool {
+    SCHEDULE.with_borrow(|it| it.is_fleet)
 }
 
 struct Interrupter(Waker, Thread);

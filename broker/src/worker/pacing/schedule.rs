@@ -4,37 +4,73 @@ use std::time::{Duration, Instant};
 
 /// The shortest interval between two wake-ups for sockets, and so the longest added delay.
 const PERIOD: Duration = Duration::from_micros(900);
-/// Pacing lasts while about this many different connections send within each [`WINDOW`]. Fewer are
-/// never delayed, whatever their rate, because each may wait for a response before it sends again.
+/// Pacing lasts while about this many different connections send within each [`WINDOW`], or half as
+/// many that were silent in the previous one. Fewer are never delayed, whatever their rate, because
+/// each may wait for a response before it sends again.
 const CONNECTIONS_MIN: u32 = 128;
+/// This many previously silent connections with proposals in a window are a *fleet*, whose messages
+/// can share commits.
+const FLEET_MIN: u32 = 10;
 const WINDOW: Duration = Duration::from_millis(100);
 /// The connections of a window are counted in a bitmap of this many words.
 const WORDS: usize = 16;
 
+/// The connections that were active in this window and in the previous one.
+#[derive(Debug, Default)]
+struct Activity {
+    current: [u64; WORDS],
+    previous: [u64; WORDS],
+}
+
+impl Activity {
+    const fn note(&mut self, slot: usize) {
+        self.current[slot / 64 % WORDS] |= 1 << (slot % 64);
+    }
+
+    /// Ends the window. Returns its active connections, and how many of them were silent before.
+    fn count(&mut self) -> (u32, u32) {
+        let current = std::mem::take(&mut self.current);
+        let previous = std::mem::replace(&mut self.previous, current);
+        let new = current.iter().zip(previous).map(|(now, before)| (now & !before).count_ones());
+        (current.iter().map(|it| it.count_ones()).sum(), new.sum())
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Schedule {
-    seen: [u64; WORDS],
+    input: Activity,
+    proposals: Activity,
     window_began: Instant,
     is_paced: bool,
+    pub(super) is_fleet: bool,
     woke_at: Instant,
 }
 
 impl Schedule {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self { seen: [0; WORDS], window_began: now, is_paced: false, woke_at: now }
+    pub(super) fn new(now: Instant) -> Self {
+        let (input, proposals, is_paced, is_fleet) = Default::default();
+        Self { input, proposals, window_began: now, is_paced, is_fleet, woke_at: now }
     }
 
     /// Notes input from the connection in this slot.
     pub(super) const fn note_input(&mut self, slot: usize) {
-        self.seen[slot / 64 % WORDS] |= 1 << (slot % 64);
+        self.input.note(slot);
+    }
+
+    /// Notes that its input has caused a proposal.
+    pub(super) const fn note_proposal(&mut self, slot: usize) {
+        self.proposals.note(slot);
     }
 
     pub(super) fn woke(&mut self, now: Instant) {
         self.woke_at = now;
         let length = now.duration_since(self.window_began);
         if length >= WINDOW {
-            let count: u32 = std::mem::take(&mut self.seen).iter().map(|it| it.count_ones()).sum();
-            self.is_paced = count >= CONNECTIONS_MIN && length < 2 * WINDOW;
+            let is_current = length < 2 * WINDOW;
+            let (all, new) = self.input.count();
+            self.is_paced = is_current && all.max(2 * new) >= CONNECTIONS_MIN;
+            let (all, new) = self.proposals.count();
+            self.is_fleet = is_current && (new >= FLEET_MIN || all >= CONNECTIONS_MIN);
             self.window_began = now;
         }
     }
@@ -65,6 +101,20 @@ mod tests {
         {
             let (schedule, now) = after(connections, length);
             assert_eq!(schedule.pause(now), pause, "{connections} in {length:?}");
+        }
+    }
+
+    #[test]
+    fn only_previously_silent_connections_with_proposals_are_a_fleet() {
+        let (mut schedule, now) = after(500, WINDOW);
+        assert!(schedule.is_paced && !schedule.is_fleet);
+        for (windows, first, is_fleet) in [(1, 0, true), (2, 0, false), (3, 100, true)] {
+            for slot in first..first + 80 {
+                schedule.note_input(slot);
+                schedule.note_proposal(slot);
+            }
+            schedule.woke(now + windows * WINDOW);
+            assert_eq!((schedule.is_fleet, schedule.is_paced), (is_fleet, first > 0));
         }
     }
 

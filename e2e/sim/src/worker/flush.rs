@@ -118,14 +118,26 @@ impl Worker {
             }
             Effect::ProposeSessions { proposal, operations, reach } => {
                 let operations = operations.into();
-                self.tell_hub(ToHub::ProposeSessions { worker, proposal, operations, reach });
+                // Few clients make no fleet, so one worker claims to have one.
+                let is_fleet = worker.0 == 1;
+                self.tell_hub(ToHub::ProposeSessions {
+                    worker,
+                    proposal,
+                    operations,
+                    reach,
+                    is_fleet,
+                });
             }
         }
     }
 
     pub(super) fn tell_hub(&self, message: ToHub) {
+        let is_urgent = message.is_urgent();
         if self.parts.hub.try_send(message).is_err() && !self.parts.life.is_over() {
             self.parts.history.violate("the hub takes nothing more".to_owned());
+        }
+        if is_urgent {
+            self.parts.workers[0].doorbell.wake();
         }
     }
 

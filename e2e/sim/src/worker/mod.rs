@@ -117,7 +117,8 @@ pub(crate) fn start(mut parts: WorkerParts) {
     if parts.features.refusing_queues {
         config.sessions.when_full = SessionWhenFull::Refuse;
     }
-    let engine = Engine::new(config, Arc::clone(&parts.policy), Arc::clone(&parts.retained));
+    let engine = Engine::new(config, Arc::clone(&parts.policy), Arc::clone(&parts.retained))
+        .with_peer_exchanges(Arc::clone(&parts.workers[0].peer_exchanges));
     let mut engine = match parts.features.in_memory {
         false => engine.with_durable_sessions(Arc::clone(&parts.sessions)),
         true => engine.with_feeds_only(Arc::clone(&parts.sessions)),
@@ -222,7 +223,7 @@ impl Worker {
                 engine.rest_fetched(now, claim, messages);
             }
             ToWorker::InterestConfirmed { seq } => engine.interest_confirmed(now, seq),
-            ToWorker::Deliver { batch } => engine.deliver(now, &batch),
+            ToWorker::Deliver { from, batch } => engine.deliver_from(now, from, &batch),
             ToWorker::DeliverLocal { from, batch } => {
                 engine.deliver_from(now, Some(from.destination()), &batch)
             }

@@ -1,11 +1,12 @@
 //! Forwards messages from local workers to peers, and from peers to local workers.
 
 use broker_core::client_id_claims::WorkerIndex;
+use broker_core::cluster_state::Feature;
 use broker_core::forward_batch_format::{
     NUMBERS_LEVEL, is_shared_batch, push_record_at, read_batch, read_records, without_numbers,
 };
 use broker_core::interest::Destination;
-use broker_core::types::QoS;
+use broker_core::types::{NodeId, QoS};
 use bytes::Bytes;
 
 use super::super::counters::HubCounters;
@@ -45,28 +46,32 @@ impl<E: Environment> Core<E> {
             SendOutcome::Behind => HubCounters::add(&self.counters.dropped_slow_peer, 1),
             // A worker picks another group member. It learns of the lost link shortly, if it has
             // not already.
-            SendOutcome::NoLink if is_shared_batch(&batch) => self.deliver_to(0, batch.into()),
+            SendOutcome::NoLink if is_shared_batch(&batch) => {
+                self.deliver_to(0, None, batch.into())
+            }
             SendOutcome::NoLink => HubCounters::add(&self.counters.dropped_no_link, 1),
         }
     }
 
     /// Sends a peer's batch to every worker with subscriptions. The workers match it in parallel.
-    pub(super) fn deliver(&mut self, batch: Bytes) {
+    pub(super) fn deliver(&mut self, from: NodeId, batch: Bytes) {
         HubCounters::add(&self.counters.received_batches, 1);
         HubCounters::add(&self.counters.received_bytes, batch.len());
         if is_shared_batch(&batch) {
-            return self.deliver_shared(&batch);
+            let exchanges = self.carrier.knows(from, Feature::TurnExchange.level());
+            return self
+                .deliver_shared(self.interest.destination(from).filter(|_| exchanges), &batch);
         }
         for worker in 0..self.outboxes.len() {
             if !self.interest.has_filters(WorkerIndex(worker as u8)) {
                 continue;
             }
-            self.deliver_to(worker, batch.clone());
+            self.deliver_to(worker, None, batch.clone());
         }
     }
 
     /// Sends each shared subscription message to the worker of one group member.
-    fn deliver_shared(&mut self, batch: &[u8]) {
+    fn deliver_shared(&mut self, from: Option<Destination>, batch: &[u8]) {
         let mut batches = vec![Vec::new(); self.outboxes.len()];
         for record in read_records(batch) {
             let (shared, qos, record) = match record {
@@ -88,16 +93,16 @@ impl<E: Environment> Core<E> {
         }
         for (worker, batch) in batches.into_iter().enumerate() {
             if !batch.is_empty() {
-                self.deliver_to(worker, batch.into());
+                self.deliver_to(worker, from, batch.into());
             }
         }
     }
 
-    fn deliver_to(&mut self, worker: usize, batch: Bytes) {
+    fn deliver_to(&mut self, worker: usize, from: Option<Destination>, batch: Bytes) {
         if self.outboxes.get(worker).is_some_and(|outbox| outbox.is_slow()) {
             HubCounters::add(&self.counters.dropped_slow_worker, 1);
         } else {
-            self.tell_worker(worker, ToWorker::Deliver { batch });
+            self.tell_worker(worker, ToWorker::Deliver { from, batch });
         }
     }
 }

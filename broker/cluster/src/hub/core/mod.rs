@@ -175,7 +175,7 @@ impl<E: Environment> Core<E> {
     pub(super) fn peer_frame(&mut self, from: NodeId, kind: u8, body: Bytes) {
         let now = self.clock.now();
         match kind {
-            wire::PUBLISHES => self.deliver(body),
+            wire::PUBLISHES => self.deliver(from, body),
             wire::PART => {
                 let whole = self.parts.entry(from).or_default();
                 if whole.len() + body.len() <= wire::WHOLE_BYTES_MAX {

@@ -96,10 +96,7 @@ impl Pair {
             .map(|number| {
                 let (inbox, receiver) = mpsc::channel(QUEUE);
                 let id = WorkerId(number);
-                (
-                    WorkerHandle { id, inbox, counters: Arc::default(), lease: Arc::default() },
-                    receiver,
-                )
+                (WorkerHandle { id, inbox, ..WorkerHandle::queues(1).0[0].clone() }, receiver)
             })
             .unzip();
         let carrier = Wire { from: id, frames: Arc::clone(frames), carried: Arc::clone(carried) };
@@ -242,7 +239,7 @@ async fn messages_of_a_peer_go_to_the_workers_that_hold_filters() {
     pair.handle_worker(B, ToHub::Forward { destination, batch: batch.clone() });
     assert!(pair.received(A, 0).is_none());
     match pair.received(A, 1) {
-        Some(ToWorker::Deliver { batch: delivered }) => assert_eq!(delivered, batch),
+        Some(ToWorker::Deliver { batch: delivered, .. }) => assert_eq!(delivered, batch),
         other => panic!("not delivered: {other:?}"),
     }
 }
@@ -258,7 +255,7 @@ async fn a_peer_that_is_behind_loses_messages_that_nobody_acknowledges_and_no_ot
         pair.handle_worker(B, ToHub::Forward { destination, batch: batch(qos) });
     }
     match pair.received(A, 1) {
-        Some(ToWorker::Deliver { batch: delivered }) => {
+        Some(ToWorker::Deliver { batch: delivered, .. }) => {
             assert_eq!(delivered, batch(QoS::AtLeastOnce));
         }
         other => panic!("not delivered: {other:?}"),
@@ -280,7 +277,7 @@ impl Pair {
     fn delivered(&mut self, id: NodeId, worker: u8) -> Vec<Bytes> {
         let mut batches = Vec::new();
         while let Some(message) = self.received(id, worker) {
-            if let ToWorker::Deliver { batch } = message {
+            if let ToWorker::Deliver { batch, .. } = message {
                 batches.push(batch);
             }
         }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::log_window::LogWindow;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::Engine;
@@ -20,7 +21,7 @@ const PROPOSAL_BYTES: usize = 128;
 /// A *position* is a running total of proposed bytes.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct LogBacklog {
-    bytes_max: u64,
+    window: LogWindow,
     position: u64,
     committed: u64,
     is_full: bool,
@@ -40,7 +41,7 @@ pub(in crate::engine) struct LogBacklog {
 
 impl LogBacklog {
     pub(in crate::engine) fn new(bytes_max: u64) -> Self {
-        Self { bytes_max, ..Self::default() }
+        Self { window: LogWindow::new(bytes_max), ..Self::default() }
     }
 
     pub(in crate::engine) const fn position(&self) -> u64 {
@@ -69,7 +70,7 @@ impl LogBacklog {
     /// Accounts for an operation, and returns its end position.
     pub(in crate::engine) const fn add(&mut self, bytes: usize) -> u64 {
         self.position += bytes as u64;
-        self.is_full = self.bytes() > self.bytes_max;
+        self.is_full = self.bytes() > self.window.bytes();
         self.position
     }
 
@@ -84,6 +85,12 @@ impl LogBacklog {
 }
 
 impl Engine {
+    /// The size of all proposals so far.
+    #[must_use]
+    pub const fn proposed_bytes(&self) -> u64 {
+        self.durable.backlog.position
+    }
+
     /// Charges a connection for everything that was proposed since `position`.
     pub(in crate::engine) fn charge_log(&mut self, id: ConnectionId, position: u64) {
         let backlog = &mut self.durable.backlog;
@@ -103,7 +110,8 @@ impl Engine {
     ) -> Handled {
         let backlog = &self.durable.backlog;
         let is_light = self.uncommitted_bytes(id) + publish.payload.len() as u64 <= LIGHT_BYTES;
-        if is_light && backlog.bytes() - backlog.bytes_max < backlog.bytes_max / 4
+        let bytes_max = backlog.window.bytes();
+        if is_light && backlog.bytes() - bytes_max < bytes_max / 4
             || !self.may_be_proposed(now, id, publish)
         {
             return Ok(());
@@ -144,6 +152,7 @@ impl Engine {
         while let Some((_, end)) = backlog.proposals.pop_front_if(|it| it.0 <= proposal) {
             backlog.committed = backlog.committed.max(end);
         }
+        backlog.window.committed(now, backlog.committed, backlog.is_full);
         backlog.add(0);
         for connection in backlog.arrivals.drain(..).filter_map(|id| self.connections.get(id)) {
             let uncommitted = connection.flow.as_ref().map_or(0, |it| it.uncommitted_bytes);
@@ -162,6 +171,10 @@ impl Engine {
             && let Some((_, id)) = self.durable.backlog.waiting.pop_first()
         {
             self.resume(now, id, PauseReason::LogBacklog);
+        }
+        let backlog = &mut self.durable.backlog;
+        if backlog.bytes() > 0 {
+            backlog.window.probe(now, backlog.position);
         }
     }
 }

@@ -3,6 +3,7 @@
 mod full_queues;
 mod keep_alive;
 mod log_backlog;
+mod log_window;
 mod memory;
 mod queue_use;
 

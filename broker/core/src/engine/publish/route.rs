@@ -70,7 +70,7 @@ impl Engine {
         self.deliver_from(now, None, batch);
     }
 
-    /// Like [`Self::deliver`], with the worker that has sent the batch, if it is on this node.
+    /// Like [`Self::deliver`], with the worker or peer that has sent the batch.
     pub fn deliver_from(&mut self, now: Millis, source: Option<Destination>, batch: &[u8]) {
         let is_whole = visit_batch(batch, |forwarded| {
             self.counters.forwards_received += 1;

@@ -9,6 +9,7 @@
 
 mod balance;
 mod decline;
+mod exchange;
 mod member_ranking;
 mod sticky;
 
@@ -107,10 +108,8 @@ impl Engine {
             return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
         };
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
-        if let Some((source, turn)) =
-            source.filter(|_| shared.hops == 0).zip(self.router.turn(group.group))
-        {
-            turn.exchanges.received(now, source);
+        if let Some(source) = source.filter(|_| shared.hops == 0) {
+            self.sharing().turn_received(now, group, source);
         }
         let choice = self.choose_here(draw, shared.position, shared.hops);
         if choice.is_none() {
@@ -310,8 +309,8 @@ impl Sharing<'_> {
                 if self.forwards.push_shared(publish, expires_at, shared, destination) {
                     self.counters.forwards_sent += 1;
                 }
-                if let Some(turn) = self.router.turn(group.group).filter(|_| hops == 0) {
-                    turn.exchanges.sent(now, destination);
+                if hops == 0 {
+                    self.turn_sent(now, group, destination);
                 }
             }
             Choice::State(pick) => {
@@ -363,23 +362,6 @@ impl Sharing<'_> {
         }
         self.remember(draw.group.group, target);
         Some(Choice::Here(target))
-    }
-
-    /// Lets a local member take the turn of another worker's, if that worker does the same.
-    fn exchange_turn(
-        &mut self,
-        now: Millis,
-        draw: Candidates<'_>,
-        place: MemberPlace,
-    ) -> MemberPlace {
-        if let MemberPlace::There(other, position) = place
-            && self.config.mqtt.shared_subscription_strategy == Strategy::RoundRobin
-            && !draw.group.here(draw.present()).is_empty()
-            && let Some(turn) = self.router.turn(draw.group.group)
-        {
-            return turn.exchanges.take_turn(now, other, position);
-        }
-        place
     }
 
     /// Applies the strategy to the durable members followed by those with this `presence`.

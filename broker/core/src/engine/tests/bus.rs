@@ -20,10 +20,22 @@ fn destination(engine: usize) -> Destination {
 
 impl Bus {
     pub(super) fn new(engines: usize, strategy: SharedSubscriptionStrategy) -> Self {
+        Self::with_nodes(engines, strategy, |number| number as u64)
+    }
+
+    /// With equal nodes, the engines are the workers of one broker.
+    pub(super) fn with_nodes(
+        engines: usize,
+        strategy: SharedSubscriptionStrategy,
+        node: fn(usize) -> u64,
+    ) -> Self {
         let rig = |number: usize| {
             let config = EngineConfig::default().with(|it| {
                 it.seed = number as u64;
-                it.node = NodeId(number as u64);
+                it.node = NodeId(node(number));
+                if node(0) == node(1) {
+                    it.worker = destination(number).get();
+                }
                 it.mqtt.shared_subscription_strategy = strategy;
             });
             let mut rig = Rig::with(config, open_policy());
@@ -65,7 +77,8 @@ impl Bus {
         self.collect();
         let Some((from, seq, changes)) = self.interest.pop_front() else { return false };
         for to in (0..self.rigs.len()).filter(|to| *to != from) {
-            let node = Some(NodeId(from as u64));
+            let [node, own] = [from, to].map(|it| self.rigs[it].engine.config.node);
+            let node = (node != own).then_some(node);
             let changes = changes.iter().map(|c| c.clone().at(destination(from), node));
             self.rigs[to].learn(changes);
         }

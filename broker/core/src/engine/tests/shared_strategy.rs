@@ -12,7 +12,10 @@ const FILTER: &str = "$share/g/#";
 
 /// Three nodes with two members each.
 fn cluster(strategy: Strategy) -> (Bus, Vec<(usize, ConnectionId)>) {
-    let mut bus = Bus::new(3, strategy);
+    with_members(Bus::new(3, strategy))
+}
+
+fn with_members(mut bus: Bus) -> (Bus, Vec<(usize, ConnectionId)>) {
     let mut members = Vec::new();
     for engine in 0..3 {
         for number in 0..2 {
@@ -53,10 +56,13 @@ fn in_turn_each_member_of_the_cluster_gets_every_sixth_message() {
     }
 }
 
+/// The nodes of three brokers, and of three workers of one broker.
+const LAYOUTS: [fn(usize) -> u64; 2] = [|engine| engine as u64, |_| 0];
+
 /// Publishes one message every `gap` milliseconds, on the engines of `pattern` in turn. Returns how
 /// many each member has received, and how many were forwarded.
-fn shares(pattern: &[usize], gap: u64, count: usize) -> ([usize; 6], u64) {
-    let (mut bus, members) = cluster(Strategy::RoundRobin);
+fn shares(node: fn(usize) -> u64, pattern: &[usize], gap: u64, count: usize) -> ([usize; 6], u64) {
+    let (mut bus, members) = with_members(Bus::with_nodes(3, Strategy::RoundRobin, node));
     let publishers = [0, 1, 2].map(|it| (it, bus.rigs[it].client(&format!("publisher-{it}"))));
     let mut counts = [0; 6];
     for &engine in pattern.iter().cycle().take(count) {
@@ -74,16 +80,19 @@ fn busy_engines_exchange_turns_instead_of_messages_and_every_member_keeps_its_sh
     for (pattern, forwards_max) in
         [(&[0, 1, 2][..], 1_000), (&[0, 1], 2_500), (&[0, 0, 0, 0, 1, 1, 2], 2_500)]
     {
-        let (counts, forwards) = shares(pattern, 1, 6_000);
-        assert!(counts.iter().all(|it| it.abs_diff(1_000) <= 30), "{pattern:?}: {counts:?}");
-        assert!(forwards <= forwards_max, "{pattern:?}: {forwards}");
+        for (counts, forwards) in LAYOUTS.map(|node| shares(node, pattern, 1, 6_000)) {
+            assert!(counts.iter().all(|it| it.abs_diff(1_000) <= 30), "{pattern:?}: {counts:?}");
+            assert!(forwards <= forwards_max, "{pattern:?}: {forwards}");
+        }
     }
 }
 
 #[test]
 fn one_publisher_or_a_slow_group_keeps_a_strict_round_robin() {
-    assert_eq!(shares(&[1], 1, 900), ([150; 6], 600));
-    assert_eq!(shares(&[0, 1, 2], 1_000, 900), ([150; 6], 600));
+    for node in LAYOUTS {
+        assert_eq!(shares(node, &[1], 1, 900), ([150; 6], 600));
+        assert_eq!(shares(node, &[0, 1, 2], 1_000, 900), ([150; 6], 600));
+    }
 }
 
 #[test]

@@ -301,6 +301,12 @@ impl InterestGossip {
         self.destinations.node(destination)
     }
 
+    /// The inverse of [`Self::node`].
+    #[must_use]
+    pub fn destination(&self, node: NodeId) -> Option<Destination> {
+        self.destinations.of(node)
+    }
+
     /// Whether the worker has any subscription.
     #[must_use]
     pub const fn has_filters(&self, worker: WorkerIndex) -> bool {

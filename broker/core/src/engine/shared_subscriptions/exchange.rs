@@ -1,0 +1,63 @@
+//! Applies `router::turn_exchange` to round-robin turns: first between brokers, then between workers.
+
+use std::sync::Arc;
+
+use super::{Candidates, Strategy};
+use crate::engine::split_borrows::Sharing;
+use crate::engine::{Destination, Engine};
+use crate::router::{MemberPlace, PeerExchanges, SharedRoute};
+use crate::types::Millis;
+
+impl Engine {
+    /// Shares the exchanges with the broker's other engines. All of them must do so.
+    #[must_use]
+    pub fn with_peer_exchanges(mut self, exchanges: Arc<PeerExchanges>) -> Self {
+        self.router.peer_exchanges = exchanges;
+        self
+    }
+}
+
+impl Sharing<'_> {
+    pub(super) fn turn_received(&mut self, now: Millis, group: &SharedRoute, from: Destination) {
+        if group.is_peer(from, self.config.node) {
+            self.router.peer_exchanges.received(now, &group.key, from);
+        } else if let Some(turn) = self.router.turn(group.group) {
+            turn.exchanges.received(now, from);
+        }
+    }
+
+    pub(super) fn turn_sent(&mut self, now: Millis, group: &SharedRoute, to: Destination) {
+        if group.is_peer(to, self.config.node) {
+            self.router.peer_exchanges.sent(now, &group.key, to);
+        } else if let Some(turn) = self.router.turn(group.group) {
+            turn.exchanges.sent(now, to);
+        }
+    }
+
+    /// Lets a nearer member take the turn, if the other side does the same.
+    pub(super) fn exchange_turn(
+        &mut self,
+        now: Millis,
+        draw: Candidates<'_>,
+        mut place: MemberPlace,
+    ) -> MemberPlace {
+        if self.config.mqtt.shared_subscription_strategy != Strategy::RoundRobin {
+            return place;
+        }
+        let (group, present, node) = (draw.group, draw.present(), self.config.node);
+        if matches!(place, MemberPlace::There(other, _) if group.is_peer(other, node))
+            && let (first, near @ 1..) = group.positions_on(node, present)
+        {
+            place = match self.router.peer_exchanges.take_turn(now, &group.key, place) {
+                MemberPlace::Here(turn) => {
+                    group.locate(first + turn % near, present).unwrap_or(place)
+                }
+                forwarded => return forwarded,
+            };
+        }
+        match self.router.turn(group.group).filter(|_| !group.here(present).is_empty()) {
+            Some(turn) => turn.exchanges.take_worker_turn(now, place),
+            None => place,
+        }
+    }
+}
