@@ -9,7 +9,7 @@ use operator_api::admit::Admission;
 use operator_api::latest::MqttCluster;
 use operator_api::measure;
 use operator_core::backup::pack_retention::STREAM_BYTES_MAX;
-use operator_core::capacity::{self, Bytes, Fleet, MeasuredCosts, Plan, Source};
+use operator_core::capacity::{self, Bytes, Fleet, MeasuredCosts, Plan, Size, Source};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
@@ -70,6 +70,9 @@ pub struct PlanArgs {
     /// Maximum connections per broker.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     broker_connections: u32,
+    /// The bytes per second that a broker's volume can write.
+    #[arg(long, value_name = "BYTES", default_value = "125Mi", value_parser = bytes)]
+    broker_disk_bandwidth: u64,
     /// Benchmark results for your hardware, from `mqtt-bench capacity`.
     #[arg(long, value_name = "FILE")]
     figures: Option<PathBuf>,
@@ -158,6 +161,7 @@ impl PlanArgs {
             broker_cores_max: self.broker_cores,
             broker_memory_bytes_max: self.broker_memory,
             broker_connections_max: self.broker_connections,
+            broker_disk_bandwidth_max: self.broker_disk_bandwidth,
         }
     }
 
@@ -193,6 +197,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
     }
     writeln!(text, "{brokers} brokers for {} devices\n", fleet.devices)?;
     let size = |bytes| Bytes(bytes).to_string();
+    let per_second = |of: &Size| format!("{}/s", size(of.disk_bytes_per_second));
     let cpu = format!("{}m ({}m with all brokers up)", expected.millicores, plan.steady_millicores);
     let disk =
         format!("{} of messages and sessions, before log and copies", size(expected.disk_bytes));
@@ -201,6 +206,7 @@ fn describe(plan: &Plan, source: &Source) -> Result<String> {
         ("CPU", format!("{}m", given.millicores), cpu),
         ("memory", size(given.memory_bytes), size(expected.memory_bytes)),
         ("disk", size(given.disk_bytes), disk),
+        ("disk writes", per_second(given), per_second(expected)),
         ("connections", given.connections.to_string(), expected.connections.to_string()),
     ] {
         writeln!(text, "  {name:<13}{given:<13}{expected}")?;

@@ -27,6 +27,7 @@ const FLEET: Fleet = Fleet {
     broker_cores_max: 16.0,
     broker_memory_bytes_max: 32 << 30,
     broker_connections_max: 1_000_000,
+    broker_disk_bandwidth_max: 125 << 20,
 };
 
 /// The guide's path, and its text with a new table.

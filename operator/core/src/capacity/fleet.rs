@@ -9,6 +9,11 @@ use super::quantity::MIB;
 const ENVELOPE_BYTES: u64 = 64;
 /// A stream's per-message overhead: message ID, client ID and username.
 const STAMP_BYTES: u64 = 100;
+/// A subscriber's acknowledgement in the Raft log, with its client ID. QoS 2 needs two.
+const ACKNOWLEDGEMENT_BYTES: f64 = 32.0;
+/// Each `fsync` of the Raft log rewrites a page.
+const PAGE_BYTES: f64 = 4096.0;
+const SYNCS_PER_SECOND: f64 = 250.0;
 /// The largest packet that brokers pass to each other. Source: `broker_config`.
 const PACKET_BYTES_MAX: u64 = 7 * MIB;
 /// The API's limit of `sessions.queuedMessagesMax`.
@@ -50,6 +55,8 @@ pub struct Fleet {
     pub broker_memory_bytes_max: u64,
     /// The maximum connections per broker.
     pub broker_connections_max: u32,
+    /// The bytes per second that a broker's volume can write.
+    pub broker_disk_bandwidth_max: u64,
 }
 
 /// Why a fleet has no plan. Messages name the flags of `mqtt-operator plan`.
@@ -120,6 +127,7 @@ impl Fleet {
                 "from 1 to 10000000",
                 (1..=10_000_000).contains(&self.broker_connections_max),
             ),
+            ("broker-disk-bandwidth", "at least 4Mi", self.broker_disk_bandwidth_max >= 4 * MIB),
         ];
         if let Some((flag, range, _)) = ranges.into_iter().find(|(_, _, is_within)| !is_within) {
             return Err(FleetError::OutOfRange { flag, range });
@@ -150,6 +158,22 @@ impl Fleet {
     pub(super) fn stream_bytes(&self) -> u64 {
         let kept = self.messages() * self.stream_seconds.unwrap_or(0) as f64;
         (kept.ceil() as u64).saturating_mul(self.packet_bytes() + STAMP_BYTES)
+    }
+
+    /// The bytes per second that every broker writes. Subscribers and stream readers share one copy
+    /// of a message in the Raft log, and offline devices another in a segment.
+    pub(super) fn disk_bandwidth(&self) -> u64 {
+        let (messages, packet) = (self.messages(), self.packet_bytes() as f64);
+        let (logged, streamed) = match (self.stream_seconds, self.qos) {
+            (Some(_), _) => (packet + STAMP_BYTES as f64, packet + STAMP_BYTES as f64),
+            (None, 0) => return 0,
+            (None, _) => (packet, 0.0),
+        };
+        let deliveries = if self.qos == 0 { 0.0 } else { self.deliveries() };
+        let queued = messages.min(deliveries * self.offline) * packet;
+        let acknowledgements = deliveries * f64::from(self.qos) * ACKNOWLEDGEMENT_BYTES;
+        let pages = messages.min(SYNCS_PER_SECOND) * PAGE_BYTES;
+        (messages * (logged + streamed) + queued + acknowledgements + pages).ceil() as u64
     }
 
     pub(super) const fn packet_bytes(&self) -> u64 {

@@ -76,6 +76,8 @@ pub struct Size {
     pub memory_bytes: u64,
     /// Disk.
     pub disk_bytes: u64,
+    /// Disk writes.
+    pub disk_bytes_per_second: u64,
 }
 
 /// The limit that the largest cluster exceeds.
@@ -96,6 +98,9 @@ pub enum Bottleneck {
     /// The bytes of memory that each broker would need.
     #[error("every broker keeps all sessions and queues, and would need {} of memory, more than --broker-memory", Bytes(*.0))]
     Memory(u64),
+    /// The bytes per second that each broker would write.
+    #[error("every broker stores all durable messages, and would write {}/s, more than --broker-disk-bandwidth", Bytes(*.0))]
+    DiskBandwidth(u64),
 }
 
 /// Plans one cluster for the fleet, or as few as possible if one is not enough.
@@ -144,13 +149,16 @@ impl Model<'_> {
 
     fn fitting(&self, brokers: u64) -> Result<Plan, Bottleneck> {
         let plan = self.sized(brokers);
-        let Size { connections, millicores, memory_bytes, .. } = plan.per_broker;
+        let Size { connections, millicores, memory_bytes, disk_bytes_per_second, .. } =
+            plan.per_broker;
         if connections > u64::from(self.fleet.broker_connections_max) {
             Err(Bottleneck::Connections(connections))
         } else if millicores as f64 / 1e3 > self.fleet.broker_cores_max {
             Err(Bottleneck::Cpu(millicores))
         } else if memory_bytes > self.fleet.broker_memory_bytes_max {
             Err(Bottleneck::Memory(memory_bytes))
+        } else if disk_bytes_per_second > self.fleet.broker_disk_bandwidth_max {
+            Err(Bottleneck::DiskBandwidth(disk_bytes_per_second))
         } else {
             Ok(plan)
         }
@@ -190,6 +198,7 @@ impl Model<'_> {
                 millicores: more(expected.millicores.max(1), 100),
                 memory_bytes,
                 disk_bytes: round_up(disk as f64, GIB),
+                disk_bytes_per_second: more(expected.disk_bytes_per_second, MIB),
             },
             expected,
             memory,
@@ -220,6 +229,7 @@ impl Model<'_> {
                 .saturating_mul(stored)
                 .saturating_add(self.session_disk_bytes())
                 .saturating_add(fleet.stream_bytes()),
+            disk_bytes_per_second: fleet.disk_bandwidth(),
         };
         (size, memory)
     }

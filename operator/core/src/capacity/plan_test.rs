@@ -28,6 +28,7 @@ const FLEET: Fleet = Fleet {
     broker_cores_max: 8.0,
     broker_memory_bytes_max: 32 * GIB,
     broker_connections_max: 100_000,
+    broker_disk_bandwidth_max: 125 * MIB,
 };
 
 fn round_figures() -> Value {
@@ -65,6 +66,8 @@ fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
         // The process, workers, buffers, own clients, TLS, other clients, claims, messages and their cache.
         memory_bytes: (100 + 8 + 3 + 60 + 270 + 24 + 6 + 351) * 1_000_000 + 32 * MIB,
         disk_bytes: 2_340_000 * 600 + 60_000 * 128,
+        // The log with acknowledgements, the queues of offline devices, and a page per sync.
+        disk_bytes_per_second: 6_000 * 532 + 600 * 500 + 250 * 4096,
     };
     assert_eq!(plan.expected, expected);
     let given = Size {
@@ -72,6 +75,7 @@ fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
         millicores: 1000,
         memory_bytes: 2560 * MIB,
         disk_bytes: 5 * GIB,
+        disk_bytes_per_second: 7 * MIB,
     };
     assert_eq!(plan.per_broker, given);
 }
@@ -153,6 +157,23 @@ fn a_fleet_beyond_one_cluster_is_split_and_the_limit_is_named() {
     assert!(matches!(small, (2.., _, Some(Bottleneck::Memory(_)))), "{small:?}");
     let slow = split(Fleet { broker_cores_max: 0.5, ..FLEET });
     assert!(matches!(slow, (2.., _, Some(Bottleneck::Cpu(_)))), "{slow:?}");
+}
+
+#[test]
+fn a_stream_of_large_messages_is_limited_by_disk_bandwidth() {
+    let live = Fleet {
+        devices: 1_000,
+        rate: 1.0,
+        payload_bytes: 64 << 10,
+        qos: 0,
+        headroom: 0.0,
+        ..FLEET
+    };
+    let kept = Fleet { stream_seconds: Some(60), ..live };
+    let faster = Fleet { broker_disk_bandwidth_max: 250 * MIB, ..kept };
+    let [live, kept, faster] = [live, kept, faster].map(|fleet| planned(fleet).unwrap());
+    assert_eq!((kept.clusters, kept.bottleneck), (2, Some(Bottleneck::DiskBandwidth(127 * MIB))));
+    assert_eq!((live.per_broker.disk_bytes_per_second, faster.clusters), (0, 1));
 }
 
 #[test]
