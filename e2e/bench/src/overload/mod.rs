@@ -146,21 +146,20 @@ fn measure(brokers: &Brokers, load: &Load, delay: Duration) -> Result<Report> {
     }
     let idle = light_runtime.block_on(idle_latency(&mut clients))?;
     ensure!(idle >= delay, "a commit took only {idle:?}: use a dynamically linked mqtt-broker");
-    let ((term, index), started) = (raft_position(brokers)?, Instant::now());
+    let (term, started) = (raft_term(brokers)?, Instant::now());
     std::thread::scope(|scope| {
         // A separate thread, so that generating the load does not delay the light clients.
         let heavy = scope.spawn(|| {
             let outcomes = runtime()?.block_on(load.run(&targets));
-            anyhow::Ok((outcomes, started.elapsed(), raft_position(brokers)?.1))
+            anyhow::Ok((outcomes, started.elapsed()))
         });
         let lights = join_all(clients.iter_mut().map(|it| light(it, |_| heavy.is_finished())));
         let samples = sample_memory(brokers, || heavy.is_finished());
         let (light, resident) = light_runtime.block_on(join(lights, samples));
-        let (heavy, elapsed, last) =
-            heavy.join().map_err(|_| anyhow!("a publisher panicked"))??;
-        let (elections, entries) = (raft_position(brokers)?.0 - term, last - index);
+        let (heavy, elapsed) = heavy.join().map_err(|_| anyhow!("a publisher panicked"))??;
+        let elections = raft_term(brokers)? - term;
         let offered = offered_rate(load, &targets)?;
-        Ok(Report { offered, heavy, light, elapsed, idle, elections, entries, resident: resident? })
+        Ok(Report { offered, heavy, light, elapsed, idle, elections, resident: resident? })
     })
 }
 
@@ -186,11 +185,11 @@ async fn idle_latency(clients: &mut [Connection]) -> Result<Duration> {
     Ok(waits[waits.len() / 2])
 }
 
-/// The highest term and the highest applied index of any broker.
-fn raft_position(brokers: &Brokers) -> Result<(u64, u64)> {
-    brokers.nodes.iter().try_fold((0, 0), |(term, index), node| {
+/// The highest term of any broker.
+fn raft_term(brokers: &Brokers) -> Result<u64> {
+    brokers.nodes.iter().try_fold(0, |term, node| {
         let raft = until("a broker responds", || node.admin.status(ANSWERS_WITHIN))?.raft;
-        Ok((raft.term.max(term), raft.last_applied_index.unwrap_or(0).max(index)))
+        Ok(raft.term.max(term))
     })
 }
 

@@ -16,15 +16,13 @@ pub(super) struct Report {
     pub(super) idle: Duration,
     /// The growth of the Raft term. Every leader change raises it.
     pub(super) elections: u64,
-    /// Log entries applied under load.
-    pub(super) entries: u64,
     /// The largest broker's resident bytes at regular intervals; never empty.
     pub(super) resident: Vec<u64>,
 }
 
 impl Report {
     pub(super) fn print(&self, title: &str, load: &Load) {
-        let Self { offered, heavy, light, elapsed, idle, elections, entries, resident } = self;
+        let Self { offered, heavy, light, elapsed, idle, elections, resident } = self;
         let (count, bytes) = (load.publishers, load.payload.len());
         let title = format!("{title}; publishers: {count}; {bytes} B payloads; {elapsed:.1?}");
         print_head(&title, &["measurement", "result"]);
@@ -43,11 +41,11 @@ impl Report {
         println!("| … and in each quarter of the run | {memory} MiB |");
         let longest = light.iter().flat_map(|it| &it.waits).max().copied().unwrap_or_default();
         println!("| light clients: longest wait | {} ms |", longest.as_millis());
-        let entry = elapsed.div_f64((*entries).max(1) as f64);
-        for (name, unit) in [("idle PUBACK latency", *idle), ("mean per entry under load", entry)] {
-            let commits = longest.div_duration_f64(unit);
-            println!("| … in commits of {} ms ({name}) | {commits:.1} |", unit.as_millis());
-        }
+        let commits = longest.div_duration_f64(*idle);
+        println!(
+            "| … in commits of {} ms (idle PUBACK latency) | {commits:.1} |",
+            idle.as_millis()
+        );
         println!();
     }
 }

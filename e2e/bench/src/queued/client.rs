@@ -17,7 +17,7 @@ use crate::target::Login;
 /// How long the broker may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Maximum in-flight messages.
-const WINDOW: u16 = 1000;
+pub(crate) const WINDOW: u16 = 1000;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 64 << 10;
 

@@ -1,4 +1,4 @@
-//! The stream benchmark's Kafka driver: `kcat`, with librdkafka's batches of up to 1 MB.
+//! The stream benchmark's Kafka driver: `kcat`, which has as many messages in flight as Dunlin's client.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -10,6 +10,7 @@ use test_kit::{DEADLINE, Process, eventually};
 use test_servers::{Kafka, KafkaAdmin};
 
 use super::{NAME, PAYLOAD_BYTES, Store};
+use crate::queued::client::WINDOW;
 
 /// A server's heap and collector, with the optimising compiler that the tests switch off.
 const JAVA: &str = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20";
@@ -38,7 +39,10 @@ impl Store for Kafka {
 
     fn write(&self, messages: u32) -> Result<()> {
         const LINES: u32 = 1_000;
-        let mut producer = Process::spawn(kcat(self, "-P -X acks=all").stdin(Stdio::piped()))?;
+        let mut producer = Process::spawn(
+            kcat(self, &format!("-P -X acks=all -X queue.buffering.max.messages={WINDOW}"))
+                .stdin(Stdio::piped()),
+        )?;
         let mut input = producer.stdin.take().context("kcat's input")?;
         let line = "x".repeat(PAYLOAD_BYTES) + "\n";
         let block = line.repeat(LINES as usize);
