@@ -117,8 +117,17 @@ impl PeerQuery for Events {
 async fn events(
     Call(context, actor, query): Call<ClientEventQuery>,
 ) -> Answer<Gathered<ClientEventPage>> {
+    page(&context, &actor, query).await.map(Json)
+}
+
+/// A page of all brokers' events.
+pub(super) async fn page(
+    context: &AdminContext,
+    actor: &Actor,
+    query: ClientEventQuery,
+) -> Result<Gathered<ClientEventPage>, ApiError> {
     let limit = paging::limit(query.limit)?;
-    let parts = everywhere(&context, &actor, Events(query)).await?;
+    let parts = everywhere(context, actor, Events(query)).await?;
     let since = parts.given.values().map(|part| part.remembered_since_ms).max();
     let all = parts.given.iter();
     let mut rows: Vec<_> =
@@ -128,10 +137,10 @@ async fn events(
     let mut events: Vec<_> = rows.iter().map(|(entry, broker)| entry.event(broker)).collect();
     let replaced = rows.iter().map(|(entry, _)| *entry).zip(&mut events);
     let replaced = replaced.filter(|(entry, _)| entry.kind == ClientEventKind::TakenOver).collect();
-    name_successors(&context, &actor, replaced).await?;
+    name_successors(context, actor, replaced).await?;
     let remembered_since_ms = since.unwrap_or(0);
     let answer = ClientEventPage { events, more: next.is_some(), next, remembered_since_ms };
-    Ok(Json(Gathered { answer, silent: parts.silent }))
+    Ok(Gathered { answer, silent: parts.silent })
 }
 
 /// Peer query for the connection most likely to have taken over from each entry.

@@ -19,6 +19,7 @@ mod client_timeline;
 mod clients;
 mod cluster;
 mod console_login;
+mod devices;
 mod drain;
 mod explain_acls;
 mod extensions;

@@ -54,6 +54,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::clients::routes(),
         super::cluster::routes(),
         super::integration_specs::routes(),
+        super::devices::routes(),
         super::drain::routes(),
         super::metrics_history::routes(),
         super::console_login::routes(),

@@ -8,6 +8,7 @@ const cluster = withCluster((cluster) => cluster.start());
 const SCREENS = {
   "/": "Connect a device",
   "/clients": "No client has connected yet",
+  "/clients/devices": "No device has connected yet",
   "/clients/timeline": "No events",
   "/clients/flapping": "No flapping clients",
   "/clients/bans": "No banned clients",

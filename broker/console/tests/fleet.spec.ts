@@ -24,6 +24,8 @@ const SCREENS: Record<string, string | RegExp> = {
   "/client?id=control-room": /Certificate.*CN=control-room/s,
   "/client?id=cold-chain-archive": /Offline.*the oldest of/s,
   "/client?id=charger-leeds-09": /Refused.*password/s,
+  "/client?id=meter-lyon-07": /It was not authorised to publish.*Last seen/s,
+  "/clients/devices?only=refused": /meter-lyon-07.*Publish denied/,
   "/clients/timeline?only=refused": /charger-leeds-09\s*Refused/,
   "/clients/flapping": "pump-gdansk-04",
   [`/topics?topic=${FRIDGE}`]: /"temperature_c": \d/,

@@ -177,6 +177,7 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         rewrites: config.rewrites.iter().map(rewrite).collect(),
         auto_subscriptions: config.auto_subscriptions.iter().map(auto_subscription).collect(),
         delayed: delayed(config),
+        devices: config.devices,
         ..EngineConfig::default()
     }
 }
@@ -207,7 +208,10 @@ pub(super) fn within(mut config: Config, budget: Option<u64>) -> Config {
         listener.limits = listener.limits.within(budget);
     }
     let (sessions, retained) = (config.sessions.within(budget), config.retained.within(budget));
-    Config { sessions, retained, ..config }
+    if config.cluster.is_none() {
+        config.devices.enabled.get_or_insert(false);
+    }
+    Config { sessions, retained, devices: config.devices.within(budget), ..config }
 }
 
 fn durability_rule(configured: &broker_config::DurabilityRule) -> DurabilityRule {

@@ -2,6 +2,7 @@
 
 mod access_control;
 pub(crate) mod clients;
+mod devices;
 mod listener;
 mod login;
 mod messages;

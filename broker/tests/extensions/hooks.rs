@@ -1,6 +1,6 @@
 //! Hook inputs and effects, and extension ordering.
 
-use broker_admin_api::{PublishAnswer, path};
+use broker_admin_api::{DeviceDiagnosis, DeviceRefusal, PublishAnswer, RefusalKind, path};
 use mqtt_client::ProtocolVersion::V311;
 use mqtt_client::{Options, Packet};
 use serde_json::json;
@@ -242,4 +242,29 @@ fn an_event_reaches_its_hook_at_least_once_even_if_the_broker_dies_at_it() {
     assert_has(&again.request.text(), &[topic, "reader", "a/#"]);
     again.answer(200, "");
     rig.until_status("watch", |it| it.queue.is_some_and(|queue| queue.messages == 0));
+}
+
+#[test]
+fn the_device_registry_names_the_schema_or_extension_that_rejected_a_message() {
+    let (mut rig, module) = (Rig::new(), marker("m"));
+    let tables = rig.table("gate", &module, "topics = ['hooked']")
+        + r#"[devices]
+        enabled = true
+        [[schema]]
+        name = "readings"
+        topics = ["typed"]
+        versions = [{ version = 1, json_schema.source = '{"type": "number"}' }]"#;
+    rig.start_with(&tables);
+    rig.until_runs("gate", &module);
+    for (topic, rule) in [("hooked", "extension gate"), ("typed", "readings")] {
+        assert!(rig.peer(topic).publish(topic, "hot").0 >= 0x80);
+        eventually(topic, || {
+            let request = json!({"client_id": topic}).to_string();
+            let found: DeviceDiagnosis = rig.call("POST", path::DEVICES_DESCRIBE, &request);
+            let is_named =
+                |it: &DeviceRefusal| it.kind == RefusalKind::Validation && it.rule.contains(rule);
+            anyhow::ensure!(found.refusal.as_ref().is_some_and(is_named), "{found:?}");
+            Ok(())
+        });
+    }
 }

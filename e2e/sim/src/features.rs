@@ -37,6 +37,8 @@ pub(crate) struct Features {
     pub(crate) ordered_group: bool,
     /// It takes effect with `schemas`.
     pub(crate) hook_fault: Option<HookFault>,
+    /// The device registry, with presence subscribers.
+    pub(crate) devices: bool,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -69,6 +71,7 @@ impl Features {
             hook_fault: [HookFault::Poison, HookFault::Paused, HookFault::NeverLoaded]
                 .get(random.place(5))
                 .copied(),
+            devices: random.percent(50),
         }
     }
 }

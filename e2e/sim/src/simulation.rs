@@ -7,7 +7,7 @@ use std::time::Duration;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
-use crate::client::{Numbers, leave, presence, read_retained};
+use crate::client::{Numbers, leave, presence, read_retained, registered_devices};
 use crate::cluster::Cluster;
 use crate::counters::{Count, Counts, Tally};
 use crate::digest::Digest;
@@ -127,6 +127,9 @@ async fn play(seed: u64, network: Network, history: &History) {
     if features.wills {
         presence::start(&cluster, Random::new(seed, "presence"), &numbers).await;
     }
+    let observers = features
+        .devices
+        .then(|| registered_devices::start(&cluster, Random::new(seed, "devices"), &numbers));
     faults::harm(&cluster, &mut random, elapsed() + HARM).await;
     sleep(AFTER).await;
     cluster.end();
@@ -139,33 +142,44 @@ async fn play(seed: u64, network: Network, history: &History) {
         history.end();
         return history.violate(format!("liveness: {missing}"));
     }
+    if let Some(observers) = observers
+        && let Some(wrong) = observers.rest(&cluster).await
+    {
+        history.violate(wrong);
+    }
     if let Some(ledger) = ledger
         && let Some(missing) = ledger.rest(&cluster).await
     {
         history.violate(format!("liveness: {missing}"));
     }
-    if let Some(missing) = liveness::working(&cluster, &mut random, &numbers).await {
+    check_healed(seed, &cluster, random, numbers).await;
+}
+
+/// Checks that the healed cluster works, and still has its data.
+async fn check_healed(seed: u64, cluster: &Cluster, mut random: Random, numbers: Numbers) {
+    let (features, history) = (cluster.features, &cluster.history);
+    if let Some(missing) = liveness::working(cluster, &mut random, &numbers).await {
         history.violate(format!("liveness: {missing}"));
     }
     if features.streams
-        && let Some(missing) = streams::rest(&cluster, seed, &numbers).await
+        && let Some(missing) = streams::rest(cluster, seed, &numbers).await
     {
         history.violate(missing);
     }
     if features.session_expiry {
-        leave(&cluster, &mut random, &numbers).await;
+        leave(cluster, &mut random, &numbers).await;
     }
     for node in cluster.nodes() {
-        if !read_retained(&cluster, &node, &mut random, &numbers).await {
+        if !read_retained(cluster, &node, &mut random, &numbers).await {
             history.violate(format!("liveness: {} lets nobody read", node.id));
         }
     }
     if features.archive {
-        history.check("archive", archive::read(&cluster, &mut random, &numbers).await);
+        history.check("archive", archive::read(cluster, &mut random, &numbers).await);
     }
     history.end();
     if features.small_disks {
-        history.check("full_disks", archive::fill_disks(&cluster, &mut random, &numbers).await);
+        history.check("full_disks", archive::fill_disks(cluster, &mut random, &numbers).await);
     }
 }
 

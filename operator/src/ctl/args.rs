@@ -100,7 +100,7 @@ pub(super) enum Command {
     /// Show a cluster's health and its problems, most important first.
     Status(StatusArgs),
     /// Explain why a cluster, broker, user, MqttAcl, backup, rule, sink, bridge, schema or stream
-    /// is not ready.
+    /// is not ready, or why a device is silent.
     Why(WhyArgs),
     /// Check whether a user may access a topic, and show the deciding ACL rule.
     Can(CanArgs),
@@ -110,6 +110,8 @@ pub(super) enum Command {
     Trace(super::trace::TraceArgs),
     /// List and search clients, or show one client's session, subscriptions and queue.
     Clients(ClientsArgs),
+    /// List devices with their presence, when they were last seen, and their last refusal.
+    Devices(super::devices::DevicesArgs),
     /// Disconnect a client. The client may reconnect.
     Disconnect(DisconnectArgs),
     /// Revoke client certificates permanently and close their connections, or list revoked ones.
@@ -170,7 +172,7 @@ pub(super) struct StatusArgs {
 #[derive(Debug, Args)]
 pub(super) struct WhyArgs {
     #[arg(num_args = 0..=2, help = format!(
-        "NAME, KIND/NAME or KIND NAME. The kinds are {} [default: the cluster]",
+        "NAME, KIND/NAME or KIND NAME. The kinds are {}. Use device/CLIENT_ID for a device [default: the cluster]",
         super::why_not_ready::kind_words("and")
     ))]
     pub(super) object: Vec<String>,

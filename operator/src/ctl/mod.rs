@@ -17,6 +17,7 @@ mod command_context;
 mod completion;
 mod console;
 mod definition_files;
+mod devices;
 mod diagnostics;
 mod drain;
 mod extension;
@@ -47,6 +48,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser as _;
+use futures::future::{FutureExt as _, LocalBoxFuture};
 
 pub use self::args::CtlArgs;
 use self::args::{Command, PluginArgs};
@@ -119,33 +121,38 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
     answer?.print(session.is_json)
 }
 
-async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
+/// Boxed, because the commands' futures are too large for a thread's stack in debug builds.
+fn answer<'a>(
+    session: &'a Session,
+    command: &'a Command,
+) -> LocalBoxFuture<'a, Result<CommandOutput>> {
     match command {
-        Command::Status(args) => status::status(session, args).await,
-        Command::Why(args) => why_not_ready::why(session, args).await,
-        Command::Can(args) => access_check::can(session, args).await,
-        Command::Console(args) => console::console(session, args).await,
-        Command::Trace(args) => trace::trace(session, args).await,
-        Command::Clients(args) => clients::clients(session, args).await,
-        Command::Disconnect(args) => clients::disconnect(session, args).await,
-        Command::Revoke(args) => revoke::revoke(session, args).await,
-        Command::Publish(args) => pub_sub::publish(session, args).await,
-        Command::Subscribe(args) => pub_sub::subscribe(session, args).await,
-        Command::Drain(args) => drain::drain(session, args).await,
-        Command::Rebalance(args) => rebalance::rebalance(session, args).await,
-        Command::Backup(args) => backup::backup(session, args).await,
-        Command::Restore(args) => backup::restore(session, args).await,
-        Command::Recover(args) => recover::recover(session, args).await,
-        Command::Report(args) => bug_report::report(session, args).await,
-        Command::Audit(args) => audit::audit(session, args).await,
-        Command::Export(args) => personal_data::export(session, args).await,
-        Command::Forget(args) => personal_data::forget(session, args).await,
-        Command::Logs(args) => logs::logs(session, args).await,
-        Command::DeadLetters(command) => rule::dead_letters(session, command).await,
-        Command::Stream(command) => stream::stream(session, command).await,
-        Command::Orphans(command) => orphans::orphans(session, command).await,
-        Command::Whoami => admin_roles::whoami(session).await,
-        Command::Token(command) => admin_roles::token(session, command).await,
-        Command::Binding(command) => admin_roles::binding(session, command).await,
+        Command::Status(args) => status::status(session, args).boxed_local(),
+        Command::Why(args) => why_not_ready::why(session, args).boxed_local(),
+        Command::Can(args) => access_check::can(session, args).boxed_local(),
+        Command::Console(args) => console::console(session, args).boxed_local(),
+        Command::Trace(args) => trace::trace(session, args).boxed_local(),
+        Command::Clients(args) => clients::clients(session, args).boxed_local(),
+        Command::Devices(args) => devices::devices(session, args).boxed_local(),
+        Command::Disconnect(args) => clients::disconnect(session, args).boxed_local(),
+        Command::Revoke(args) => revoke::revoke(session, args).boxed_local(),
+        Command::Publish(args) => pub_sub::publish(session, args).boxed_local(),
+        Command::Subscribe(args) => pub_sub::subscribe(session, args).boxed_local(),
+        Command::Drain(args) => drain::drain(session, args).boxed_local(),
+        Command::Rebalance(args) => rebalance::rebalance(session, args).boxed_local(),
+        Command::Backup(args) => backup::backup(session, args).boxed_local(),
+        Command::Restore(args) => backup::restore(session, args).boxed_local(),
+        Command::Recover(args) => recover::recover(session, args).boxed_local(),
+        Command::Report(args) => bug_report::report(session, args).boxed_local(),
+        Command::Audit(args) => audit::audit(session, args).boxed_local(),
+        Command::Export(args) => personal_data::export(session, args).boxed_local(),
+        Command::Forget(args) => personal_data::forget(session, args).boxed_local(),
+        Command::Logs(args) => logs::logs(session, args).boxed_local(),
+        Command::DeadLetters(command) => rule::dead_letters(session, command).boxed_local(),
+        Command::Stream(command) => stream::stream(session, command).boxed_local(),
+        Command::Orphans(command) => orphans::orphans(session, command).boxed_local(),
+        Command::Whoami => admin_roles::whoami(session).boxed_local(),
+        Command::Token(command) => admin_roles::token(session, command).boxed_local(),
+        Command::Binding(command) => admin_roles::binding(session, command).boxed_local(),
     }
 }

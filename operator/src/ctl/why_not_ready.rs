@@ -1,4 +1,4 @@
-//! The `why` command: explains why an object is not ready.
+//! The `why` command: explains why an object is not ready, or a device is silent.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessRequest, LoginDiagnosis};
@@ -12,10 +12,10 @@ use super::access_check::{explain, identity_facts};
 use super::args::WhyArgs;
 use super::broker_connections::broker_names;
 use super::command_context::Session;
-use super::diagnostics;
 use super::object_source::{dependent, is_optional};
 use super::output::{CommandOutput, columns, facts, relative, sections};
 use super::status::{backup_line, broker_table, numbered, plan_table, summary};
+use super::{devices, diagnostics};
 
 #[derive(Clone, Copy)]
 enum Kind {
@@ -54,7 +54,21 @@ enum Object {
 }
 
 pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<CommandOutput> {
-    match resolve(session, &args.object.join("/")).await? {
+    let text = args.object.join("/");
+    if let Some(("device" | "client", client_id)) = text.split_once('/') {
+        let diagnosis =
+            devices::diagnose(session, &session.cluster(None).await?, client_id).await?;
+        return Ok(devices::explain(client_id, &diagnosis));
+    }
+    let object = match resolve(session, &text).await {
+        Ok(object) => object,
+        Err(error) => {
+            return known_device(session, session.cluster(None).await.ok().as_ref(), &text)
+                .await
+                .ok_or(error);
+        }
+    };
+    match object {
         Object::Cluster(cluster) => {
             let seen = look(session, cluster).await;
             let plan = seen.cluster.status.iter().flat_map(|status| &status.plan);
@@ -80,7 +94,17 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<CommandOutp
                 user.map(|_| ("Suspended", "its clients are refused (spec.suspended)".into()));
             let backup = dependent.backup.iter().map(|backup| ("Backup", backup_line(backup)));
             let details = facts(user.chain(backup));
-            Ok(answer(&Why::dependent(seen.as_ref(), &dependent, Timestamp::now()), details))
+            let mut output =
+                answer(&Why::dependent(seen.as_ref(), &dependent, Timestamp::now()), details);
+            // A device's client ID is often its username.
+            if let Some((user, seen)) = dependent.user.as_ref().zip(seen)
+                && let Some(device) =
+                    known_device(session, Some(&seen.cluster), &user.username()).await
+            {
+                output.text = sections([device.text, output.text]);
+                output.json["device"] = device.json;
+            }
+            Ok(output)
         }
         Object::OutsideUser(name, found) => {
             let login = found.refusal.as_ref().map(|why| format!("refused: {why}"));
@@ -89,6 +113,16 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<CommandOutp
             Ok(CommandOutput { text, json: json!(found), is_yes: !found.waits })
         }
     }
+}
+
+/// The answer about a client ID, if the brokers respond and know it.
+async fn known_device(
+    session: &Session,
+    cluster: Option<&MqttCluster>,
+    client_id: &str,
+) -> Option<CommandOutput> {
+    let found = devices::diagnose(session, cluster?, client_id).await.ok()?;
+    (found.device.is_some() || found.refusal.is_some()).then(|| devices::explain(client_id, &found))
 }
 
 async fn look(session: &Session, cluster: MqttCluster) -> Evidence {

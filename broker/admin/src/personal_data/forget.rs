@@ -72,9 +72,12 @@ async fn erase(
         }
         PersonStep::Pending => {
             let (store, person) = (context.meta.state(), Arc::clone(request));
-            let find = move || (store.wills().erasures(&person), store.delayed_erasures(&person));
-            let ((wills, delayed), mut is_done) = (spawn_blocking(find).await?, true);
-            for erasures in wills {
+            let find = move || {
+                let entries = [store.wills().erasures(&person), store.device_erasures(&person)];
+                (entries.concat(), store.delayed_erasures(&person))
+            };
+            let ((entries, delayed), mut is_done) = (spawn_blocking(find).await?, true);
+            for erasures in entries {
                 commit(context, erasures).await?;
             }
             for erasures in delayed {

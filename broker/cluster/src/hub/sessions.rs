@@ -115,7 +115,10 @@ impl CatchUp {
 
     /// Checks whether contact with a leader has been regained.
     pub(super) fn follow<E: Environment>(&mut self, is_serving: bool, meta: &RaftGroup<E>) {
-        let may_have_orphans = || meta.state().wills().keeping() != WillStorage::StandAlone;
+        let may_have_orphans = || {
+            meta.state().wills().keeping() != WillStorage::StandAlone
+                || meta.state().devices().has_online()
+        };
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
             let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;

@@ -10,6 +10,7 @@ import { ConsoleUsers } from "../screens/ConsoleUsers";
 import { Bans } from "../screens/clients/Bans";
 import { Client } from "../screens/clients/Client";
 import { Clients } from "../screens/clients/Clients";
+import { Devices } from "../screens/clients/Devices";
 import { Events, Flapping } from "../screens/clients/Events";
 import { Explain } from "../screens/diagnostics/Explain";
 import { Trace } from "../screens/diagnostics/Trace";
@@ -55,6 +56,7 @@ export const SECTIONS: Section[] = [
     icon: "chip",
     views: [
       { path: "/clients", tab: "Sessions", screen: Clients },
+      { path: "/clients/devices", tab: "Devices", screen: Devices },
       { path: "/clients/timeline", tab: "Timeline", screen: Events },
       { path: "/clients/flapping", tab: "Flapping", screen: Flapping },
       { path: "/clients/bans", tab: "Bans", screen: Bans },

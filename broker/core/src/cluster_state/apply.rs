@@ -232,7 +232,7 @@ impl ClusterState {
                             self.records.policy.set_serial(log_index);
                         }
                         self.feature_level = level;
-                        self.replicated.set_feature_level(level);
+                        self.replicated.raise_feature_level(level);
                         effects.push(Effect::FeatureLevelRaised { level });
                     }
                     Outcome::FeatureLevel { level: self.feature_level }

@@ -107,6 +107,8 @@ pub enum Feature {
     StreamReferences,
     /// Brokers exchange the round-robin turns of shared subscriptions. Negotiated per link.
     TurnExchange,
+    /// The state holds the device registry, and publishes presence.
+    DeviceRegistry,
 }
 
 impl Feature {
@@ -143,7 +145,8 @@ impl Feature {
             | Self::BirthHistory
             | Self::ConfirmedPublishes
             | Self::StreamReferences
-            | Self::TurnExchange => 9,
+            | Self::TurnExchange
+            | Self::DeviceRegistry => 9,
         }
     }
 

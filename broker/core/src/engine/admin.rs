@@ -103,6 +103,7 @@ impl Engine {
         // Done last, because closing the user's connections adds timeline events.
         if scan.cursor().is_none() {
             self.timeline.forget(&person.username);
+            self.durable.devices.forget(now, &person.username);
         }
         scan.cursor()
     }

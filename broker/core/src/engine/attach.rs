@@ -194,6 +194,7 @@ impl Engine {
             pending.awaits_will = self.propose_will(id, slot);
             self.auto_subscribe(now, slot);
         }
+        self.durable.watch_presence(self.sessions.filters_of(slot));
         let awaits_will = pending.awaits_will;
         self.connections.set_stage(id, Stage::Settling(pending));
         if !awaits_will {
@@ -272,6 +273,7 @@ impl Engine {
                 self.registry().add_subscription(slot, subscription);
             }
         }
+        self.durable.watch_presence(self.sessions.filters_of(slot));
         slot
     }
 

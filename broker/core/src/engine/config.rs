@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use broker_config::{Devices, Mqtt, Redirect, Retained, Sessions};
 pub use broker_config::{ListenerMqtt, Profile, SharedSubscriptionStrategy};
-use broker_config::{Mqtt, Redirect, Retained, Sessions};
 
 use super::rate_limit::ListenerRates;
 use super::{AutoSubscription, DelayedLimits, DurabilityRule};
@@ -52,6 +52,8 @@ pub struct EngineConfig {
     pub durability_rules: Arc<[DurabilityRule]>,
     /// Limits for `$delayed` messages.
     pub delayed: DelayedLimits,
+    /// `[devices]`, with its derived limit.
+    pub devices: Devices,
     /// Whether the driver handles `$CONTROL` commands. Otherwise they are rejected.
     pub takes_commands: bool,
 }
@@ -82,6 +84,7 @@ impl Default for EngineConfig {
             auto_subscriptions: Arc::default(),
             durability_rules: Arc::default(),
             delayed: DelayedLimits::NONE,
+            devices: Devices { enabled: Some(false), ..Devices::default() },
             takes_commands: false,
         }
     }

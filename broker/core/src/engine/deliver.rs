@@ -139,14 +139,12 @@ impl Deliveries<'_> {
         if qos == QoS::AtMostOnce {
             if is_behind {
                 self.drop_message(target.session, DropReason::SlowConsumer);
-                self.emit_undelivered(
-                    now,
-                    target.session,
-                    outgoing.publish,
-                    DropCause::SlowConsumer,
-                );
-            } else {
-                self.outputs().send_publish(now, slot, outgoing, header, ids);
+                let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
+                self.emit_undelivered(now, target.session, publish, cause);
+            } else if self.outputs().send_publish(now, slot, outgoing, header, ids)
+                == Sent::TooLarge
+            {
+                self.note_too_large(target.session, outgoing.publish.topic);
             }
             return;
         }
@@ -173,6 +171,7 @@ impl Deliveries<'_> {
         self.counters.count_in_flight(session);
         let header = PublishHeader { packet_id: Some(packet_id), ..header };
         if self.outputs().send_publish(now, slot, outgoing, header, ids) == Sent::TooLarge {
+            self.note_too_large(target.session, outgoing.publish.topic);
             self.take_back(target.session, packet_id);
             self.count_in_flight(target.session);
         }
@@ -308,6 +307,7 @@ impl Deliveries<'_> {
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
             == Sent::TooLarge
         {
+            self.note_too_large(slot, delivery.message.topic());
             self.take_back(slot, packet_id);
         }
         self.count_in_flight(slot);

@@ -24,6 +24,7 @@
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
 //! | `events` | emits connection, subscription and drop events for rules |
+//! | `devices` | reports connections and refusals to the device registry |
 //! | `timeline`, `bans` | record connection history; reject banned clients |
 //! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
 //! | `trace` | records packets, messages and drops for live traces |
@@ -43,6 +44,7 @@ mod connect;
 mod counters;
 mod delayed;
 mod deliver;
+mod devices;
 mod durable;
 mod effect;
 mod enhanced_auth;

@@ -71,7 +71,7 @@ impl Engine {
 
     fn search_retained(&mut self, now: Millis, slot: SessionSlot, budget: &mut usize) {
         while let Some(mut cursor) = self.deliveries().next_cursor(slot) {
-            let source = Arc::clone(&self.retained);
+            let source = self.retained_source(&cursor.filter);
             let after = cursor.after.take();
             let search = source.for_each_match(
                 cursor.topic.as_deref().unwrap_or(&cursor.filter),
@@ -127,13 +127,12 @@ impl Engine {
     /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
     /// is not resumed later.
     pub(super) fn queue_rest_of_retained(&mut self, now: Millis, slot: SessionSlot) {
-        let source = Arc::clone(&self.retained);
         let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
         while let Some(session) = self.sessions.get_mut(slot)
             && let Some(cursor) = session.retained_cursors.pop_front()
         {
             let topics = cursor.topic.as_deref().unwrap_or(&cursor.filter);
-            let after = cursor.after.as_deref();
+            let (after, source) = (cursor.after.as_deref(), self.retained_source(&cursor.filter));
             let search = source.for_each_match(topics, after, now, &mut budget, &mut |message| {
                 let Some(left) = room.checked_sub(message.bytes()) else {
                     return ControlFlow::Break(());

@@ -355,8 +355,20 @@ impl Deliveries<'_> {
         let is_new = session.subscription(text).is_none();
         if is_new && session.subscriptions.len() >= self.config.sessions.subscriptions_max as usize
         {
+            let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
+                "sessions.subscriptions_max".to_owned()
+            });
+            self.note_refusal(slot, kind, Some(text), rule);
             return Err(ReasonCode::QuotaExceeded);
         }
+        // Members would see each device's changes out of order.
+        if is_shared(text)
+            && self.durable.device_registry(self.config).is_some()
+            && text.splitn(3, '/').last().is_some_and(crate::state::is_presence_filter)
+        {
+            return Err(ReasonCode::SharedSubscriptionsNotSupported);
+        }
+        self.durable.watch_presence([text]);
         let mut options = SubscriptionOptions { qos, ..filter.options };
         let connection = self.connections.of(session);
         if connection.is_some_and(|connection| connection.is_bridge) {

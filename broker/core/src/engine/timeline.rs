@@ -48,6 +48,7 @@ impl Engine {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(cut).map(Arc::from);
         let reason = if reason.contains(' ') { reason } else { in_words(&reason).into() };
+        self.report_rejected(now, who, &reason);
         let entry = Entry::new(now, ClientEventKind::Refused, who.address, reason);
         let (client_id, username) = (kept(who.client_id), kept(who.username));
         self.timeline.record(Entry { client_id, username, ..entry });
@@ -123,9 +124,13 @@ impl Engine {
             Some(Fault::Code(ReasonCode::AdministrativeAction)) => {
                 "the user was deleted, suspended or changed, so it must authenticate again".into()
             }
-            Some(fault) => fault
-                .text(PacketType::Disconnect, &self.config)
-                .unwrap_or_else(|| in_words(&format!("{:?}", fault.reason_code())).into()),
+            Some(fault) => {
+                let text = fault
+                    .text(PacketType::Disconnect, &self.config)
+                    .unwrap_or_else(|| in_words(&format!("{:?}", fault.reason_code())).into());
+                self.report_fault(id, fault.reason_code(), &text);
+                text
+            }
         };
         self.note(now, id, ClientEventKind::Disconnected, reason);
     }

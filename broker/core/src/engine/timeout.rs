@@ -36,6 +36,7 @@ impl Engine {
         self.publish_delayed(now);
         self.propose_lost(now);
         self.time_readers(now);
+        self.time_device_reports(now);
         self.look_at_unseen(now);
         if self.timers.wants_compaction() {
             let (connections, sessions) = (&self.connections, &self.sessions);
@@ -66,6 +67,7 @@ impl Engine {
             self.durable.next_lost(),
             self.readers.next_timeout(),
             self.durable.next_unseen(),
+            self.durable.devices.next_timeout(),
         ];
         let timer = self.timers.next().map(|at| at.max(self.timers.paused_until));
         timer.into_iter().chain(others.into_iter().flatten()).min()

@@ -76,6 +76,9 @@ pub(super) struct Applier<'a> {
     pub(super) knows_coverage: bool,
     /// The topics on which a full queue has refused a rule's or bridge's message of this batch.
     pub(super) refused_topics: BTreeSet<Box<str>>,
+    /// Kept apart until the end: brokers without subscribers omit them, but number the other live
+    /// messages by position.
+    pub(super) presence: Vec<super::LiveMessage>,
 }
 
 impl<'a> Applier<'a> {
@@ -100,6 +103,7 @@ impl<'a> Applier<'a> {
             context,
             knows_coverage: false,
             refused_topics: BTreeSet::new(),
+            presence: Vec::new(),
             applied: SessionBatchResult {
                 lists_undelivered: store.lists_undelivered(),
                 ..SessionBatchResult::default()
@@ -140,6 +144,7 @@ impl<'a> Applier<'a> {
     }
 
     fn end(mut self) -> SessionBatchResult {
+        self.applied.live.append(&mut self.presence);
         let outcomes = self.applied.outcomes.clone();
         self.control.totals.operations += outcomes.len() as u64;
         self.control.work.total += outcomes.len() as u64 * MESSAGE;
@@ -207,6 +212,7 @@ impl<'a> Applier<'a> {
             Op::Withdraw { session, seqs } => self.withdraw(session, &seqs),
             Op::Will(operation) => self.change_wills(operation),
             Op::Reading(operation) => self.change_reading(operation),
+            Op::Devices(operation) => self.change_devices(operation),
             Op::Orphan(operation) => self.change_orphans(operation),
             Op::DropExpired { client_id } => self.drop_expired(client_id),
             Op::Reassign(form) => self.reassign_unsent(&form),
@@ -222,11 +228,13 @@ impl<'a> Applier<'a> {
                 self.evaluated(number, is_passed, &others)
             }
             Op::Expire { sessions_max } => self.expire(sessions_max),
-            Op::NodeGone { node, start } => {
-                self.process_gone(node, start);
-                OperationOutcome::Done
-            }
+            Op::NodeGone { node, start } => self.node_gone(node, start),
         }
+    }
+
+    fn node_gone(&mut self, node: crate::types::NodeId, start: u64) -> OperationOutcome {
+        self.process_gone(node, start);
+        OperationOutcome::Done
     }
 
     fn acknowledge(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {

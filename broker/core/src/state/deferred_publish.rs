@@ -80,7 +80,9 @@ impl Applier<'_> {
     fn is_reserved(&self, topic: &str) -> bool {
         let is_below_sys =
             !self.store.has_feature(Feature::BridgeStateWills) && topic.starts_with(SYS_PREFIX);
-        is_below_sys || topic.starts_with(CONTROL_PREFIX)
+        let is_presence = self.store.has_feature(Feature::DeviceRegistry)
+            && topic.starts_with(super::PRESENCE_PREFIX);
+        is_below_sys || is_presence || topic.starts_with(CONTROL_PREFIX)
     }
 
     /// Publishes a message if its user is authorised: directly to durable sessions, and through the
@@ -187,7 +189,11 @@ impl Applier<'_> {
     }
 
     /// Retains the message if RETAIN is set, and delivers it to all subscribers.
-    fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
+    pub(super) fn distribute(
+        &mut self,
+        client_id: ClientId,
+        message: &Arc<Message>,
+    ) -> OperationOutcome {
         let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
         let mut is_full = publish.retain && !self.retain(message);
         let mut served = Vec::new();

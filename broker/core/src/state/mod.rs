@@ -9,6 +9,7 @@
 //! | `consumer_groups` | the positions of consumer groups and durable sessions in streams |
 //! | `orphans` | the streams, groups and feeds whose definitions were removed |
 //! | `wills` | the wills of in-memory sessions |
+//! | `devices` | the device registry |
 //! | `delayed` | delayed messages, and due messages that await validation |
 //!
 //! The other modules span these parts. `cluster_state` adds the records and the retained messages.
@@ -21,6 +22,7 @@ mod bookkeeping;
 mod consumer_groups;
 mod deferred_publish;
 mod delayed;
+mod devices;
 mod disk_allowance;
 mod dropped_deliveries;
 pub mod feeds;
@@ -63,6 +65,11 @@ pub use consumer_groups::{
 };
 pub(crate) use consumer_groups::{Finished, GROUP_LIMITS, Job, SUPPLY, ScanRequest};
 pub use delayed::validation::Unvalidated;
+pub(crate) use devices::{
+    CONNECTED_TOPIC, ConnectOptions, ConnectionInfo, DISCONNECTED_TOPIC, DeviceChange,
+    PRESENCE_PREFIX, Presence, is_presence_filter,
+};
+pub use devices::{DeviceLimits, DeviceOperation, DeviceReport, DeviceStore};
 pub use disk_allowance::{DiskAllowance, DiskUse};
 pub(crate) use disk_allowance::{ENTRY_BYTES, WillSpace, subscription_bytes};
 pub use dropped_deliveries::{DropCause, UNDELIVERED_TOPIC, Undelivered};

@@ -382,6 +382,8 @@ pub enum Operation<'a> {
         /// Their sequence numbers.
         seqs: Vec<u64>,
     },
+    /// An operation on the device registry. Requires [`Feature::DeviceRegistry`].
+    Devices(super::DeviceOperation),
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

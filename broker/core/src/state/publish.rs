@@ -299,7 +299,8 @@ impl Applier<'_> {
         }
         let message = Arc::new(form.message());
         // It has been replaced, and the session received the new message as a normal subscriber.
-        if retain && self.context.is_retained.is_some_and(|is_retained| !is_retained(&message)) {
+        let is_retained = || self.context.is_retained.is_none_or(|holds| holds(&message));
+        if retain && !self.store.is_current_presence(&message).unwrap_or_else(is_retained) {
             return OperationOutcome::Done;
         }
         self.catch_up(session.client_id);

@@ -14,7 +14,7 @@ use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::Place;
 use super::streams::StreamStore;
 use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
-use crate::cluster_state::Feature;
+use crate::cluster_state::{FEATURE_LEVEL_FIRST, Feature};
 use crate::message_store::{Cache, MessageStore};
 use crate::session::Since;
 use crate::time::ClusterTime;
@@ -38,6 +38,7 @@ pub struct ReplicatedState {
     pub(super) coverage: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
     pub(super) wills: WillStore,
+    pub(super) devices: super::DeviceStore,
     pub(super) consumers: ConsumerStore,
     pub(super) orphans: Mutex<Orphans>,
     pub(super) reassigned: Mutex<Reassigned>,
@@ -78,6 +79,7 @@ impl ReplicatedState {
             control: Mutex::default(),
             coverage: Mutex::default(),
             wills: WillStore::default(),
+            devices: super::DeviceStore::default(),
             consumers: ConsumerStore::default(),
             orphans: Mutex::default(),
             reassigned: Mutex::default(),
@@ -192,6 +194,16 @@ impl ReplicatedState {
         }
     }
 
+    /// Applies an entry that raises the feature level.
+    pub(crate) fn raise_feature_level(&self, level: u16) {
+        // Only a new cluster skips all earlier levels.
+        let is_new = self.feature_level.load(Ordering::Relaxed) <= FEATURE_LEVEL_FIRST;
+        if is_new && Feature::DeviceRegistry.is_in(level) {
+            self.devices.enable_by_default();
+        }
+        self.set_feature_level(level);
+    }
+
     /// Sets the cluster's feature level.
     pub(crate) fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
@@ -255,17 +267,19 @@ impl ReplicatedState {
         }
         let keys = self.control().keys.next_due();
         let orphans = lock(&self.orphans).next_due();
-        let due = [keys, orphans, self.sessions.next_due(), self.streams.next_due()];
+        let devices = self.devices.lock().next_due();
+        let due = [keys, orphans, devices, self.sessions.next_due(), self.streams.next_due()];
         due.into_iter().flatten().chain(self.control().delayed.next()).min()
     }
 
-    /// The processes with attached sessions, wills or feed members, unless known to be terminated.
+    /// The processes with attached sessions, wills, devices or feed members, unless known to have ended.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
         let mut processes = self.feeds.processes();
         let control = self.control();
         processes.extend(control.held.keys().filter(|it| !control.sweeps.is_leaving(**it)));
         processes.extend(self.wills.lock().holders().map(|holder| (holder.node, holder.start)));
+        processes.extend(self.devices.lock().holders().map(|holder| (holder.node, holder.start)));
         processes.extend(self.consumers.lock().groups.processes());
         processes.sort_unstable();
         processes.dedup();

@@ -1,5 +1,5 @@
 //! Timed work, driven by cluster time: broadcasts, bulk cleanups, delayed wills and
-//! messages, session expiry, orphans and stream retention.
+//! messages, session expiry, orphans, devices and stream retention.
 
 use super::sessions::detach::take_will;
 use super::sessions::record::SPAN_MAX;
@@ -10,6 +10,7 @@ use crate::types::Millis;
 impl Applier<'_> {
     pub(super) fn expire(&mut self, sessions_max: u32) -> OperationOutcome {
         self.expire_orphans();
+        self.expire_devices();
         self.store.streams().trim(self.now);
         let has_both = !self.control.broadcasts.is_empty() && !self.control.sweeps.is_empty();
         let share = self.store.slice() / (1 + u64::from(has_both));

@@ -23,6 +23,7 @@ mod client_list;
 mod clients;
 mod cluster;
 mod cluster_view;
+mod devices;
 mod drain;
 mod error;
 mod extensions;
@@ -86,6 +87,7 @@ pub use cluster::{
     RemoveRequest, TransferAccepted, TransferRequest,
 };
 pub use cluster_view::{ClusterView, MemberView, ShardView, ShardsView};
+pub use devices::{Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal, RefusalKind};
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
 pub use extensions::{

@@ -220,3 +220,7 @@ pub const STREAM_GROUPS_DELETE: &str = "/v1/streams/groups/delete";
 pub const ORPHANS: &str = "/v1/orphans";
 /// `POST` [`crate::NameRequest`]: [`crate::EntryDeleted`].
 pub const ORPHANS_PURGE: &str = "/v1/orphans/purge";
+/// `POST` [`crate::DeviceQuery`]: [`crate::DevicePage`].
+pub const DEVICES_LIST: &str = "/v1/devices/list";
+/// `POST` [`crate::ClientRequest`]: [`crate::DeviceDiagnosis`].
+pub const DEVICES_DESCRIBE: &str = "/v1/devices/describe";

@@ -66,6 +66,8 @@ pub struct Config {
     pub auto_subscriptions: Vec<AutoSubscription>,
     /// Limits for `$delayed` messages.
     pub delayed: Delayed,
+    /// The device registry.
+    pub devices: crate::Devices,
     /// Client redirection to another server.
     pub redirect: Redirect,
     /// Logging settings.

@@ -13,6 +13,7 @@ mod config;
 mod console;
 mod console_oidc;
 mod control;
+mod devices;
 mod discovery;
 mod enrolment;
 mod error;
@@ -74,6 +75,7 @@ pub use config::{
 pub use console::Console;
 pub use console_oidc::{ConsoleOidc, OidcRoles};
 pub use control::{Control, ControlError};
+pub use devices::Devices;
 pub use discovery::{Discovery, EtcdPeers, KubernetesPeers, Server};
 pub use enrolment::{
     Enrolment, EnrolmentLimits, TokenFileError, TokenLine, TokenSecret, token_lines,

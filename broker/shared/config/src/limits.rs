@@ -255,11 +255,11 @@ impl Limits {
     }
 }
 
-const fn or(configured: u64, otherwise: u64) -> u64 {
+pub(crate) const fn or(configured: u64, otherwise: u64) -> u64 {
     if configured == 0 { otherwise } else { configured }
 }
 
-fn percent(budget: Option<u64>, percent: u64) -> u64 {
+pub(crate) fn percent(budget: Option<u64>, percent: u64) -> u64 {
     budget.unwrap_or(BUDGET_UNKNOWN) / 100 * percent
 }
 

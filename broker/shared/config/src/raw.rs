@@ -95,6 +95,9 @@ pub struct RawConfig {
     /// Delayed messages.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delayed: Delayed,
+    /// The device registry.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub devices: crate::Devices,
     /// Client redirection to another server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub redirect: Redirect,

@@ -27,6 +27,7 @@ impl TryFrom<RawConfig> for Config {
         raw.limits.validate()?;
         crate::topic_rules::validate(&raw)?;
         raw.delayed.validate(&raw.mqtt)?;
+        raw.devices.validate()?;
         raw.redirect.validate()?;
         raw.log.validate()?;
         raw.console.validate()?;
@@ -61,6 +62,7 @@ impl TryFrom<RawConfig> for Config {
             rewrites: raw.rewrites,
             auto_subscriptions: raw.auto_subscriptions,
             delayed: raw.delayed,
+            devices: raw.devices,
             redirect: raw.redirect,
             sys: raw.sys,
             log: raw.log,

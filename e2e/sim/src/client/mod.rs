@@ -9,6 +9,7 @@ mod packet;
 pub(crate) mod presence;
 mod probe;
 mod publisher;
+pub(crate) mod registered_devices;
 mod retained_reader;
 mod retained_watcher;
 mod revoked_subscriber;
@@ -42,5 +43,9 @@ use crate::event::MessageId;
 /// Name and number of the message that a PUBLISH carries.
 fn message_of(topic: &str, payload: &[u8]) -> MessageId {
     let text = std::str::from_utf8(payload).unwrap_or_default();
-    MessageId { topic: Arc::from(topic), seq: text.parse().unwrap_or(0) }
+    let seq = match topic.starts_with(registered_devices::PREFIX) {
+        true => registered_devices::state_in(payload),
+        false => text.parse().ok(),
+    };
+    MessageId { topic: Arc::from(topic), seq: seq.unwrap_or(0) }
 }

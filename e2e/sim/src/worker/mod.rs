@@ -114,6 +114,7 @@ pub(crate) fn start(mut parts: WorkerParts) {
         delayed: DELAYED,
         ..EngineConfig::default()
     };
+    (config.devices.enabled, config.devices.entries_max) = (Some(parts.features.devices), 1_000);
     if parts.features.refusing_queues {
         config.sessions.when_full = SessionWhenFull::Refuse;
     }

@@ -49,9 +49,13 @@ fn a_client_with_any_identifier_is_found_and_disconnected() -> Result<()> {
         }
         let facts = ["listener tls", "MQTT 5.0, login: certificate", "30s,", "fleet/odd"];
         ctl.says(&format!("clients {id}"), 0, &facts)?;
+        ctl.soon_says(&format!("why device/{id}"), 0, &["It is online", "control-room"]).await?;
         ensure!(ctl.json(&format!("disconnect {id}"))?["client_id"] == id);
         client.prints("0x98").await?;
         ctl.says(&format!("disconnect {id}"), 2, &["is not connected"])?;
+        ctl.soon_says("devices --offline --search ODD?", 0, &["#ä\\u{202e} ", "offline"]).await?;
+        ctl.says("devices --not-seen-for 24h", 0, &["no devices found"])?;
+        ctl.says(&format!("why device/{id}"), 1, &["Last seen", "kicked"])?;
         ctl.soon_says(&format!("clients {id}"), 2, &["has no session"]).await.map(drop)
     })
 }

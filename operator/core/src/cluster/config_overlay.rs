@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::{Problem, ProblemReason};
 
 /// Tables and keys that `brokerConfig` may set without restriction.
-const OPEN_KEYS: [&str; 10] = [
+const OPEN_KEYS: [&str; 11] = [
     "workers",
     "mqtt",
     "limits",
@@ -14,6 +14,7 @@ const OPEN_KEYS: [&str; 10] = [
     "sys",
     "redirect",
     "delayed",
+    "devices",
     "rewrites",
     "auto_subscriptions",
     "durability_rules",
@@ -144,16 +145,17 @@ mod tests {
     use crate::cluster::fixture::validated;
 
     #[test]
-    fn the_orphan_retention_reaches_only_brokers_that_know_it() {
+    fn new_settings_reach_only_brokers_that_know_them() {
         for (level, expected) in [(8, None), (9, Some(60))] {
             let mut cluster = validated(
                 "{version: 0.3.0, brokerConfig: {cluster: {feature_level_max: 8},
-                  limits: {orphan_retention_seconds: 60}}}",
+                  limits: {orphan_retention_seconds: 60}, devices: {enabled: true}}}",
             );
             let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
             assert_eq!(cluster.hold_back(&history).is_some(), expected.is_none());
             let config = crate::cluster::configuration::effective(&cluster).unwrap();
             assert_eq!(config.limits.orphan_retention_seconds, expected);
+            assert_eq!(config.devices.enabled, expected.map(|_| true));
         }
     }
 

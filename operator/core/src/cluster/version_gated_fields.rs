@@ -17,6 +17,9 @@ const DEVICE_TLS_LEVEL: u32 = 9;
 /// The feature level required for `limits.orphan_retention_seconds`.
 const ORPHANS_LEVEL: u32 = 9;
 
+/// The feature level required for `brokerConfig.devices`.
+const DEVICES_LEVEL: u32 = 9;
+
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
@@ -51,6 +54,7 @@ impl ValidatedCluster {
         let device_tls = self.hold_back_device_tls(history);
         let http = self.hold_back_http(history);
         let orphans = self.hold_back_orphan_retention(history);
+        let devices = self.hold_back_devices(history);
         level_4
             .or(enrolment)
             .or(certificates)
@@ -59,6 +63,14 @@ impl ValidatedCluster {
             .or(http)
             .or(device_tls)
             .or(orphans)
+            .or(devices)
+    }
+
+    fn hold_back_devices(&mut self, history: &History) -> Option<Problem> {
+        self.broker_config.get("devices")?;
+        let problem = self.too_old(history, DEVICES_LEVEL, &["brokerConfig.devices"])?;
+        self.broker_config.remove("devices");
+        Some(problem)
     }
 
     fn hold_back_orphan_retention(&mut self, history: &History) -> Option<Problem> {

@@ -40,6 +40,7 @@ pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Resu
     document["objects"] = json!(inventory.objects.users);
     document["messages"] = messages.into();
     document["audit"] = json!(inventory.audit().await?);
+    document["devices"] = json!(inventory.devices().await?);
     document["gaps"] = json!(gaps);
     session.progress.stop();
     gaps.iter().for_each(|gap| session.progress.note(&format!("the export is incomplete: {gap}")));

@@ -145,7 +145,9 @@ async fn holdings(
     let cached = person.cached.keys().map(|source| format!("the cached identity from {source}"));
     let sessions =
         person.sessions.iter().map(|one| format!("the session {:?}", one.summary.client_id));
-    Ok(record.chain(cached).chain(sessions).chain(messages).collect())
+    let devices = Some(inventory.devices().await?.len()).filter(|count| *count > 0);
+    let devices = devices.map(|count| format!("entries in the device registry: {count}"));
+    Ok(record.chain(cached).chain(sessions).chain(devices).chain(messages).collect())
 }
 
 /// The retry command, with explicit topics: they cannot be derived once the user is deleted.

@@ -19,7 +19,10 @@ use self::objects::Objects;
 use super::audit;
 use super::broker_connections::{Brokers, Responses};
 use super::command_context::Session;
-use crate::broker_admin::BrokerEndpoint;
+use crate::broker_admin::{BrokerAdmin as _, BrokerEndpoint};
+
+/// The feature level that introduced the device registry.
+const DEVICES_LEVEL: u32 = 9;
 
 #[derive(Debug, clap::Args)]
 struct PersonArgs {
@@ -143,6 +146,16 @@ impl Inventory {
         let query =
             AuditQuery { name: Some(self.request.username.clone()), ..AuditQuery::default() };
         Ok(audit::read(&self.brokers, &self.newest, &query).await?.entries)
+    }
+
+    async fn devices(&self) -> Result<Vec<broker_admin_api::Device>> {
+        let status = self.brokers.admin.status(&self.newest).await?;
+        if status.cluster_feature_level < DEVICES_LEVEL {
+            return Ok(Vec::new());
+        }
+        let mut query = broker_admin_api::DeviceQuery::default();
+        query.username = Some(self.request.username.clone());
+        Ok(super::devices::list(&self.brokers, &self.newest, query, usize::MAX).await?.devices)
     }
 
     /// Describes each omitted filter.

@@ -15,6 +15,7 @@ import { Expiry, Revoke } from "../Certificates";
 import { Unsubscribe } from "../topics/Subscriptions";
 import { Ban } from "./Bans";
 import { delayOf, Presence } from "./Clients";
+import { Diagnosis } from "./Devices";
 import { Timeline } from "./Events";
 
 type Detail = Schemas["ClientDetail"];
@@ -39,6 +40,7 @@ export function Client() {
         <Ban value={id} />
         {client && <Delete client={client} />}
       </Heading>
+      <Diagnosis clientId={id} />
       <Loaded query={found}>
         {({ client }) =>
           client ? (

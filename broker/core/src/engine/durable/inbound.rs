@@ -54,6 +54,7 @@ impl Engine {
         dropped.publish_denied += drops.publish_denied;
         dropped.expired += drops.expired;
         self.deliveries().emit_state_drops(&drops.undelivered);
+        drops.dropping.iter().for_each(|client_id| self.report_dropping(client_id));
     }
 }
 

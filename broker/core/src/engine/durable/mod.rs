@@ -107,11 +107,16 @@ pub(super) struct DurablePart {
     /// Present only if the engine has a replicated state.
     state: Option<Box<Durable>>,
     pub(super) backlog: LogBacklog,
+    pub(super) devices: super::devices::DeviceReporter,
 }
 
 impl DurablePart {
     pub(super) fn new(uncommitted_bytes_max: u64) -> Self {
-        Self { state: None, backlog: LogBacklog::new(uncommitted_bytes_max) }
+        Self {
+            state: None,
+            backlog: LogBacklog::new(uncommitted_bytes_max),
+            devices: Default::default(),
+        }
     }
 
     /// Returns the state if client sessions are replicated.

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker_policy::Action;
+
 use super::super::close::WillAction;
 use super::super::outgoing::Sent;
 use super::super::output_buffers::AckPacket;
@@ -144,14 +146,7 @@ impl Proposals<'_> {
         }
         let message = match message.load() {
             Ok(message) => message,
-            Err(_) if message.health() == Health::Lost => {
-                if let Some(tag) = share.filter(|tag| ReaderTag::is(tag)) {
-                    *self.readers.destroyed.entry((session.client_id.clone(), tag)).or_default() +=
-                        1;
-                }
-                self.finish_seq(slot, seq);
-                return None;
-            }
+            Err(_) if message.health() == Health::Lost => return self.skip_lost(slot, seq, share),
             Err(_) => return self.stop_at(slot, seq),
         };
         let may_take = match share.as_deref().and_then(ReaderTag::split) {
@@ -170,6 +165,7 @@ impl Proposals<'_> {
         let Some(is_allowed) = answer else { return self.stop_at(slot, seq) };
         if !is_allowed {
             if may_take.is_some() {
+                self.deliveries().note_denied(slot, Action::Receive, message.topic());
                 self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
                 let tag = share.as_ref().filter(|_| !dup || qos != QoS::ExactlyOnce);
                 self.connections.decline(now, tag, || Some(message));
@@ -186,11 +182,22 @@ impl Proposals<'_> {
         let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
+            self.deliveries().note_too_large(slot, delivery.message.topic());
             if let Some(session) = self.sessions.get_mut(slot) {
                 session.in_flight.withdraw(packet_id);
             }
             self.finish_seq(slot, seq);
         }
+        None
+    }
+
+    /// Completes a message that disk damage has destroyed. Its stream reader will report the gap.
+    fn skip_lost(&mut self, slot: SessionSlot, seq: u64, tag: Option<Arc<str>>) -> Option<Stop> {
+        if let Some(tag) = tag.filter(|tag| ReaderTag::is(tag)) {
+            let reader = (self.sessions.get(slot)?.client_id.clone(), tag);
+            *self.readers.destroyed.entry(reader).or_default() += 1;
+        }
+        self.finish_seq(slot, seq);
         None
     }
 

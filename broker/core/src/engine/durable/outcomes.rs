@@ -1,5 +1,7 @@
 //! Handles the outcomes of proposed operations, and sends the responses that awaited them.
 
+use broker_admin_api::RefusalKind;
+
 use super::super::close::WillAction;
 use super::super::output_buffers::AckPacket;
 use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
@@ -37,6 +39,8 @@ pub(in crate::engine) enum Completion {
     Will(ConnectionId),
     /// Retry publishing or cancelling a replicated will until that is committed.
     WillEnd(Box<super::WillEnd>),
+    /// Repair the device registry if these reports are lost.
+    Devices(Vec<crate::state::DeviceReport>),
     /// Notify a stream reader.
     Reading(Box<ReadingWait>),
     /// SUBACK.
@@ -143,6 +147,7 @@ impl Engine {
             Completion::Accepted(operation) => self.accepted_settled(now, operation, verdict),
             Completion::Nothing | Completion::Yield(_) => {}
             Completion::Reading(wait) => self.settle_reading(now, *wait, verdict),
+            Completion::Devices(reports) => self.devices_reported(now, reports, verdict),
             Completion::Offer(bytes) => self.offered(now, bytes, verdict),
             Completion::Detach(end) => self.durable.detached(now, *end, verdict),
             Completion::Look(client_id, claim) => {
@@ -266,11 +271,17 @@ impl Engine {
                 return self.close(now, id, fault, WillAction::Published);
             }
         };
+        let session = connection.session;
         if let Some(acks) = &mut connection.pending_acks {
             if verdict == ProposalResult::Refused {
                 acks.explain(proposal, why_refused);
             }
             acks.settle(proposal, refusal);
+        }
+        if let Some(slot) =
+            session.filter(|_| matches!(verdict, ProposalResult::Full | ProposalResult::Refused))
+        {
+            self.deliveries().note_refusal(slot, RefusalKind::Quota, None, |_| why_refused.into());
         }
         self.deliveries().send_due_acks(id);
         self.try_resume(now, id);

@@ -1,5 +1,5 @@
 //! Connection and subscription events. They are proposed immediately, which keeps them in order
-//! with the client's messages.
+//! with the client's messages. The device registry, if enabled, emits connects and disconnects.
 
 use serde_json::{Value, json};
 
@@ -74,6 +74,9 @@ impl Engine {
         keep_alive_seconds: u16,
     ) {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
+        if self.report_connected(now, id, pending) {
+            return;
+        }
         let Some(stamp) = self.stamp_of_open(now, Event::Connected, id) else { return };
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
         let mut fields = terms(pending.clean_start, keep_alive_seconds, expiry);
@@ -92,11 +95,15 @@ impl Engine {
         let is_hooked = self.connections.wants(|hooks| hooks.disconnect)
             && self.connections.get(id).is_some_and(|state| state.is_open());
         let stamp = self.stamp_of_open(now, Event::Disconnected, id);
-        let Some(reason) = (is_hooked || stamp.is_some()).then(reason) else { return };
+        let has_registry = self.durable.device_registry(&self.config).is_some();
+        let Some(reason) = (is_hooked || has_registry || stamp.is_some()).then(reason) else {
+            return;
+        };
         if is_hooked {
             self.call_disconnect_hooks(now, id, &reason);
         }
-        let Some(stamp) = stamp else { return };
+        let is_reported = has_registry && self.report_disconnected(now, id, &reason);
+        let Some(stamp) = stamp.filter(|_| !is_reported) else { return };
         let connected_at = self.connections.get(id).map(|it| self.durable.date(it.connected_at).0);
         let disconnected_at = self.durable.date(now).0;
         let fields = json!({"reason": reason, "connected_at": connected_at, "disconnected_at": disconnected_at});

@@ -1,5 +1,6 @@
 //! Events for messages that are dropped, expire or fail schema validation.
 
+use broker_admin_api::RefusalKind;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
@@ -38,6 +39,10 @@ impl Engine {
         publish: &Publish<'_>,
         reason_code: ReasonCode,
     ) {
+        if reason_code == ReasonCode::NoMatchingSubscribers {
+            let kind = RefusalKind::NoSubscribers;
+            self.deliveries().note_refusal(slot, kind, Some(publish.topic), |_| String::new());
+        }
         if let Some(stamp) = self.deliveries().event_stamp(now, Event::MessageDropped, slot)
             && self.deliveries().has_room_for_events()
             // A command may hold a password.
@@ -64,6 +69,9 @@ impl Deliveries<'_> {
         loss: DropCause,
     ) {
         self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Undelivered(loss)));
+        if loss != DropCause::Expired {
+            self.note_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| String::new());
+        }
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_loss(stamp, publish, loss);
         }

@@ -17,7 +17,7 @@ use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
 use crate::session::SessionSlot;
-use crate::state::UNDELIVERED_TOPIC;
+use crate::state::{CONNECTED_TOPIC, DISCONNECTED_TOPIC, UNDELIVERED_TOPIC};
 use crate::types::{Millis, QoS};
 use crate::validation::FAILURE_TOPIC;
 
@@ -41,8 +41,8 @@ pub(super) enum Event {
 
 /// The topic and the field `event` of each kind, in the order of [`Event`].
 const NAMES: [(&str, &str); 9] = [
-    ("$events/client_connected", "client.connected"),
-    ("$events/client_disconnected", "client.disconnected"),
+    (CONNECTED_TOPIC, "client.connected"),
+    (DISCONNECTED_TOPIC, "client.disconnected"),
     ("$events/client_connack", "client.connack"),
     ("$events/session_subscribed", "session.subscribed"),
     ("$events/session_unsubscribed", "session.unsubscribed"),
@@ -140,6 +140,9 @@ impl Engine {
     /// Proposes the buffered events to their feeds.
     #[inline]
     pub(super) fn offer_events(&mut self) {
+        if self.durable.devices.is_urgent {
+            self.propose_device_reports();
+        }
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };
         events.bytes = 0;
         for (topic, payload, stamp) in std::mem::take(&mut events.made) {

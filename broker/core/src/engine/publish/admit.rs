@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 
+use broker_admin_api::RefusalKind;
 use broker_policy::{Action, Authorizer};
 
 use super::super::reason::{self, Fault};
@@ -16,6 +17,7 @@ use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Deliveries;
 use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
+use crate::state::PRESENCE_PREFIX;
 use crate::types::{Millis, PacketId, QoS};
 use crate::validation::Decision;
 
@@ -68,6 +70,13 @@ impl Engine {
         }
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
+            let rule = |_: &_| "the payload exceeds the listener's limit".to_owned();
+            self.deliveries().note_refusal(
+                session,
+                RefusalKind::PacketSize,
+                Some(publish.topic),
+                rule,
+            );
             // Mosquitto uses a code that the specification does not define for PUBACK.
             return Ok(AdmitResult::Answer(match self.config.mqtt.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
@@ -135,7 +144,9 @@ impl Engine {
             return Some(true);
         }
         let (client, topic) = (&session.authorizer, &*route.topic);
-        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain) {
+        if !client.allows_flags(Action::Publish, topic, publish.qos, publish.retain)
+            || topic.starts_with(PRESENCE_PREFIX)
+        {
             return Some(false);
         }
         if connection.asked.is_some() && client.is_asked(Action::Publish, topic) {
@@ -157,7 +168,9 @@ impl Engine {
     }
 
     pub(in crate::engine) fn may_publish(authorizer: &Authorizer, topic: &str) -> bool {
-        !topic.starts_with(CONTROL_PREFIX) && authorizer.allows(Action::Publish, topic)
+        !topic.starts_with(CONTROL_PREFIX)
+            && !topic.starts_with(PRESENCE_PREFIX)
+            && authorizer.allows(Action::Publish, topic)
     }
 }
 

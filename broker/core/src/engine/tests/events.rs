@@ -10,10 +10,14 @@ use crate::feed::FeedSpec;
 use crate::state::Operation;
 use crate::state::feeds::FeedOperation;
 
-fn declare(rig: &mut Rig, serial: u64, filter: &str) {
+pub(super) fn declare(rig: &mut Rig, serial: u64, filter: &str) {
+    declare_all(rig, serial, &[filter]);
+}
+
+pub(super) fn declare_all(rig: &mut Rig, serial: u64, filters: &[&str]) {
     let feeds = vec![FeedSpec {
         name: "rule".into(),
-        filters: vec![filter.into()],
+        filters: filters.iter().map(|it| (*it).into()).collect(),
         messages_max: 100,
         bytes_max: 1 << 30,
         ..FeedSpec::default()
@@ -33,14 +37,14 @@ fn watching(filter: &str) -> Rig {
     rig
 }
 
-fn events(rig: &Rig) -> Vec<Value> {
+pub(super) fn events(rig: &Rig) -> Vec<Value> {
     let queued = rig.store().feeds().peek("rule", 0, 100).unwrap();
     let payloads = queued.iter().map(|one| one.message.publish().unwrap().payload);
     payloads.map(|payload| serde_json::from_slice(payload).unwrap()).collect()
 }
 
 /// One line for each event, with those of the fields that it has.
-fn lines(rig: &Rig, fields: &[&str]) -> Vec<String> {
+pub(super) fn lines(rig: &Rig, fields: &[&str]) -> Vec<String> {
     let line = |event: &Value| {
         fields.iter().filter_map(|field| event[field].as_str()).collect::<Vec<_>>().join(" ")
     };

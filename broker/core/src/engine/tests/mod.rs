@@ -8,6 +8,7 @@ mod connect;
 mod delayed;
 mod deliver;
 mod describe;
+mod devices;
 mod disk_low;
 mod durable;
 mod durable_delayed;

@@ -249,6 +249,8 @@ impl Engine {
         }
         let verdict = self.count_refusal(decision);
         self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
+        let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
+        self.deliveries().note_refusal(session, kind, Some(publish.topic), rule);
         if code.is_error() {
             self.emit_dropped(now, session, &decision.for_events(now, publish), code);
         }

@@ -2,7 +2,7 @@
 
 use crate::cluster_state::Command;
 use crate::state::feeds::FeedOperation as Feed;
-use crate::state::{ConsumerOperation as Reading, LogGap, Operation, StampedForm};
+use crate::state::{ConsumerOperation as Reading, DeviceOperation, LogGap, Operation, StampedForm};
 
 impl Operation<'_> {
     /// Whether losing it would cost other messages, or bring back deleted data.
@@ -35,6 +35,7 @@ impl Operation<'_> {
             | Self::DeleteSubscription { .. }
             | Self::DeleteDelayed { .. }
             | Self::Forget { .. }
+            | Self::Devices(DeviceOperation::Forget(_) | DeviceOperation::ForgetRefusals(_))
             | Self::Withdraw { .. }
             | Self::Reading(Reading::DeleteGroup { .. }) => true,
             // Messages, which the entry's summary counts, unless they are deletions too.
@@ -60,6 +61,8 @@ impl Operation<'_> {
             )
             | Self::Reading(Reading::SupplyOrdered(..) | Reading::AcknowledgeLate(..))
             | Self::Reading(Reading::Supply(..) | Reading::Report(_)) => false,
+            // The restart takes all devices offline.
+            Self::Devices(DeviceOperation::Report { .. }) => false,
             // The end of the replay releases all Packet Identifiers instead.
             Self::Release { .. } => false,
         }

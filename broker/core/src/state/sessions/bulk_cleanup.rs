@@ -246,6 +246,7 @@ impl Applier<'_> {
         self.dismiss_members(|holder| holder.node == node && holder.start <= start);
         self.dismiss_from_groups(node, start);
         self.store.wills.lock().orphan(|holder| holder.node == node && holder.start <= start);
+        self.fail_devices(|holder| holder.node == node && holder.start <= start);
         let holds_any = self.control.held.range((node, 0)..=(node, start)).next().is_some();
         if !holds_any || self.control.sweeps.is_leaving((node, start)) {
             return;

@@ -8,7 +8,8 @@
 //! and level 7 `[u32 length][broadcasts][u32 length][cleanups]` and the wills (`wills/table.rs`).
 //! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
 //! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans][u32
-//! length][windows of busy members][u32 length][schedules of consumer groups]`.
+//! length][windows of busy members][u32 length][schedules of consumer groups]`, and the
+//! device registry (`devices/table.rs`).
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
@@ -28,6 +29,7 @@ use std::task::Waker;
 use super::bookkeeping::Bookkeeping;
 use super::consumer_groups::ConsumerState;
 use super::delayed::Delayed;
+use super::devices::DeviceTable;
 use super::feeds::FeedsState;
 use super::orphans::Orphans;
 use super::sessions::batched_fan_out::Broadcasts;
@@ -59,6 +61,7 @@ pub struct ReplicatedSnapshot {
     reading: ConsumerState,
     wills: Wills,
     windows: Windows,
+    devices: DeviceTable,
 }
 
 /// A snapshot with its indexes rebuilt.
@@ -73,6 +76,7 @@ pub(crate) struct PreparedSnapshot {
     reading: ConsumerState,
     wills: Wills,
     windows: Windows,
+    devices: DeviceTable,
 }
 
 impl ReplicatedState {
@@ -103,6 +107,7 @@ impl ReplicatedState {
             streams: self.streams().snapshot(),
             reading: self.consumers.lock().clone(),
             wills: self.wills.lock().clone(),
+            devices: self.devices.lock().clone(),
             windows: lock(&self.sessions.windows).clone(),
         }
     }
@@ -140,6 +145,7 @@ impl ReplicatedState {
             reading,
             wills,
             windows,
+            devices: snapshot.devices,
         }
     }
 
@@ -164,7 +170,8 @@ impl ReplicatedState {
         let reading = std::mem::replace(&mut *self.consumers.lock(), prepared.reading);
         let streams = self.streams().replace(prepared.streams, self.feeds());
         let feeds = self.feeds().replace(prepared.feeds);
-        Box::new((control, shards, index, wills, streams, reading, feeds))
+        let devices = self.devices.replace(prepared.devices);
+        Box::new((control, shards, index, wills, streams, reading, feeds, devices))
     }
 
     /// Replaces the state with a snapshot.

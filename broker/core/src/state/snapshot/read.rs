@@ -76,6 +76,9 @@ impl ReplicatedSnapshot {
         if Feature::GroupBackoff.is_in(feature_level) {
             snapshot.reading.groups.set_schedules(reader.take_part()?);
         }
+        if Feature::DeviceRegistry.is_in(feature_level) {
+            snapshot.devices = super::DeviceTable::read(reader)?;
+        }
         Some(snapshot)
     }
 }

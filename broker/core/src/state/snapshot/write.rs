@@ -90,6 +90,9 @@ impl ReplicatedSnapshot {
         if Feature::GroupBackoff.is_in(feature_level) {
             sink.put_part(&self.reading.groups.schedules())?;
         }
+        if Feature::DeviceRegistry.is_in(feature_level) {
+            self.devices.write(sink)?;
+        }
         Ok(())
     }
 

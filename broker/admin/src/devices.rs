@@ -1,0 +1,62 @@
+//! Routes that search the device registry, and explain why a device is silent.
+
+use axum::Json;
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{
+    ClientEventQuery, ClientRequest, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal,
+    Gathered, RefusalKind, path,
+};
+use broker_process::blocking::spawn_blocking;
+
+use super::route_definition::{Answer, Call, Route, post};
+use super::{AdminContext, client_timeline, paging};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        post(Viewer, path::DEVICES_LIST, list, "Lists devices, with presence and last seen."),
+        post(Viewer, path::DEVICES_DESCRIBE, describe, "Explains why a device is silent."),
+    ]
+}
+
+/// Whether this broker registers its clients.
+fn is_enabled(context: &AdminContext) -> bool {
+    context.meta.state().registers_devices(context.gauges.config.devices.enabled)
+}
+
+async fn list(Call(context, _, query): Call<DeviceQuery>) -> Answer<DevicePage> {
+    let limit = paging::limit(query.limit)?;
+    let after = paging::key_in::<String>("after", query.after.as_deref())?;
+    let search = move || {
+        let (state, now) = (context.meta.state(), context.meta.now());
+        let (mut devices, rest) = state.find_devices(now, &query, after.as_deref(), limit + 1);
+        let next = paging::cut(&mut devices, limit, |it| it.client_id.clone());
+        let more = rest + u64::from(next.is_some());
+        DevicePage { enabled: is_enabled(&context), devices, more, next }
+    };
+    Ok(Json(spawn_blocking(search).await?))
+}
+
+/// A client that has never been accepted has no entry, so the timeline is searched too.
+async fn describe(
+    Call(context, actor, request): Call<ClientRequest>,
+) -> Answer<Gathered<DeviceDiagnosis>> {
+    let device = context.meta.state().device(&request.client_id);
+    let (name, limit) = (Some(request.client_id), Some(1));
+    let rejected = ClientEventQuery { only_refused: true, limit, ..ClientEventQuery::default() };
+    let by_id = ClientEventQuery { client_id: name.clone(), ..rejected.clone() };
+    // A failed TLS handshake reveals only the certificate's name.
+    let by_name = ClientEventQuery { username: name, ..rejected };
+    let (by_id, by_name) = futures::try_join!(
+        client_timeline::page(&context, &actor, by_id),
+        client_timeline::page(&context, &actor, by_name),
+    )?;
+    let nameless = by_name.answer.events.into_iter().filter(|it| it.client_id.is_none());
+    let last = by_id.answer.events.into_iter().chain(nameless).max_by_key(|it| it.at_ms);
+    let kind = RefusalKind::Connect;
+    let last = last.map(|it| DeviceRefusal { at_ms: it.at_ms, kind, topic: None, rule: it.reason });
+    let mut answer = DeviceDiagnosis::of(device, last);
+    if answer.refusal.is_none() && !is_enabled(&context) {
+        answer.summary = "The device registry is disabled: set devices.enabled = true".to_owned();
+    }
+    Ok(Json(Gathered { answer, silent: by_id.silent }))
+}

@@ -1,0 +1,178 @@
+//! Compares the registry with this engine's connections, and repairs the differences.
+//!
+//! They differ after a lost proposal, after the leader has declared this broker failed, when a
+//! connection outlives a newer one across a partition, and when the registry is enabled while
+//! clients are connected.
+
+use super::{REPORTS_MAX, report_of};
+use crate::connection::ConnectionSlot;
+use crate::engine::Engine;
+use crate::session::{RetainedCursor, SessionSlot};
+use crate::state::{DeviceChange, DeviceReport, is_presence_filter};
+use crate::types::Millis;
+
+/// How often the engine checks whether a scan is needed. The check needs no proposal.
+const CHECK_MILLIS: u64 = 2_000;
+/// How often a worker with clients shows that it is alive, and scans for outdated entries.
+const HEARTBEAT_MILLIS: u64 = 60_000;
+/// How far `last_seen` may lag for a connection whose Keep Alive does not bound it.
+const LAST_SEEN_MILLIS: u64 = 15 * 60_000;
+/// The size of a scan's steps, and the pause between them.
+const STEP_SLOTS: usize = 2_048;
+const STEP_MILLIS: u64 = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Reconciler {
+    /// `None` while the engine has no clients.
+    pub(super) due_at: Option<Millis>,
+    heartbeat_at: Millis,
+    /// The registry's counts of failures and snapshots at the last check.
+    disruptions: (u64, u64),
+    /// The next scan checks the connections that were accepted until this time.
+    suspect_until: Option<Millis>,
+    scan: Option<ConnectionScan>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ConnectionScan {
+    next_slot: usize,
+    suspect_until: Option<Millis>,
+    /// Whether presence subscribers get the current state again, as a snapshot has skipped changes.
+    resends: bool,
+}
+
+impl Reconciler {
+    /// Requests a check of the connections that were accepted until this time.
+    pub(super) fn suspect(&mut self, until: Millis) {
+        self.suspect_until = self.suspect_until.max(Some(until));
+    }
+}
+
+impl Engine {
+    pub(super) fn start_reconciling(&mut self, now: Millis) {
+        let Some(store) = self.durable.store() else { return };
+        let disruptions = store.devices().disruptions();
+        let is_enabled = store.registers_devices(self.config.devices.enabled);
+        let reporter = &mut self.durable.devices;
+        let reconciler = &mut reporter.reconciler;
+        if is_enabled && reporter.enabled_at.is_none() {
+            reporter.enabled_at = Some(now);
+            reconciler.suspect_until = reconciler.due_at.map(|_| now);
+        }
+        if reconciler.due_at.is_none() {
+            reconciler.due_at = Some(now.plus(CHECK_MILLIS));
+            reconciler.heartbeat_at = now.plus(HEARTBEAT_MILLIS);
+            reconciler.disruptions = disruptions;
+        }
+    }
+
+    pub(super) fn reconcile_devices(&mut self, now: Millis) {
+        self.start_reconciling(now);
+        let is_needed = self.counters.clients_connected > 0;
+        let is_paused = self.pauses_reports(now);
+        if let Some(store) = self.durable.device_registry(&self.config) {
+            let disruptions = store.devices().disruptions();
+            let reporter = &mut self.durable.devices;
+            reporter.pending.append(&mut reporter.retries);
+            if is_needed && !is_paused && reporter.reconciler.scan.is_none() {
+                self.plan_scan(now, disruptions);
+            }
+            self.scan_connections(now);
+        }
+        let reconciler = &mut self.durable.devices.reconciler;
+        reconciler.due_at = match reconciler.scan {
+            Some(_) => Some(now.plus(STEP_MILLIS)),
+            None => is_needed.then(|| now.plus(CHECK_MILLIS)),
+        };
+    }
+
+    fn plan_scan(&mut self, now: Millis, disruptions: (u64, u64)) {
+        let is_heartbeat = self.durable.devices.reconciler.heartbeat_at <= now;
+        let (config, connected) = (&self.config, self.counters.clients_connected);
+        let counts_differ = is_heartbeat
+            && self
+                .durable
+                .store()
+                .is_some_and(|it| it.devices().online_on(config.node, config.worker) != connected);
+        let reconciler = &mut self.durable.devices.reconciler;
+        let earlier = std::mem::replace(&mut reconciler.disruptions, disruptions);
+        if earlier != disruptions || counts_differ {
+            reconciler.suspect(now);
+        }
+        let (suspect_until, resends) =
+            (reconciler.suspect_until.take(), earlier.1 != disruptions.1);
+        if is_heartbeat || suspect_until.is_some() {
+            reconciler.scan = Some(ConnectionScan { next_slot: 0, suspect_until, resends });
+        }
+        if is_heartbeat {
+            reconciler.heartbeat_at = now.plus(HEARTBEAT_MILLIS);
+            self.durable.devices.refusals.next_minute();
+            self.propose_device_batch(Vec::new());
+        }
+    }
+
+    fn scan_connections(&mut self, now: Millis) {
+        let Some(mut scan) = self.durable.devices.reconciler.scan.take() else { return };
+        let (end, mut reports) = (self.connections.slot_count(), 0);
+        let step_end = end.min(scan.next_slot + STEP_SLOTS);
+        while scan.next_slot < step_end && reports < REPORTS_MAX {
+            let slot = scan.next_slot as ConnectionSlot;
+            scan.next_slot += 1;
+            if let Some((report, is_missing)) = self.outdated_entry(slot, scan.suspect_until) {
+                self.durable.devices.pending.push(report);
+                reports += 1;
+                if let Some(until) = scan.suspect_until.filter(|_| is_missing) {
+                    // Scans repeat until one finds no difference.
+                    self.durable.devices.reconciler.suspect(until);
+                }
+            }
+            if scan.resends
+                && let Some(session) = self.connections.at(slot).and_then(|it| it.session)
+            {
+                self.resend_presence(now, session);
+            }
+        }
+        self.durable.devices.reconciler.scan = Some(scan).filter(|it| it.next_slot < end);
+    }
+
+    /// A report for a connection whose entry is outdated, and whether the registry lacks it.
+    fn outdated_entry(
+        &self,
+        slot: ConnectionSlot,
+        suspect_until: Option<Millis>,
+    ) -> Option<(DeviceReport, bool)> {
+        let (state, session, connection) = self.open_device(self.connections.at(slot)?.id)?;
+        let is_suspect = suspect_until.is_some_and(|until| connection.connected_at <= until);
+        let is_behind = |seen: Millis| {
+            connection.silence_max().is_none()
+                && state.last_received.since(seen) >= LAST_SEEN_MILLIS
+        };
+        if !is_suspect && !is_behind(connection.connected_at) {
+            return None;
+        }
+        let (last_seen, options) = (state.last_received, None);
+        let report =
+            report_of(session, DeviceChange::Connected { connection, last_seen, options })?;
+        let devices = self.durable.store()?.devices();
+        let entry = devices.registered(report.client_id.as_str(), report.username.as_deref());
+        let entry = entry.filter(|it| it.is_live && it.connection.order() == connection.order());
+        entry.is_none_or(|it| is_behind(it.last_seen)).then_some((report, entry.is_none()))
+    }
+
+    fn resend_presence(&mut self, now: Millis, slot: SessionSlot) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let watching = session.subscriptions.iter().filter(|it| is_presence_filter(&it.filter));
+        let cursors = Vec::from_iter(watching.map(|it| RetainedCursor {
+            filter: it.filter.clone(),
+            options: it.options,
+            id: it.id,
+            after: None,
+            topic: None,
+        }));
+        if !cursors.is_empty() {
+            session.retained_cursors.retain(|it| !is_presence_filter(&it.filter));
+            session.retained_cursors.extend(cursors);
+            self.pump(now, slot);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The operations of the device registry. Persisted: never change a type, and only append variants.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_admin_api::RefusalKind;
+use serde::{Deserialize, Serialize};
+
+use crate::types::{Claim, ClientId, Millis};
+
+/// A change to the device registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DeviceOperation {
+    /// A worker's reports, which also show that it is alive. The outcome is `Stale` if a newer
+    /// connection hides one that it reports.
+    Report {
+        /// The worker.
+        worker: u8,
+        /// Its broker's limits, which replace the previous ones.
+        limits: DeviceLimits,
+        /// The reports, in order.
+        reports: Vec<DeviceReport>,
+    },
+    /// Erases these entries.
+    Forget(Vec<ClientId>),
+    /// Erases the refusals of these entries, which name an erased user's topics.
+    ForgetRefusals(Vec<ClientId>),
+}
+
+/// The limits of `[devices]`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceLimits {
+    pub(crate) entries_max: u64,
+    pub(crate) age_max_seconds: u32,
+}
+
+/// What a worker has observed about a client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeviceReport {
+    pub(crate) client_id: ClientId,
+    /// Without realm or identity provider.
+    pub(crate) username: Option<Arc<str>>,
+    pub(crate) change: DeviceChange,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DeviceChange {
+    /// The connection is open. A repeated report only updates `last_seen`.
+    Connected { connection: ConnectionInfo, last_seen: Millis, options: Option<ConnectOptions> },
+    /// The connection has closed.
+    Disconnected {
+        connection: ConnectionInfo,
+        last_seen: Millis,
+        at: Millis,
+        reason: String,
+        /// Whether to create a missing entry, because `Connected` may not have been committed.
+        /// Otherwise the entry was erased.
+        may_be_unknown: bool,
+    },
+    /// Something was refused. Ignored unless the entry exists and has this user.
+    Refused {
+        /// `None` for the time of the batch.
+        at: Option<Millis>,
+        kind: RefusalKind,
+        topic: Option<String>,
+        rule: String,
+    },
+}
+
+/// An accepted connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConnectionInfo {
+    pub(crate) claim: Claim,
+    pub(crate) connected_at: Millis,
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) protocol_level: u8,
+    pub(crate) keep_alive_seconds: u16,
+    pub(crate) is_bridge: bool,
+}
+
+/// The fields of a connect event that the registry does not store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConnectOptions {
+    pub(crate) clean_start: bool,
+    pub(crate) expiry_seconds: u32,
+}
+
+/// A longer Keep Alive, or none, says too little about when a client was last seen.
+const KEEP_ALIVE_SECONDS_MAX: u16 = 600;
+
+impl ConnectionInfo {
+    /// Orders the connections of one client ID.
+    pub(crate) const fn order(&self) -> (Claim, Millis) {
+        (self.claim, self.connected_at)
+    }
+
+    /// The longest silence of this connection while it is open, in milliseconds. `None` if its
+    /// worker must report when it was last seen.
+    pub(crate) fn silence_max(&self) -> Option<u64> {
+        let seconds = self.keep_alive_seconds;
+        (1..=KEEP_ALIVE_SECONDS_MAX).contains(&seconds).then_some(u64::from(seconds) * 1_500)
+    }
+}

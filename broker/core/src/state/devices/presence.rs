@@ -1,0 +1,194 @@
+//! Publishes presence: changes as messages and rule events, and the current state as retained
+//! messages. Deterministic, so changing a payload requires a feature level.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use super::ConnectOptions;
+use super::entry::Entry;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::feed::Stamp;
+use crate::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
+use crate::router::Message;
+use crate::state::{Applier, DurableRoute, LiveMessage, MessageForm, ReplicatedState};
+use crate::topic::{matches, overlaps};
+use crate::types::{ClientId, Millis, QoS};
+
+/// The prefix of presence topics. The escaped client ID follows it.
+pub(crate) const PRESENCE_PREFIX: &str = "$events/presence/";
+/// The topics of connect and disconnect events.
+pub(crate) const CONNECTED_TOPIC: &str = "$events/client_connected";
+pub(crate) const DISCONNECTED_TOPIC: &str = "$events/client_disconnected";
+
+/// Whether a subscription receives presence.
+pub(crate) fn is_presence_filter(filter: &str) -> bool {
+    filter.starts_with("$events/") && overlaps(filter, "$events/presence/+")
+}
+
+fn topic_of(client_id: &str) -> String {
+    let mut topic = String::with_capacity(PRESENCE_PREFIX.len() + client_id.len());
+    topic.push_str(PRESENCE_PREFIX);
+    for letter in client_id.chars() {
+        match letter {
+            '%' => topic.push_str("%25"),
+            '/' => topic.push_str("%2F"),
+            '+' => topic.push_str("%2B"),
+            '#' => topic.push_str("%23"),
+            _ => topic.push(letter),
+        }
+    }
+    topic
+}
+
+/// The client ID in a presence topic, or in a filter that names one.
+fn client_in(topic: &str) -> Option<String> {
+    let level = topic.split('/').nth(2).filter(|it| !["+", "#"].contains(it))?;
+    Some(percent_decode_str(level).decode_utf8_lossy().into_owned())
+}
+
+/// Omits the fields that are null.
+fn message(topic: &str, qos: QoS, retain: bool, mut fields: Value) -> Option<Message> {
+    fields.as_object_mut()?.retain(|_, value| !value.is_null());
+    let (payload, properties) = (fields.to_string(), PublishProperties::default());
+    let payload = payload.as_bytes();
+    let publish = Publish { dup: false, qos, retain, topic, packet_id: None, properties, payload };
+    Message::new(&publish, Millis::NEVER).ok()
+}
+
+impl ReplicatedState {
+    fn presence_message(&self, topic: &str, entry: &Entry<'_>, retain: bool) -> Option<Message> {
+        let fields = json!({
+            "clientid": entry.client_id,
+            "online": entry.owner.is_some(),
+            "since": self.time().date_of(entry.since()).0,
+            "sequence": entry.sequence,
+            "reason": entry.disconnect.filter(|_| entry.owner.is_none()).map(|it| it.1),
+        });
+        message(topic, QoS::AtLeastOnce, retain, fields)
+    }
+
+    /// Whether a retained message is its device's current presence; `None` for other messages.
+    pub(in crate::state) fn is_current_presence(&self, message: &Message) -> Option<bool> {
+        let topic = Some(message.topic()).filter(|it| it.starts_with(PRESENCE_PREFIX))?;
+        let packed = self.devices.lock().get(&client_in(topic)?).cloned()?;
+        Some(self.presence_message(topic, &packed.entry()?, true)?.frame() == message.frame())
+    }
+}
+
+impl Applier<'_> {
+    /// Tells rules and subscribers that a device has gone online or offline.
+    pub(super) fn announce_presence(&mut self, entry: &Entry<'_>, options: Option<ConnectOptions>) {
+        self.offer_event(entry, options);
+        let (topic, mut route) = (topic_of(entry.client_id), DurableRoute::default());
+        self.store.sessions().route(&topic, &mut route);
+        // The local flag only decides about messages for this broker's workers.
+        let is_wanted = route.shards != 0
+            || !route.groups.is_empty()
+            || self.store.devices.is_watched.load(Ordering::SeqCst);
+        if is_wanted && let Some(message) = self.store.presence_message(&topic, entry, false) {
+            // No client ID contains U+0000, so No Local never suppresses this message.
+            self.with_will_limits(|it| {
+                _ = it.distribute(ClientId::new("\0presence"), &Arc::new(message))
+            });
+            let local_number = Some(!entry.sequence);
+            self.presence
+                .extend(self.applied.live.pop().map(|it| LiveMessage { local_number, ..it }));
+        }
+    }
+
+    fn offer_event(&mut self, entry: &Entry<'_>, options: Option<ConnectOptions>) {
+        let disconnect = entry.disconnect.filter(|_| entry.owner.is_none());
+        let topic = if disconnect.is_some() { DISCONNECTED_TOPIC } else { CONNECTED_TOPIC };
+        if !self.store.feeds().want(topic) {
+            return;
+        }
+        let (connection, date) = (entry.connection, |at| self.store.time().date_of(at).0);
+        let mut fields = match disconnect {
+            Some((at, reason)) => {
+                json!({"event": "client.disconnected", "reason": reason, "disconnected_at": date(at)})
+            }
+            None => json!({
+                "event": "client.connected",
+                "clean_start": options.map(|it| it.clean_start),
+                "expiry_interval": options.map(|it| it.expiry_seconds),
+                "keepalive": connection.keep_alive_seconds,
+                "is_bridge": connection.is_bridge,
+            }),
+        };
+        for (name, value) in [
+            ("timestamp", json!(date(entry.since()))),
+            ("sequence", json!(entry.sequence)),
+            ("clientid", json!(entry.client_id)),
+            ("username", json!(entry.username)),
+            ("peername", json!(connection.address)),
+            ("peerhost", json!(connection.address.map(|it| it.ip()))),
+            ("connected_at", json!(date(connection.connected_at))),
+            ("proto_name", json!(if connection.protocol_level == 3 { "MQIsdp" } else { "MQTT" })),
+            ("proto_ver", json!(connection.protocol_level)),
+        ] {
+            fields[name] = value;
+        }
+        let stamp = Stamp {
+            username: entry.username.map(str::to_owned),
+            address: connection.address,
+            ..Stamp::of(entry.since(), entry.client_id, None)
+        };
+        if let Some(event) = message(topic, QoS::AtMostOnce, false, fields) {
+            self.offer(topic, MessageForm::of(&event), stamp);
+        }
+    }
+}
+
+/// The current presence of all devices as retained messages, in client ID order. It needs no
+/// journal, because a change is delivered only after it is applied.
+pub(crate) struct Presence(pub(crate) Arc<ReplicatedState>);
+
+impl RetainedSource for Presence {
+    fn for_each_match(
+        &self,
+        filter: &str,
+        after: Option<&str>,
+        _: Millis,
+        budget: &mut usize,
+        visit: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
+    ) -> RetainedSearch {
+        let (only, mut last) = (client_in(filter), after.and_then(client_in));
+        loop {
+            let table = self.0.devices.lock();
+            let packed = match &only {
+                Some(client_id) => table.get(client_id).filter(|_| last.is_none()).cloned(),
+                None => table.after(last.as_deref()).next().cloned(),
+            };
+            drop(table);
+            let Some(entry) = packed.as_ref().and_then(|it| it.entry()) else {
+                return RetainedSearch::Done;
+            };
+            let topic = topic_of(entry.client_id);
+            let message =
+                matches(filter, &topic).then(|| self.0.presence_message(&topic, &entry, true));
+            if *budget == 0 || message.flatten().is_some_and(|it| visit(&it).is_break()) {
+                return RetainedSearch::Stopped { after: last.map(|it| topic_of(&it).into()) };
+            }
+            *budget -= 1;
+            last = Some(entry.client_id.to_owned());
+        }
+    }
+
+    fn watch(&self) -> u64 {
+        0
+    }
+
+    fn unwatch(&self) {}
+
+    fn latest_change(&self) -> u64 {
+        0
+    }
+
+    fn changes(&self, _: u64, _: u64) -> Option<Vec<RetainedNote>> {
+        Some(Vec::new())
+    }
+}

@@ -1,0 +1,183 @@
+//! The device registry: presence, last seen, and why a device is silent.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A refusal this much older than a connection still concerns it, as in a takeover loop.
+const OVERLAP_MILLIS: u64 = 60_000;
+
+/// The registry's entry for a client ID. Times are Unix milliseconds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Device {
+    /// The client ID.
+    pub client_id: String,
+    /// The user of its latest connection; `null` if anonymous.
+    pub username: Option<String>,
+    /// The address and port of that connection; `null` for a Unix socket.
+    pub address: Option<String>,
+    /// Whether it is connected to any broker.
+    pub online: bool,
+    /// When it went online or offline.
+    pub since_ms: u64,
+    /// When its latest connection was accepted.
+    pub connected_at_ms: u64,
+    /// When it last sent a packet. Exact after a disconnect, and otherwise up to 16 minutes early.
+    pub last_seen_ms: u64,
+    /// Increases, with gaps, whenever it goes online or offline.
+    pub sequence: u64,
+    /// The `reason` of its last disconnect event.
+    pub disconnect_reason: Option<String>,
+    /// Its last refusal.
+    pub refusal: Option<DeviceRefusal>,
+}
+
+/// A connection, subscription or message of a device that the brokers rejected or dropped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeviceRefusal {
+    /// When it happened, in Unix milliseconds. Repeats are recorded once a minute.
+    pub at_ms: u64,
+    /// What was refused.
+    pub kind: RefusalKind,
+    /// The topic or filter, truncated to 256 bytes.
+    pub topic: Option<String>,
+    /// The rule or limit that decided; may be empty.
+    pub rule: String,
+}
+
+/// What was refused.
+// Persisted by position: only append variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RefusalKind {
+    /// The TLS handshake or CONNECT, for example because of credentials, a ban or a quota.
+    Connect,
+    /// A PUBLISH, by an ACL.
+    Publish,
+    /// A subscription, by an ACL.
+    Subscribe,
+    /// A delivery, by an ACL.
+    Receive,
+    /// A PUBLISH, by a schema or an extension.
+    Validation,
+    /// A PUBLISH or subscription, by a quota.
+    Quota,
+    /// A packet that is too large.
+    PacketSize,
+    /// A new connection was taken over by another with the same client ID.
+    TakenOver,
+    /// A delivery, because the device's queue or output buffer was full.
+    QueueFull,
+    /// A message matched no subscription, rule or stream.
+    NoSubscribers,
+    /// The broker closed the connection because of an error.
+    Closed,
+}
+
+impl DeviceRefusal {
+    /// Describes the refusal in one sentence.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let what = match self.kind {
+            RefusalKind::Connect => "Its connection was rejected",
+            RefusalKind::Publish => "It was not authorised to publish",
+            RefusalKind::Subscribe => "It was not authorised to subscribe",
+            RefusalKind::Receive => "It was not authorised to receive a message",
+            RefusalKind::Validation => "Its message was rejected",
+            RefusalKind::Quota => "It reached a quota",
+            RefusalKind::PacketSize => "A packet was too large",
+            RefusalKind::TakenOver => "Another connection with its client ID replaced it",
+            RefusalKind::QueueFull => "Its queue was full, so messages were dropped",
+            RefusalKind::NoSubscribers => "Its message had no subscribers",
+            RefusalKind::Closed => "The broker closed its connection",
+        };
+        let topic = self.topic.as_ref().map(|it| format!(" (topic {it})")).unwrap_or_default();
+        format!("{what}{topic}{}{}", if self.rule.is_empty() { "" } else { ": " }, self.rule)
+    }
+}
+
+/// Body of `POST /v1/devices/list`. A device must meet all conditions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeviceQuery {
+    /// A substring of the client ID or username, ignoring ASCII case.
+    pub search: String,
+    /// Only this user's devices.
+    pub username: Option<String>,
+    /// Only online or offline devices.
+    pub online: Option<bool>,
+    /// Only devices that were last seen at least this long ago.
+    pub not_seen_for_seconds: u64,
+    /// Only devices with a refusal that no later connection has made obsolete.
+    pub only_refused: bool,
+    /// The `next` value of the previous page.
+    pub after: Option<String>,
+    /// Maximum number of devices: 1 to 1,000, default 100.
+    pub limit: Option<usize>,
+}
+
+/// A page of devices, sorted by client ID.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DevicePage {
+    /// Whether this broker registers its clients.
+    pub enabled: bool,
+    /// The devices.
+    pub devices: Vec<Device>,
+    /// The number of matches on later pages.
+    pub more: u64,
+    /// The `after` of the next page; `null` on the last one.
+    pub next: Option<String>,
+}
+
+/// Response to `POST /v1/devices/describe`: why a device is silent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DeviceDiagnosis {
+    /// The registry's entry; `null` if it has none.
+    pub device: Option<Device>,
+    /// The latest refusal, unless a later connection has made it obsolete.
+    pub refusal: Option<DeviceRefusal>,
+    /// The answer in one sentence.
+    pub summary: String,
+}
+
+impl RefusalKind {
+    /// Whether a refusal still matters, given the time of the device's latest connection.
+    #[must_use]
+    pub fn is_current(self, at_ms: u64, connected_at_ms: u64) -> bool {
+        match self {
+            Self::TakenOver => at_ms + OVERLAP_MILLIS >= connected_at_ms,
+            // Messages are also dropped while the device is offline.
+            Self::QueueFull => true,
+            _ => at_ms >= connected_at_ms,
+        }
+    }
+}
+
+impl DeviceDiagnosis {
+    /// Combines the registry's entry with the last rejected connection in the timeline.
+    #[must_use]
+    pub fn of(device: Option<Device>, rejected: Option<DeviceRefusal>) -> Self {
+        let connected_at = device.as_ref().map_or(0, |it| it.connected_at_ms);
+        let refusals =
+            rejected.into_iter().chain(device.as_ref().and_then(|it| it.refusal.clone()));
+        let current = refusals.filter(|it| it.kind.is_current(it.at_ms, connected_at));
+        let refusal = current.max_by_key(|it| it.at_ms);
+        let summary = match (&refusal, &device) {
+            (Some(refusal), _) => refusal.summary(),
+            (None, Some(Device { online: true, .. })) => {
+                "It is online, and nothing was refused".to_owned()
+            }
+            (None, Some(Device { disconnect_reason, .. })) => {
+                let reason = disconnect_reason.as_deref().unwrap_or("unknown");
+                format!("It is offline. Disconnect reason: {reason}")
+            }
+            (None, None) => "The device registry has no such client ID. A device that fails the \
+                TLS handshake sends no ID: search the timeline for its address"
+                .to_owned(),
+        };
+        Self { device, refusal, summary }
+    }
+}

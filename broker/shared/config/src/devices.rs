@@ -1,0 +1,49 @@
+//! `[devices]`: the device registry. Pure.
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::ConfigError;
+use crate::limits::{or, percent};
+use crate::raw::is_default;
+use crate::validate::range;
+
+/// Percentage of the memory budget for the registry.
+const BUDGET_PERCENT: u64 = 10;
+
+/// `[devices]`: the device registry, which records the presence and last refusal of each client ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct Devices {
+    /// Whether clients are registered. By default, only in clusters created with version 0.3.0 or
+    /// later, and not in stand-alone brokers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// Maximum entries, which online devices may exceed. 0 (default): as many as fit in 10 % of the
+    /// memory budget.
+    #[serde(skip_serializing_if = "is_default")]
+    pub entries_max: u64,
+    /// How long an offline device is remembered after it was last seen, in seconds.
+    pub age_max_seconds: u32,
+}
+
+impl Default for Devices {
+    fn default() -> Self {
+        Self { enabled: None, entries_max: 0, age_max_seconds: 90 * 86_400 }
+    }
+}
+
+impl Devices {
+    /// The memory of one entry. A larger entry counts as several.
+    pub const ENTRY_BYTES: u64 = 200;
+
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        range("devices.age_max_seconds", self.age_max_seconds, 1, u32::MAX)
+    }
+
+    /// Derives an unset limit from the memory budget.
+    #[must_use]
+    pub fn within(self, budget: Option<u64>) -> Self {
+        let fitting = percent(budget, BUDGET_PERCENT) / Self::ENTRY_BYTES;
+        Self { entries_max: or(self.entries_max, fitting), ..self }
+    }
+}

@@ -1,0 +1,217 @@
+//! The device registry: presence when brokers fail, and why a device is silent.
+
+use std::time::Duration;
+
+use broker_admin_api::{Device, DeviceDiagnosis, DevicePage, RefusalKind, path};
+use broker_config::RawConfig;
+use broker_core::cluster_state::Feature;
+use broker_policy::{Acl, AclType, Policy, Record};
+use serde_json::{Value, json};
+use test_servers::Pki;
+
+use super::ask;
+use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, SUBACK, connect, subscribe_to};
+use crate::support::eventually;
+use crate::support::node::policy;
+
+/// A new cluster, whose user may watch presence and may not use `denied/…`.
+fn cluster(size: usize, change: impl Fn(&mut RawConfig)) -> Vec<Broker> {
+    let brokers = Broker::cluster_with(size, change);
+    let rules = [
+        (AclType::SubscribePattern, "$events/presence/#", true),
+        (AclType::PublishClientReceive, "$events/presence/#", true),
+        (AclType::PublishClientSend, "denied/publish", false),
+        (AclType::SubscribePattern, "denied/subscribe", false),
+        (AclType::PublishClientReceive, "denied/receive", false),
+    ];
+    let acl = |(acl_type, topic, allow): (_, &str, _)| Acl {
+        acl_type,
+        topic: topic.into(),
+        priority: 1,
+        allow,
+    };
+    let before = policy(&["pump"]);
+    let records = before.records().records().map(|record| match (**record).clone() {
+        Record::Role(mut role) => {
+            role.acls.splice(..0, rules.map(acl));
+            Record::Role(role)
+        }
+        other => other,
+    });
+    let wanted = Policy::from_records(records).unwrap();
+    brokers[0].change_policy(&before, &wanted);
+    for broker in &brokers {
+        broker.until_feature_level(Feature::DeviceRegistry.level().into());
+        broker.until_enforced(&wanted.revision().to_string());
+    }
+    brokers
+}
+
+fn devices(broker: &Broker, query: &Value) -> Vec<Device> {
+    ask::<DevicePage>(broker, path::DEVICES_LIST, query).devices
+}
+
+/// Waits for the next presence message, and returns its `online` and `reason`.
+fn presence(watcher: &mut Client) -> (Value, Value) {
+    let mut fields: Value = serde_json::from_slice(&watcher.message().1).unwrap();
+    (fields["online"].take(), fields["reason"].take())
+}
+
+#[test]
+fn a_dead_brokers_devices_go_offline_and_are_remembered_after_restarts_until_they_are_erased() {
+    let mut brokers = cluster(3, |_| {});
+    let _pump = brokers[0].plain("pump-1");
+    eventually("it is registered", || !devices(&brokers[1], &json!({"online": true})).is_empty());
+    let mut watcher = brokers[1].plain("watcher");
+    watcher.subscribe("$events/presence/pump-1", 0);
+    assert_eq!(presence(&mut watcher), (json!(true), Value::Null));
+    brokers[0].process.kill();
+    assert_eq!(presence(&mut watcher), (json!(false), json!("broker_down")));
+
+    brokers.iter_mut().for_each(|broker| broker.process.kill());
+    brokers.iter_mut().for_each(Broker::restart);
+    eventually("both are offline", || devices(&brokers[0], &json!({"online": false})).len() == 2);
+    let first: DevicePage = ask(&brokers[0], path::DEVICES_LIST, &json!({"limit": 1}));
+    assert_eq!((&*first.devices[0].client_id, first.more), ("pump-1", 1));
+    assert_eq!(devices(&brokers[0], &json!({"after": first.next}))[0].client_id, "watcher");
+
+    eventually("the user is erased", || {
+        ask::<Value>(&brokers[0], path::PERSON_FORGET, &json!({"username": "pump"}));
+        brokers.iter().all(|broker| devices(broker, &json!({})).is_empty())
+    });
+}
+
+fn knock(broker: &Broker, client_id: &str, password: &[u8]) {
+    Client::plain(broker.process.listener("plain")).connect(client_id, Some("pump"), password);
+}
+
+fn with_foreign_certificate(broker: &Broker, name: &str) {
+    let dir = tempfile::tempdir().unwrap();
+    let wanted = operator_pki::LeafRequest::client(name, Duration::from_secs(3_600));
+    let pair = Pki::new(dir.path(), 1).issue(&wanted).pair;
+    let config = broker.pki.showing(&pair.certificate, pair.key.as_bytes());
+    if let Ok(mut client) = Client::try_secure(broker.process.listener("secure"), &config) {
+        let _ = client.try_send(&connect(name, None, b"", true));
+        client.until_closed();
+    }
+}
+
+fn subscribe(broker: &Broker, client_id: &str, filters: &[&str]) -> Client {
+    let mut client = broker.plain(client_id);
+    for filter in filters {
+        client.send(&subscribe_to(filter, 1));
+        client.expect(SUBACK);
+    }
+    client
+}
+
+fn overflow_queue(broker: &Broker, client_id: &str) {
+    let mut client = Client::plain(broker.process.listener("plain"));
+    client.send(&connect(client_id, Some("pump"), b"secret", false));
+    client.expect(CONNACK);
+    client.subscribe("busy", 1);
+    drop(client);
+    eventually("it is registered", || {
+        !devices(broker, &json!({"search": client_id, "online": false})).is_empty()
+    });
+    let mut backend = broker.plain("backend");
+    (0..5).for_each(|_| _ = backend.publish_acknowledged("busy", b"1"));
+}
+
+/// A client ID, what provokes its refusal, and the expected kind and text.
+type Cause = (&'static str, fn(&Broker, &str), RefusalKind, &'static str);
+
+const CAUSES: [Cause; 11] = [
+    ("tls", with_foreign_certificate, RefusalKind::Connect, "the handshake failed"),
+    ("credentials", |it, id| knock(it, id, b"wrong"), RefusalKind::Connect, "wrong password"),
+    (
+        "ban",
+        |it, id| {
+            drop(it.plain(id));
+            let until = jiff::Timestamp::now().as_second() + 3_600;
+            ask::<Value>(
+                it,
+                path::BANS,
+                &json!({"kind": "client_id", "value": id, "until": until}),
+            );
+            knock(it, id, b"secret");
+        },
+        RefusalKind::Connect,
+        "banned",
+    ),
+    (
+        "publish",
+        |it, id| _ = it.plain(id).publish_acknowledged("denied/publish", b"1"),
+        RefusalKind::Publish,
+        "denied/publish): denied by",
+    ),
+    (
+        "subscribe",
+        |it, id| drop(subscribe(it, id, &["denied/subscribe"])),
+        RefusalKind::Subscribe,
+        "denied/subscribe): denied by",
+    ),
+    (
+        "receive",
+        |it, id| {
+            _ = subscribe(it, id, &["denied/receive"]).publish_acknowledged("denied/receive", b"1")
+        },
+        RefusalKind::Receive,
+        "denied/receive): denied by",
+    ),
+    (
+        "quota",
+        |it, id| drop(subscribe(it, id, &["a", "b"])),
+        RefusalKind::Quota,
+        "subscriptions_max",
+    ),
+    (
+        "size",
+        |it, id| {
+            let mut client = it.plain(id);
+            // The header of a PUBLISH of 128 MiB.
+            client.send(&[0x30, 0x80, 0x80, 0x80, 0x40]);
+            client.until_closed();
+        },
+        RefusalKind::PacketSize,
+        "too large",
+    ),
+    ("takeover", |it, id| drop([it.plain(id), it.plain(id)]), RefusalKind::TakenOver, "client ID"),
+    ("queue", overflow_queue, RefusalKind::QueueFull, "queue was full"),
+    (
+        "unheard",
+        |it, id| _ = it.plain(id).publish_acknowledged("nowhere", b"1"),
+        RefusalKind::NoSubscribers,
+        "nowhere",
+    ),
+];
+
+/// Schemas and extensions have their rows in `extensions/hooks.rs`.
+#[test]
+fn each_cause_of_silence_is_named_after_the_device_has_disconnected() {
+    let brokers = cluster(1, |raw| {
+        (raw.sessions.subscriptions_max, raw.sessions.queued_messages_max) = (1, 1);
+        raw.sessions.inflight_max = 1;
+    });
+    for (client_id, provoke, kind, text) in CAUSES {
+        provoke(&brokers[0], client_id);
+        eventually(client_id, || {
+            let found: DeviceDiagnosis =
+                ask(&brokers[0], path::DEVICES_DESCRIBE, &json!({"client_id": client_id}));
+            let is_named = found.refusal.as_ref().is_some_and(|it| it.kind == kind)
+                && found.summary.contains(text);
+            anyhow::ensure!(
+                is_named && !found.device.as_ref().is_some_and(|it| it.online),
+                "{found:?}"
+            );
+            Ok(())
+        });
+    }
+    let _fixed = brokers[0].plain("credentials");
+    eventually("a later login makes the refusal obsolete", || {
+        let found: DeviceDiagnosis =
+            ask(&brokers[0], path::DEVICES_DESCRIBE, &json!({"client_id": "credentials"}));
+        found.refusal.is_none()
+    });
+}
