@@ -23,10 +23,10 @@ pub fn socket_path(data_dir: &Path) -> PathBuf {
     data_dir.join("admin.sock")
 }
 
-/// Opens the socket with the console, or the first integration, schema, extension or orphan.
+/// Opens the socket now if `is_needed`, or with the first integration, schema, extension or orphan.
 /// Serves until it is dropped.
-pub async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContext) {
-    if !has_console {
+pub async fn serve_socket(path: PathBuf, is_needed: bool, context: AdminContext) {
+    if !is_needed {
         context.kinds.any().await;
     }
     let file = SocketFile(path);

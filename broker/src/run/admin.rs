@@ -50,7 +50,8 @@ pub(super) async fn start(
             "to get a console login link, run this command as the broker's user"
         );
     }
-    tasks.spawn(admin::serve_socket(socket, console.is_some(), context.clone()).boxed());
+    let is_needed = console.is_some() || config.devices.enabled == Some(true);
+    tasks.spawn(admin::serve_socket(socket, is_needed, context.clone()).boxed());
     if let Some(listen) = config.metrics {
         let started = admin::start_metrics(tasks, listen, context).await;
         addresses.metrics = Some(started.map_err(bound("metrics.address", listen))?);

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use test_servers::Pki;
 
 use super::ask;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, SUBACK, connect, subscribe_to};
 use crate::support::eventually;
@@ -80,6 +81,20 @@ fn a_dead_brokers_devices_go_offline_and_are_remembered_after_restarts_until_the
         ask::<Value>(&brokers[0], path::PERSON_FORGET, &json!({"username": "pump"}));
         brokers.iter().all(|broker| devices(broker, &json!({})).is_empty())
     });
+}
+
+#[test]
+fn a_stand_alone_broker_takes_its_devices_offline_after_a_crash() {
+    let mut broker = Single::started("durability = 'memory'\n[devices]\nenabled = true");
+    let _pump = broker.client("pump");
+    let has = |broker: &Single, online: bool| {
+        let query = json!({"search": "pump", "online": online}).to_string();
+        !broker.call::<DevicePage>("POST", path::DEVICES_LIST, &query).devices.is_empty()
+    };
+    eventually("it is online", || has(&broker, true));
+    broker.alone.kill();
+    broker.alone.start();
+    eventually("it is offline", || has(&broker, false));
 }
 
 fn knock(broker: &Broker, client_id: &str, password: &[u8]) {
