@@ -305,9 +305,11 @@ impl Deliveries<'_> {
         if !route.denied.is_empty() {
             self.counters.dropped.receive_denied += route.denied.len() as u64;
             let publish = outgoing.publish;
-            route.denied.iter().for_each(|slot| {
-                self.note_denied(*slot, broker_policy::Action::Receive, publish.topic)
-            });
+            if self.durable.device_registry(self.config).is_some() {
+                route.denied.iter().for_each(|slot| {
+                    self.note_denied(*slot, broker_policy::Action::Receive, publish.topic)
+                });
+            }
             self.outputs().tap(move |tap| {
                 route.denied.iter().for_each(|slot| tap.lost(*slot, publish, TracedDrop::Denied));
             });
