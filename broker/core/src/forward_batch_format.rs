@@ -1,10 +1,10 @@
 //! The wire format of message batches forwarded to another worker or node. Pure.
 //!
 //! A batch is a version byte followed by messages. A message has a flags byte, an optional shared
-//! subscription group (4-byte position, 2-byte filter length, Topic Filter), an optional 8-byte
-//! number, an optional 8-byte expiry, and a self-delimiting MQTT 5.0 QoS 0 PUBLISH. Every
-//! destination gets the same frame, except that brokers below feature level 3 do not support
-//! numbers.
+//! subscription group (1-byte count of kept turns, 3-byte position, 2-byte filter length, Topic
+//! Filter), an optional 8-byte number, an optional 8-byte expiry, and a self-delimiting MQTT 5.0
+//! QoS 0 PUBLISH. Every destination gets the same frame, except that brokers below feature level 3
+//! do not support numbers. Below level 9, the count is part of the position, so it stays 0 for them.
 //!
 //! Shared subscription messages use separate batches: a node passes each to one worker, and all
 //! other messages to every worker.
@@ -36,8 +36,8 @@ pub const HOPS_MAX: u8 = 2;
 /// Length of a message's number.
 const NUMBER_BYTES: usize = size_of::<u64>();
 
-/// The byte range of the position in a shared subscription record, after the flags.
-const POSITION: std::ops::Range<usize> = 1..5;
+/// The byte range of the position in a shared subscription record, after the flags and the count.
+const POSITION: std::ops::Range<usize> = 2..5;
 
 /// A message decoded from a batch.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -62,6 +62,8 @@ pub struct Shared<'a> {
     pub position: u32,
     /// Times that it has been passed on, up to [`HOPS_MAX`].
     pub hops: u8,
+    /// The turns of the receiver's members that the sender has given to its own, modulo 256.
+    pub turns_kept: u8,
 }
 
 /// A message's recipients.
@@ -121,7 +123,8 @@ pub fn encode_record(
         out.extend_from_slice(&number.to_be_bytes());
     }
     if let Some(shared) = shared {
-        out.extend_from_slice(&shared.position.to_be_bytes());
+        out.push(shared.turns_kept);
+        out.extend_from_slice(&shared.position.to_be_bytes()[1..]);
         // A Topic Filter is at most 65,535 bytes long.
         out.extend_from_slice(&(shared.filter.len() as u16).to_be_bytes());
         out.extend_from_slice(shared.filter.as_bytes());
@@ -151,7 +154,7 @@ pub fn push_record_at(record: &[u8], position: u32, batch: &mut Vec<u8>) {
     push_record(record, batch);
     let start = batch.len() - record.len();
     if let Some(bytes) = batch[start..].get_mut(POSITION) {
-        bytes.copy_from_slice(&position.to_be_bytes());
+        bytes.copy_from_slice(&position.to_be_bytes()[1..]);
     }
 }
 
@@ -235,12 +238,13 @@ fn read_record<'a>(
     }
     let mut shared = None;
     if flags & SHARED_BIT != 0 {
-        let (position, tail) = rest.split_first_chunk()?;
+        let (&[turns_kept, high, middle, low], tail) = rest.split_first_chunk()?;
         let (length, tail) = tail.split_first_chunk()?;
         let (filter, tail) = tail.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
         shared = Some(Shared {
             filter: std::str::from_utf8(filter).ok()?,
-            position: u32::from_be_bytes(*position),
+            position: u32::from_be_bytes([0, high, middle, low]),
+            turns_kept,
             hops: (flags & HOPS_BITS) >> HOPS_BITS.trailing_zeros(),
         });
         rest = tail;
@@ -317,9 +321,10 @@ mod tests {
 
     fn shared_batch() -> Vec<u8> {
         let (mut record, mut batch) = (Vec::new(), Vec::new());
-        for (position, hops) in [(7, 0), (u32::MAX, HOPS_MAX)] {
+        for (position, hops, turns_kept) in [(7, 0, 0), (0xFF_FFFF, HOPS_MAX, 200)] {
             record.clear();
-            let address = Address::Group(Shared { filter: "$share/g/a/+", position, hops });
+            let address =
+                Address::Group(Shared { filter: "$share/g/a/+", position, hops, turns_kept });
             encode_record(&publish("a/b", b"xyz"), Millis(5), address, &mut record).unwrap();
             push_record(&record, &mut batch);
         }
@@ -332,8 +337,8 @@ mod tests {
         assert!(is_shared_batch(&shared) && !is_shared_batch(&batch()) && !is_shared_batch(&[]));
         let read: Vec<_> = read_records(&shared).map(Result::unwrap).collect();
         let filter = "$share/g/a/+";
-        let first = Shared { filter, position: 7, hops: 0 };
-        let second = Shared { filter, position: u32::MAX, hops: HOPS_MAX };
+        let first = Shared { filter, position: 7, hops: 0, turns_kept: 0 };
+        let second = Shared { filter, position: 0xFF_FFFF, hops: HOPS_MAX, turns_kept: 200 };
         let groups: Vec<_> = read.iter().map(|(forwarded, _)| forwarded.shared).collect();
         assert_eq!(groups, [Some(first), Some(second)]);
         assert_eq!((read[1].0.publish.topic, read[1].0.expires_at), ("a/b", Millis(5)));

@@ -1,8 +1,9 @@
 //! Lets two workers, or two brokers, exchange their round-robin turns, which saves forwarding. Pure.
 //!
 //! If both forward a group's messages to the other, each can serve its own members instead. Every
-//! pair of opposite forwards gives both sides the same credit, so all members keep their share
-//! without any coordination. A single publisher, or a slow group, earns none.
+//! forward says how many turns its sender has kept, and neither side may lead by more than
+//! [`LEAD_MAX`]. Shares therefore stay equal, however late the forwards arrive. A single publisher,
+//! or a slow group, keeps the strict rotation.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -12,14 +13,14 @@ use crate::interest::Destination;
 use crate::state::lock;
 use crate::types::Millis;
 
-/// The most turns that one pair of forwards is worth.
-const TURNS_PER_PAIR_MAX: u8 = 15;
-/// A pair is worth one more turn after this many consecutive pairs.
-const RAMP_PAIRS: u8 = 8;
-/// Pairs that are further apart are not consecutive, and their credit lapses.
+/// The most turns that one side may keep beyond those that the other has reported.
+const LEAD_MAX: i8 = 24;
+/// The most turns that are kept between two forwards.
+const UNREPORTED_MAX: u8 = 15;
+/// An exchange begins after this many consecutive forwards from the other side.
+const RECEIVED_MIN: u8 = 8;
+/// Forwards that are further apart are not consecutive.
 const GAP_MILLIS_MAX: u64 = 500;
-/// Forwards that may wait for one in the opposite direction.
-const UNPAIRED_MAX: i8 = 4;
 
 /// During an exchange, a local member gets this many turns in a row, so that they share a write.
 const RUN: u32 = 8;
@@ -50,30 +51,33 @@ struct Groups {
 #[derive(Debug, Clone, Copy)]
 struct Exchange {
     other: Destination,
-    /// Forwards sent minus forwards received.
-    unpaired: i8,
-    pairs: u8,
-    credit: u8,
-    paired_at: Millis,
+    /// The turns of its members that were kept here. It wraps, like `kept_there`.
+    kept: u8,
+    /// The turns of local members that it has reported keeping.
+    kept_there: u8,
+    unreported: u8,
+    /// Consecutive forwards received.
+    received: u8,
+    received_at: Millis,
     /// Counts the turns that were forwarded.
     forwarded: u16,
 }
 
 impl PeerExchanges {
-    pub(crate) fn received(&self, now: Millis, group: &Arc<str>, other: Destination) {
+    pub(crate) fn received(&self, now: Millis, group: &Arc<str>, other: Destination, turns: u8) {
         let Groups { groups, kept } = &mut *lock(&self.0);
         if let Some(exchanges) = groups.get_mut(group) {
-            return exchanges.received(now, other);
+            return exchanges.received(now, other, turns);
         }
         if groups.len() >= 2 * *kept + GROUPS_SPARE {
             groups.retain(|_, it| it.all.iter().any(|exchange| exchange.is_recent(now)));
             *kept = groups.len();
         }
-        groups.entry(Arc::clone(group)).or_default().received(now, other);
+        groups.entry(Arc::clone(group)).or_default().received(now, other, turns);
     }
 
-    pub(crate) fn sent(&self, now: Millis, group: &str, other: Destination) {
-        lock(&self.0).groups.get_mut(group).into_iter().for_each(|it| it.sent(now, other));
+    pub(crate) fn report(&self, group: &str, other: Destination) -> u8 {
+        lock(&self.0).groups.get_mut(group).map_or(0, |it| it.report(other))
     }
 
     /// Decides who takes the turn of a peer's member. `Here` counts this broker's members.
@@ -83,24 +87,32 @@ impl PeerExchanges {
 }
 
 impl TurnExchanges {
-    pub(crate) fn received(&mut self, now: Millis, other: Destination) {
-        match self.with(other) {
-            Some(exchange) => exchange.count(now, -1),
-            None => self.all.push(Exchange {
+    /// Notes a forward from `other`, which has kept that many `turns`.
+    pub(crate) fn received(&mut self, now: Millis, other: Destination, turns: u8) {
+        let Some(exchange) = self.with(other) else {
+            // A larger count is from an exchange that this side has forgotten.
+            let kept = if turns > LEAD_MAX.unsigned_abs() { turns } else { 0 };
+            return self.all.push(Exchange {
                 other,
-                unpaired: -1,
-                pairs: 0,
-                credit: 0,
-                paired_at: now,
+                kept,
+                kept_there: turns,
+                unreported: 0,
+                received: 1,
+                received_at: now,
                 forwarded: 0,
-            }),
-        }
+            });
+        };
+        let earlier = if exchange.is_recent(now) { exchange.received } else { 0 };
+        (exchange.received, exchange.received_at) = (earlier.saturating_add(1), now);
+        exchange.kept_there = turns;
     }
 
-    pub(crate) fn sent(&mut self, now: Millis, other: Destination) {
-        if let Some(exchange) = self.with(other) {
-            exchange.count(now, 1);
-        }
+    /// The count of kept turns, for a forward to `other`.
+    pub(crate) fn report(&mut self, other: Destination) -> u8 {
+        self.with(other).map_or(0, |exchange| {
+            exchange.unreported = 0;
+            exchange.kept
+        })
     }
 
     /// Decides who takes the turn of a member on this or another worker.
@@ -115,12 +127,11 @@ impl TurnExchanges {
                 let Some(exchange) = self.with(other).filter(|it| it.is_active(now)) else {
                     return place;
                 };
-                if exchange.credit == 0 {
+                if !exchange.keep_turn() {
                     // Without their own rotation, the remaining forwards could all reach one member.
                     exchange.forwarded = exchange.forwarded.wrapping_add(1);
                     return MemberPlace::There(other, exchange.forwarded.into());
                 }
-                exchange.credit -= 1;
             }
             MemberPlace::Here(_) | MemberPlace::State => return place,
         }
@@ -135,22 +146,20 @@ impl TurnExchanges {
 
 impl Exchange {
     fn is_active(&self, now: Millis) -> bool {
-        self.pairs >= RAMP_PAIRS && self.is_recent(now)
+        self.received >= RECEIVED_MIN && self.is_recent(now)
     }
 
     fn is_recent(&self, now: Millis) -> bool {
-        now.since(self.paired_at) <= GAP_MILLIS_MAX
+        now.since(self.received_at) <= GAP_MILLIS_MAX
     }
 
-    fn count(&mut self, now: Millis, direction: i8) {
-        if self.unpaired * direction < 0 {
-            if !self.is_recent(now) {
-                (self.pairs, self.credit) = (0, 0);
-            }
-            (self.pairs, self.paired_at) = (self.pairs.saturating_add(1), now);
-            let turns = (self.pairs / RAMP_PAIRS).min(TURNS_PER_PAIR_MAX);
-            self.credit = self.credit.saturating_add(turns);
+    /// Counts a turn as kept, unless it must be forwarded.
+    fn keep_turn(&mut self) -> bool {
+        let lead = self.kept.wrapping_sub(self.kept_there).cast_signed();
+        let may_keep = lead < LEAD_MAX && self.unreported < UNREPORTED_MAX;
+        if may_keep {
+            (self.kept, self.unreported) = (self.kept.wrapping_add(1), self.unreported + 1);
         }
-        self.unpaired = (self.unpaired + direction).clamp(-UNPAIRED_MAX, UNPAIRED_MAX);
+        may_keep
     }
 }

@@ -178,7 +178,7 @@ fn batch(qos: QoS) -> Vec<u8> {
 
 /// A batch for the members of a group at these positions.
 fn shared_batch<const N: usize>(positions: [u32; N]) -> Vec<u8> {
-    let shared = |position| Some(Shared { filter: SHARED, position, hops: 0 });
+    let shared = |position| Some(Shared { filter: SHARED, position, hops: 0, turns_kept: 0 });
     batch_for(QoS::AtLeastOnce, positions.map(shared))
 }
 

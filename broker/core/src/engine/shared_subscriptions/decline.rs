@@ -92,7 +92,7 @@ impl Engine {
         let mut is_after =
             |count| position.checked_sub(count).map(|rest| position = rest).is_some();
         let (destination, _) = places().find(|(_, count)| !is_after(*count))?;
-        let shared = Shared { filter: &tag, position, hops: 0 };
+        let shared = Shared { filter: &tag, position, hops: 0, turns_kept: 0 };
         match destination {
             Some(to) => {
                 _ = self.forwards.push_shared(outgoing.publish, outgoing.expires_at, shared, to)

@@ -18,19 +18,26 @@ impl Engine {
 }
 
 impl Sharing<'_> {
-    pub(super) fn turn_received(&mut self, now: Millis, group: &SharedRoute, from: Destination) {
+    pub(super) fn turn_received(
+        &mut self,
+        now: Millis,
+        group: &SharedRoute,
+        from: Destination,
+        turns_kept: u8,
+    ) {
         if group.is_peer(from, self.config.node) {
-            self.router.peer_exchanges.received(now, &group.key, from);
+            self.router.peer_exchanges.received(now, &group.key, from, turns_kept);
         } else if let Some(turn) = self.router.turn(group.group) {
-            turn.exchanges.received(now, from);
+            turn.exchanges.received(now, from, turns_kept);
         }
     }
 
-    pub(super) fn turn_sent(&mut self, now: Millis, group: &SharedRoute, to: Destination) {
+    /// The count of kept turns, for a forward to `to`.
+    pub(super) fn report_turns(&mut self, group: &SharedRoute, to: Destination) -> u8 {
         if group.is_peer(to, self.config.node) {
-            self.router.peer_exchanges.sent(now, &group.key, to);
-        } else if let Some(turn) = self.router.turn(group.group) {
-            turn.exchanges.sent(now, to);
+            self.router.peer_exchanges.report(&group.key, to)
+        } else {
+            self.router.turn(group.group).map_or(0, |turn| turn.exchanges.report(to))
         }
     }
 

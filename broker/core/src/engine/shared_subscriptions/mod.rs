@@ -109,7 +109,7 @@ impl Engine {
         };
         let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         if let Some(source) = source.filter(|_| shared.hops == 0) {
-            self.sharing().turn_received(now, group, source);
+            self.sharing().turn_received(now, group, source, shared.turns_kept);
         }
         let choice = self.choose_here(draw, shared.position, shared.hops);
         if choice.is_none() {
@@ -304,13 +304,11 @@ impl Sharing<'_> {
                 self.deliveries().deliver_one(now, outgoing, target);
             }
             Choice::There(destination, position) => {
-                let shared = Shared { filter: &group.key, position, hops };
+                let turns_kept = if hops == 0 { self.report_turns(group, destination) } else { 0 };
+                let shared = Shared { filter: &group.key, position, hops, turns_kept };
                 let (publish, expires_at) = (outgoing.publish, outgoing.expires_at);
                 if self.forwards.push_shared(publish, expires_at, shared, destination) {
                     self.counters.forwards_sent += 1;
-                }
-                if hops == 0 {
-                    self.turn_sent(now, group, destination);
                 }
             }
             Choice::State(pick) => {

@@ -1,6 +1,7 @@
 //! A test cluster of single-worker engines that exchange filters and messages.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::rig::*;
@@ -90,9 +91,14 @@ impl Bus {
 
     /// Hands over all batches of all engines.
     pub(super) fn carry_messages(&mut self) -> bool {
+        self.carry_messages_to(0..self.rigs.len())
+    }
+
+    /// Hands over the batches for these engines.
+    pub(super) fn carry_messages_to(&mut self, engines: Range<usize>) -> bool {
         let mut has_moved = false;
         for from in 0..self.rigs.len() {
-            for to in (0..self.rigs.len()).filter(|to| *to != from) {
+            for to in engines.clone().filter(|to| *to != from) {
                 loop {
                     let batch = self.rigs[from].engine.take_forward(destination(to));
                     if batch.is_empty() {

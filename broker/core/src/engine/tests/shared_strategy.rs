@@ -88,6 +88,25 @@ fn busy_engines_exchange_turns_instead_of_messages_and_every_member_keeps_its_sh
 }
 
 #[test]
+fn shares_stay_equal_when_forwards_arrive_late_and_in_bursts() {
+    for (node, burst) in LAYOUTS.into_iter().flat_map(|it| [7, 61, 233].map(|burst| (it, burst))) {
+        let (mut bus, members) = with_members(Bus::with_nodes(3, Strategy::RoundRobin, node));
+        let publishers = [0, 1, 2].map(|it| bus.rigs[it].client(&format!("publisher-{it}")));
+        let mut counts = [0; 6];
+        for (number, &engine) in [0, 0, 0, 1, 1, 2].iter().cycle().take(12_000).enumerate() {
+            let message = Packet::Publish(publish("t", AtMostOnce, 0, "x"));
+            bus.rigs[engine].send(publishers[engine], &message);
+            // Engine 0 is the busy one, and reads its inbox rarely.
+            bus.carry_messages_to(if number % burst == 0 { 0..3 } else { 1..3 });
+            for (count, &(engine, member)) in counts.iter_mut().zip(&members) {
+                *count += bus.rigs[engine].received(member).len();
+            }
+        }
+        assert!(counts.iter().all(|it| it.abs_diff(2_000) <= 60), "{burst}: {counts:?}");
+    }
+}
+
+#[test]
 fn one_publisher_or_a_slow_group_keeps_a_strict_round_robin() {
     for node in LAYOUTS {
         assert_eq!(shares(node, &[1], 1, 900), ([150; 6], 600));
