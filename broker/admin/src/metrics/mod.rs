@@ -21,6 +21,9 @@ mod streams;
 mod workers;
 
 use std::sync::Mutex;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::broker_handles::AdminParts;
 use exposition::{Kind, Page, Written};
@@ -74,7 +77,10 @@ impl Metrics {
 
     fn build(&self, page: &mut Page) -> Written {
         let version = self.parts.version;
-        page.family(Kind::Gauge, "build_info", "Build information.", "version", &[(version, 1)])
+        page.family(Kind::Gauge, "build_info", "Build information.", "version", &[(version, 1)])?;
+        let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+        let (help, seconds) = ("CPU time of the process.", [([], cpu.as_secs_f64())]);
+        page.real(Kind::Counter, "cpu_seconds_total", help, [], seconds.into_iter())
     }
 
     fn certificates(&self, page: &mut Page) -> Written {

@@ -35,14 +35,42 @@ pub(super) struct Variable {
     pub(super) regex: &'static str,
 }
 
-/// Title, Grafana's unit, legend and query. `[$rate]` stands for Grafana's rate interval.
-#[derive(Debug)]
-pub(super) struct Panel(
-    pub(super) &'static str,
-    pub(super) &'static str,
-    pub(super) &'static str,
-    pub(super) &'static str,
-);
+/// A single number or a graph.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Panel {
+    title: &'static str,
+    unit: &'static str,
+    legend: &'static str,
+    description: &'static str,
+    query: &'static str,
+    /// A single number's colour below a threshold, the threshold, and the colour from there on.
+    threshold: Option<(&'static str, u32, &'static str)>,
+}
+
+/// Begins a panel. `unit` is Grafana's name for it.
+pub(super) const fn panel(
+    title: &'static str,
+    unit: &'static str,
+    legend: &'static str,
+    description: &'static str,
+) -> Panel {
+    Panel { title, unit, legend, description, query: "", threshold: None }
+}
+
+impl Panel {
+    /// `[$rate]` stands for Grafana's rate interval.
+    pub(super) const fn query(self, query: &'static str) -> Self {
+        Self { query, ..self }
+    }
+
+    pub(super) const fn red_below(self, value: u32) -> Self {
+        Self { threshold: Some(("red", value, "green")), ..self }
+    }
+
+    pub(super) const fn red_from(self, value: u32) -> Self {
+        Self { threshold: Some(("green", value, "red")), ..self }
+    }
+}
 
 impl Dashboard {
     /// The dashboard as a file, with one panel on each line. The copy for a `namespace` has a uid
@@ -93,12 +121,13 @@ impl Dashboard {
     }
 
     fn panel(&self, panel: &Panel, kind: &str, place: &Value, id: u32) -> Value {
-        let Panel(title, unit, legend, query) = panel;
+        let Panel { title, unit, legend, description, query, threshold } = *panel;
         let query = query.replace("$here", self.selector).replace("$rate", "$__rate_interval");
         let mut panel = json!({
             "id": id,
             "type": kind,
             "title": title,
+            "description": description,
             "gridPos": place,
             "datasource": datasource(),
             "fieldConfig": {"defaults": {"unit": unit}, "overrides": []},
@@ -107,7 +136,15 @@ impl Dashboard {
         if kind == "stat" {
             // A legend replaces the number, as for the leader's name.
             let text = if legend.is_empty() { "value" } else { "name" };
-            panel["options"] = json!({"colorMode": "none", "graphMode": "none", "textMode": text});
+            let colour = if threshold.is_some() { "value" } else { "none" };
+            panel["options"] = json!({"colorMode": colour, "graphMode": "none", "textMode": text});
+            let defaults = &mut panel["fieldConfig"]["defaults"];
+            defaults["noValue"] = "none".into();
+            if let Some((below, value, above)) = threshold {
+                let steps =
+                    json!([{"color": below, "value": null}, {"color": above, "value": value}]);
+                defaults["thresholds"] = json!({"mode": "absolute", "steps": steps});
+            }
             panel["targets"][0]["instant"] = true.into();
         }
         panel
