@@ -3,19 +3,15 @@
 use broker_admin_api::QueueStatus;
 use broker_cluster::feeds::Feeds;
 use broker_core::codec::packet::Publish;
-use broker_core::engine::LOOP_GUARD_PROPERTY;
+use broker_core::engine::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 use broker_core::feed::FeedSpec;
-use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::Millis;
 use broker_process::wall_clock;
 
-/// The loop guard property for a message derived from a dropped delivery. It suppresses further
-/// drop events. The hop count cannot stop that loop, because each event starts at 0.
+/// The loop guard property for a message derived from an event about a delivery. It suppresses
+/// further events. The hop count cannot stop that loop, because each event starts at 0.
 pub(crate) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
-    let mut names = cause.properties.user_properties.iter().map(|(name, _)| name);
-    let is_guarded =
-        cause.topic == UNDELIVERED_TOPIC || names.any(|name| name == LOOP_GUARD_PROPERTY);
-    is_guarded.then_some((LOOP_GUARD_PROPERTY, "1"))
+    needs_loop_guard(cause).then_some((LOOP_GUARD_PROPERTY, "1"))
 }
 
 /// How full a feed is; `None` unless it is among the `declared` ones.

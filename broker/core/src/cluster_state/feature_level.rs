@@ -109,6 +109,8 @@ pub enum Feature {
     TurnExchange,
     /// The state holds the device registry, and publishes presence.
     DeviceRegistry,
+    /// The state publishes an event when a durable session ends.
+    SessionEvents,
 }
 
 impl Feature {
@@ -146,7 +148,8 @@ impl Feature {
             | Self::ConfirmedPublishes
             | Self::StreamReferences
             | Self::TurnExchange
-            | Self::DeviceRegistry => 9,
+            | Self::DeviceRegistry
+            | Self::SessionEvents => 9,
         }
     }
 

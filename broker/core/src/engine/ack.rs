@@ -26,6 +26,7 @@ impl Engine {
         slot: ConnectionSlot,
         ack: &PublishAck<'_>,
     ) -> Result<(), Fault> {
+        self.outputs().emit_acked(now, slot, ack);
         if !self.readers.is_empty()
             && let Some(session) = self.connections.at(slot).and_then(|state| state.session)
         {
@@ -43,6 +44,7 @@ impl Engine {
         slot: ConnectionSlot,
         ack: &PublishAck<'_>,
     ) -> Result<(), Fault> {
+        self.outputs().emit_acked(now, slot, ack);
         if ack.reason_code.is_error() {
             return self.settle(now, slot, ack.packet_id, InFlight::refuse);
         }

@@ -116,7 +116,7 @@ impl Engine {
             self.close(now, connection.id, Some(Fault::Administrator), WillAction::Dropped);
         }
         if lives_here {
-            self.end_session(now, slot);
+            self.erase_session(now, slot);
         }
     }
 }

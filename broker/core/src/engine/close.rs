@@ -105,6 +105,7 @@ impl Engine {
         }
         let unsent = session.map(|slot| self.take_held_shared(id, slot)).unwrap_or_default();
         self.leave_hooks(id);
+        self.durable.forget_unacked(slot_of(id));
         self.readers.connection_ended(id);
         if let Some(slot) = session {
             acks.iter().for_each(|acks| self.drop_acks(slot, acks));
@@ -191,6 +192,12 @@ impl Engine {
 
     /// Ends a session, publishes its pending will and releases its claim.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
+        self.emit_session_ended(now, slot);
+        self.erase_session(now, slot);
+    }
+
+    /// Like [`Self::end_session`], for a user that is removed. An event would name it.
+    pub(super) fn erase_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(mut session) = self.dissolve(now, slot) else { return };
         if let Some(end) = WillEnd::due(&mut session, true) {
             return self.end_will(now, end);

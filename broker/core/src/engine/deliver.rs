@@ -385,6 +385,7 @@ impl Outputs<'_> {
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
         self.tap(move |tap| tap.delivered(slot, outgoing, header));
+        self.emit_delivered(now, slot, publish, header);
         Sent::Yes
     }
 

@@ -139,7 +139,7 @@ impl Engine {
             if let Some(session) = self.sessions.get_mut(slot) {
                 self.durable.drop_will(session);
             }
-            self.end_session(now, slot);
+            self.erase_session(now, slot);
             return;
         }
         self.set_rate_limit(slot);

@@ -20,6 +20,7 @@ pub(super) struct Outputs<'a> {
     pub(super) sessions: &'a Sessions,
     pub(super) counters: &'a mut Counters,
     pub(super) frames: &'a mut Frames,
+    pub(super) durable: &'a mut DurablePart,
 }
 
 /// Delivers messages to this engine's sessions: sends them at once, or queues them.
@@ -89,7 +90,7 @@ view!(listeners for Engine, Deliveries<'_>, Proposals<'_> => Listeners {
     config, connections, sessions
 });
 view!(outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
-    config, sessions; mut connections, counters, frames
+    config, sessions; mut connections, counters, frames, durable
 });
 view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
     config; mut connections, sessions, counters, frames, effects, durable

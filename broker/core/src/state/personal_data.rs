@@ -146,7 +146,7 @@ impl Applier<'_> {
                 .sessions
                 .shard(key.as_str())
                 .change(key.as_str(), |record| record.will = None);
-            self.end_session(key.as_str());
+            self.erase_session(key.as_str());
         }
         self.forget_delayed(&person);
         self.forget_broadcasts(|topic| has_topic(&person, topic));

@@ -155,10 +155,11 @@ fn event_fields(event: Event, sample: &Message) -> serde_json::Result<Vec<u8>> {
 /// Dummy values for the additional fields that a broker sets on an event.
 fn further_fields(event: Event, sample: &Message) -> Value {
     let now = sample.received_ms;
-    let dropped = |reason| {
-        json!({"reason": reason, "topic": "test", "qos": sample.qos, "payload": "{}",
+    let message = |name: &str, value: Value| {
+        json!({name: value, "topic": "test", "qos": sample.qos, "payload": "{}",
             "flags": {"retain": sample.retain}, "pub_props": {}})
     };
+    let dropped = |reason: &str| message("reason", reason.into());
     match event {
         Event::Connack => json!({"proto_name": "MQTT", "proto_ver": 5, "keepalive": 60,
             "clean_start": true, "expiry_interval": 0, "reason_code": "success"}),
@@ -172,6 +173,13 @@ fn further_fields(event: Event, sample: &Message) -> Value {
         Event::StreamOvertaken => json!({"topic": "#", "stream_name": "test", "stream_missed": 1}),
         Event::StreamGivenUp => json!({"topic": "#", "stream_name": "test", "stream_group": "test",
             "stream_id": now.saturating_mul(1000), "stream_tries": 5}),
+        Event::Delivered => message("packet_id", 1.into()),
+        Event::Acked => {
+            let mut fields = message("packet_id", 1.into());
+            fields["reason_code"] = "success".into();
+            fields
+        }
+        Event::SessionEnded => json!({"reason": "expired"}),
         Event::SchemaFailed => {
             let mut fields = dropped("temperature is missing");
             (fields["validation"], fields["outcome"]) = ("test".into(), "refused".into());

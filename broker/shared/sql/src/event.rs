@@ -25,11 +25,17 @@ pub enum Event {
     StreamOvertaken,
     /// A consumer group stopped retrying a stream message.
     StreamGivenUp,
+    /// A message was sent to a subscriber.
+    Delivered,
+    /// A subscriber has acknowledged a message.
+    Acked,
+    /// A session has ended.
+    SessionEnded,
 }
 
 impl Event {
     /// Every event.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 13] = [
         Self::Connected,
         Self::Disconnected,
         Self::Connack,
@@ -40,6 +46,9 @@ impl Event {
         Self::SchemaFailed,
         Self::StreamOvertaken,
         Self::StreamGivenUp,
+        Self::Delivered,
+        Self::Acked,
+        Self::SessionEnded,
     ];
 
     /// The topic on which rules receive the event.
@@ -64,7 +73,19 @@ impl Event {
             }
             Self::StreamOvertaken => ["$events/stream_overtaken", "$events/stream/overtaken"],
             Self::StreamGivenUp => ["$events/stream_given_up", "$events/stream/given_up"],
+            Self::Delivered => ["$events/message_delivered", "$events/message/delivered"],
+            Self::Acked => ["$events/message_acked", "$events/message/acked"],
+            Self::SessionEnded => ["$events/session_ended", "$events/session/ended"],
         }
+    }
+
+    /// Whether a filter selects the event. Wildcards omit the events that rules of earlier versions
+    /// do not expect.
+    pub(crate) fn is_selected_by(self, filter: &str) -> bool {
+        self.topics().into_iter().any(|name| match self {
+            Self::Delivered | Self::Acked | Self::SessionEnded => filter == name,
+            _ => mqtt_protocol::topic::matches(filter, name),
+        })
     }
 
     /// The event that has this topic, in either spelling.
@@ -84,6 +105,7 @@ impl Event {
         const CONNECT: &str =
             "proto_name proto_ver keepalive clean_start expiry_interval connected_at conn_props";
         const MESSAGE: &str = "reason topic payload qos flags pub_props publish_received_at";
+        const DELIVERY: &str = "topic payload qos flags pub_props publish_received_at packet_id from_clientid from_username";
         let groups: &[&str] = match self {
             Self::Connected => &[CLIENT, CONNECT, "is_bridge receive_maximum"],
             Self::Disconnected => {
@@ -99,6 +121,9 @@ impl Event {
             Self::StreamGivenUp => {
                 &[CLIENT, "topic stream_name stream_group stream_id stream_tries"]
             }
+            Self::Delivered => &[CLIENT, DELIVERY],
+            Self::Acked => &[CLIENT, DELIVERY, "reason_code puback_props"],
+            Self::SessionEnded => &[CLIENT, "reason"],
         };
         COMMON_FIELDS.into_iter().chain(groups.iter().flat_map(|group| group.split(' ')))
     }

@@ -12,6 +12,7 @@ use crate::engine::connect::asked_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::feed::Stamp;
 use crate::session::{SessionSlot, Subscription};
+use crate::state::end_reason;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 /// The source of the CONNECT details for a CONNACK event.
@@ -38,7 +39,7 @@ impl Engine {
     ) {
         if !self.durable.wants(Event::ConnAck)
             // A rejected client cannot be throttled, and must not fill the proposal queue.
-            || (reason_code != ReasonCode::Success && !self.deliveries().has_room_for_events())
+            || (reason_code != ReasonCode::Success && !self.durable.has_room_for_events())
         {
             return;
         }
@@ -124,6 +125,18 @@ impl Engine {
         self.offer_events_of(slot);
     }
 
+    /// Emits the event for an in-memory session that is about to be removed.
+    pub(in crate::engine) fn emit_session_ended(&mut self, now: Millis, slot: SessionSlot) {
+        if let Some(stamp) = self.stamp_of_client(now, Event::SessionEnded, slot)
+            && let Some(session) = self.sessions.get(slot)
+            && session.durable.is_none()
+            && session.has_claim()
+        {
+            let reason = end_reason(session.is_persistent() && session.expires_at <= now);
+            self.durable.emit(Event::SessionEnded, stamp, json!({"reason": reason}));
+        }
+    }
+
     fn stamp_of_open(&mut self, now: Millis, event: Event, id: ConnectionId) -> Option<Stamp> {
         let slot = self.connections.get(id).filter(|state| state.is_open())?.session?;
         self.stamp_of_client(now, event, slot)
@@ -131,7 +144,7 @@ impl Engine {
 
     /// HTTP callers emit no client events: a rule would conclude that the device is offline.
     fn stamp_of_client(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
-        let stamp = self.deliveries().event_stamp(now, event, slot)?;
+        let stamp = self.outputs().event_stamp(now, event, slot)?;
         (!self.sessions.get(slot)?.client_id.is_http()).then_some(stamp)
     }
 

@@ -5,7 +5,7 @@ use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 use super::client::snake_case;
-use super::{Event, payload_of, without_nulls};
+use super::{ACKED_TOPIC, DELIVERED_TOPIC, Event, payload_of, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
@@ -16,18 +16,27 @@ use crate::feed::Stamp;
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::SessionSlot;
-use crate::state::{DropCause, Selection, Undelivered};
+use crate::state::{DropCause, Selection, UNDELIVERED_TOPIC, Undelivered};
 use crate::types::Millis;
 use crate::validation::Failure;
 
-/// A User Property on all messages derived from a dropped-delivery event. Dropping such a message
-/// emits no further event, or a full queue would trigger a rule endlessly.
+/// A User Property on all messages derived from an event about a delivery. The delivery of such a
+/// message emits no further event, or a rule could trigger itself endlessly.
 pub const LOOP_GUARD_PROPERTY: &str = "dunlin-after-drop";
+
+/// Whether messages derived from this one need the [`LOOP_GUARD_PROPERTY`].
+#[must_use]
+pub fn needs_loop_guard(cause: &Publish<'_>) -> bool {
+    [UNDELIVERED_TOPIC, DELIVERED_TOPIC, ACKED_TOPIC].contains(&cause.topic)
+        || has_loop_guard(cause)
+}
+
+pub(super) fn has_loop_guard(publish: &Publish<'_>) -> bool {
+    publish.properties.user_properties.iter().any(|(name, _)| name == LOOP_GUARD_PROPERTY)
+}
 
 /// Events omit larger payloads, because one message may be dropped for many subscribers.
 const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
-/// Above this many uncommitted bytes, drops and rejections are counted but emit no events.
-const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl Engine {
     /// Emits the event for a client's message that reaches no subscriber.
@@ -43,8 +52,8 @@ impl Engine {
             let kind = RefusalKind::NoSubscribers;
             self.deliveries().note_refusal(slot, kind, Some(publish.topic), |_| String::new());
         }
-        if let Some(stamp) = self.deliveries().event_stamp(now, Event::MessageDropped, slot)
-            && self.deliveries().has_room_for_events()
+        if let Some(stamp) = self.outputs().event_stamp(now, Event::MessageDropped, slot)
+            && self.durable.has_room_for_events()
             // A command may hold a password.
             && !publish.topic.starts_with(CONTROL_PREFIX)
         {
@@ -72,7 +81,7 @@ impl Deliveries<'_> {
         if loss != DropCause::Expired {
             self.note_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| String::new());
         }
-        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
+        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_loss(stamp, publish, loss);
         }
     }
@@ -86,7 +95,7 @@ impl Deliveries<'_> {
         message: &Message,
     ) {
         self.outputs().tap(|tap| tap.lost_kept(slot, message, TracedDrop::EXPIRED));
-        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot)
+        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot)
             && let Some(publish) = message.publish()
         {
             self.emit_loss(stamp, &publish, DropCause::Expired);
@@ -102,7 +111,7 @@ impl Deliveries<'_> {
         message: &StoredMessage,
     ) {
         self.outputs().tap(|tap| tap.expired_stored(slot, message));
-        if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
+        if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_stored_loss(stamp, message, DropCause::Expired);
         }
     }
@@ -138,8 +147,8 @@ impl Deliveries<'_> {
         of: &Selection,
         missed: u64,
     ) {
-        if let Some(stamp) = self.event_stamp(now, Event::Overtaken, slot)
-            && self.has_room_for_events()
+        if let Some(stamp) = self.outputs().event_stamp(now, Event::Overtaken, slot)
+            && self.durable.has_room_for_events()
         {
             let fields = json!({
                 "stream_name": of.stream,
@@ -158,13 +167,13 @@ impl Deliveries<'_> {
         stamp: &Stamp,
         publish: Option<&Publish<'_>>,
     ) {
-        if self.durable.wants(Event::SchemaFailed) && self.has_room_for_events() {
+        if self.durable.wants(Event::SchemaFailed) && self.durable.has_room_for_events() {
             self.durable.emit(Event::SchemaFailed, stamp.clone(), failure_fields(failure, publish));
         }
     }
 
     fn emit_stored_loss(&mut self, stamp: Stamp, message: &StoredMessage, loss: DropCause) {
-        if self.has_room_for_events()
+        if self.durable.has_room_for_events()
             && let Ok(message) = message.load()
             && let Some(publish) = message.publish()
         {
@@ -173,8 +182,7 @@ impl Deliveries<'_> {
     }
 
     fn emit_loss(&mut self, stamp: Stamp, publish: &Publish<'_>, loss: DropCause) {
-        let mut properties = publish.properties.user_properties.iter();
-        if !self.has_room_for_events() || properties.any(|(name, _)| name == LOOP_GUARD_PROPERTY) {
+        if !self.durable.has_room_for_events() || has_loop_guard(publish) {
             return;
         }
         let reason = match loss {
@@ -183,11 +191,6 @@ impl Deliveries<'_> {
             DropCause::Expired => "expired",
         };
         self.durable.emit(Event::DeliveryDropped, stamp, fields(publish, reason));
-    }
-
-    pub(super) fn has_room_for_events(&mut self) -> bool {
-        let offered = self.durable.offered_bytes();
-        self.durable.events().is_some_and(|events| offered + events.bytes < BACKLOG_BYTES_MAX)
     }
 }
 
@@ -212,8 +215,13 @@ fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {
 
 #[cold]
 fn fields(publish: &Publish<'_>, reason: &str) -> Value {
+    let mut fields = message_fields(publish);
+    fields["reason"] = reason.into();
+    fields
+}
+
+pub(super) fn message_fields(publish: &Publish<'_>) -> Value {
     let mut fields = json!({
-        "reason": reason,
         "topic": publish.topic,
         "qos": publish.qos.as_u8(),
         "flags": {"retain": publish.retain},

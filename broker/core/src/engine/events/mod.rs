@@ -2,24 +2,30 @@
 //! delivered only to feeds. Topics and fields follow EMQX; see `docs/reference/rules.md#events`.
 
 mod client;
+mod delivery;
 mod message;
 
 use serde_json::{Value, json};
 
 pub(super) use client::{Attempt, disconnect_reason, snake_case};
-pub use message::LOOP_GUARD_PROPERTY;
 pub(crate) use message::failure_event;
+pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
 use super::Engine;
 use super::durable::DurablePart;
-use super::split_borrows::Deliveries;
+use super::split_borrows::Outputs;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
 use crate::session::SessionSlot;
-use crate::state::{CONNECTED_TOPIC, DISCONNECTED_TOPIC, UNDELIVERED_TOPIC};
+use crate::state::{CONNECTED_TOPIC, DISCONNECTED_TOPIC, SESSION_ENDED_TOPIC, UNDELIVERED_TOPIC};
 use crate::types::{Millis, QoS};
 use crate::validation::FAILURE_TOPIC;
+
+const DELIVERED_TOPIC: &str = "$events/message_delivered";
+const ACKED_TOPIC: &str = "$events/message_acked";
+/// Above this many uncommitted bytes, messages and rejections emit no events.
+const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The kinds of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,10 +43,16 @@ pub(super) enum Event {
     SchemaFailed,
     /// Retention has removed messages that a reader of a stream had not read.
     Overtaken,
+    /// A PUBLISH is sent to a subscriber.
+    Delivered,
+    /// A subscriber sends PUBACK or PUBREC.
+    Acked,
+    /// An in-memory session ends. The replicated state reports durable ones.
+    SessionEnded,
 }
 
 /// The topic and the field `event` of each kind, in the order of [`Event`].
-const NAMES: [(&str, &str); 9] = [
+const NAMES: [(&str, &str); 12] = [
     (CONNECTED_TOPIC, "client.connected"),
     (DISCONNECTED_TOPIC, "client.disconnected"),
     ("$events/client_connack", "client.connack"),
@@ -50,6 +62,9 @@ const NAMES: [(&str, &str); 9] = [
     (UNDELIVERED_TOPIC, "delivery.dropped"),
     (FAILURE_TOPIC, "schema.validation_failed"),
     ("$events/stream_overtaken", "stream.overtaken"),
+    (DELIVERED_TOPIC, "message.delivered"),
+    (ACKED_TOPIC, "message.acked"),
+    (SESSION_ENDED_TOPIC, "session.ended"),
 ];
 
 /// The events of the current iteration, and the event kinds that feeds subscribe to.
@@ -62,6 +77,7 @@ pub(super) struct Events {
     made: Vec<(&'static str, String, Stamp)>,
     /// The bytes of these payloads.
     bytes: usize,
+    unacked: delivery::Unacked,
 }
 
 impl DurablePart {
@@ -76,9 +92,9 @@ impl DurablePart {
 
     /// Whether a feed receives connection or subscription events.
     pub(super) fn wants_client_events(&mut self) -> bool {
-        use Event::{ConnAck, Connected, Disconnected, Subscribed, Unsubscribed};
+        use Event::{ConnAck, Connected, Disconnected, SessionEnded, Subscribed, Unsubscribed};
         self.has_feeds()
-            && [Connected, Disconnected, ConnAck, Subscribed, Unsubscribed]
+            && [Connected, Disconnected, ConnAck, Subscribed, Unsubscribed, SessionEnded]
                 .into_iter()
                 .any(|it| self.wants(it))
     }
@@ -89,6 +105,11 @@ impl DurablePart {
         if let Some(events) = self.events() {
             (events.version, events.wanted) = (version, wanted);
         }
+    }
+
+    fn has_room_for_events(&mut self) -> bool {
+        let offered = self.offered_bytes();
+        self.events().is_some_and(|events| offered + events.bytes < BACKLOG_BYTES_MAX)
     }
 
     /// Buffers an event. `stamp` identifies the client that it concerns.
@@ -112,7 +133,7 @@ fn payload_of(event: Event, stamp: &Stamp, date: Millis, mut fields: Value) -> S
     without_nulls(fields).to_string()
 }
 
-impl Deliveries<'_> {
+impl Outputs<'_> {
     /// The origin metadata for a session's event; `None` if no feed subscribes to it.
     #[inline]
     fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {

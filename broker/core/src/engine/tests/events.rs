@@ -60,7 +60,7 @@ fn expiring(payload: &str, seconds: Option<u32>) -> Packet<'_> {
 #[test]
 fn a_clients_life_is_told_in_order_whether_or_not_its_session_is_durable() {
     for connect in [connect("c"), returning("c")] {
-        let mut rig = watching("$events/#");
+        let (mut rig, is_clean) = (watching("$events/#"), connect.clean_start);
         let client = rig.connect(connect);
         rig.subscribe(client, "a/+", AtLeastOnce);
         rig.send(client, &unsubscribe(2, "never"));
@@ -74,8 +74,80 @@ fn a_clients_life_is_told_in_order_whether_or_not_its_session_is_durable() {
             "session.unsubscribed c a/+",
             "client.disconnected c normal",
         ];
-        assert_eq!(lines(&rig, &["event", "clientid", "topic", "reason", "reason_code"]), expected);
+        let told = lines(&rig, &["event", "clientid", "topic", "reason", "reason_code"]);
+        assert_eq!(told[..5], expected);
+        assert_eq!(told[5..], ["session.ended c terminated"][..usize::from(is_clean)]);
     }
+}
+
+#[test]
+fn each_delivery_and_each_acknowledgement_is_one_event_that_names_the_subscriber() {
+    for connect in [connect("c"), returning("c")] {
+        let mut rig = Rig::durable_with(EngineConfig::default());
+        declare_all(&mut rig, 1, &["$events/message_delivered", "$events/message_acked"]);
+        let (client, publisher) = (rig.connect(connect), rig.client("p"));
+        rig.subscribe(client, "t", ExactlyOnce);
+        for (qos, id, payload) in
+            [(AtLeastOnce, 1, "a"), (ExactlyOnce, 2, "b"), (AtMostOnce, 0, "z")]
+        {
+            rig.send(publisher, &Packet::Publish(publish("t", qos, id, payload)));
+        }
+        let mut guarded = publish("t", AtMostOnce, 0, "from a rule");
+        guarded.properties.user_properties =
+            UserProperties::from_pairs(&[(LOOP_GUARD_PROPERTY, "1")]);
+        rig.send(publisher, &Packet::Publish(guarded));
+        let id = |at: usize| events(&rig)[at]["packet_id"].as_u64().unwrap() as u16;
+        let (first, second) = (id(0), id(1));
+        rig.send(client, &Packet::PubRec(ack(second)));
+        for _ in 0..2 {
+            rig.send(client, &Packet::PubAck(ack_with(first, ReasonCode::QuotaExceeded)));
+        }
+        let expected = [
+            "message.delivered c a",
+            "message.delivered c b",
+            "message.delivered c z",
+            "message.acked c b success",
+            "message.acked c a quota_exceeded",
+        ];
+        assert_eq!(lines(&rig, &["event", "clientid", "payload", "reason_code"]), expected);
+    }
+}
+
+#[test]
+fn an_acknowledgement_is_not_confused_with_a_message_of_an_earlier_connection() {
+    let mut rig = watching("$events/message_acked");
+    let client = rig.client("c");
+    rig.subscribe(client, "t", AtLeastOnce);
+    rig.send(client, &expiring("a", None));
+    rig.lose(client);
+    let next = rig.client("d");
+    rig.send(next, &Packet::PubAck(ack(1)));
+    assert_eq!(events(&rig), [Value::Null; 0]);
+}
+
+#[test]
+fn a_session_ends_once_whether_it_expires_or_is_replaced() {
+    let mut rig = watching("$events/session_ended");
+    for client_id in ["away", "resumed", "replaced"] {
+        let client = rig.connect(returning(client_id));
+        rig.lose(client);
+    }
+    rig.connect(Connect { keep_alive_seconds: 0, ..returning("resumed") });
+    rig.connect(Connect { keep_alive_seconds: 0, ..connect("replaced") });
+    rig.wait(3_601_000);
+    rig.commit(&Operation::Expire { sessions_max: 10 });
+    assert_eq!(lines(&rig, &["clientid", "reason"]), ["replaced terminated", "away expired"]);
+}
+
+#[test]
+fn erasing_a_user_does_not_tell_rules_about_its_offline_session() {
+    let mut rig = Rig::durable_with(EngineConfig::default());
+    declare(&mut rig, 1, "$events/session_ended");
+    let client = rig.connect(Connect { user_name: Some("ann"), ..returning("phone") });
+    rig.lose(client);
+    assert!(rig.store().sessions().contains("phone"));
+    rig.commit(&Operation::Forget { username: "ann", topics: Vec::new() });
+    assert!(!rig.store().sessions().contains("phone") && events(&rig).is_empty());
 }
 
 #[test]

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use percent_encoding::percent_decode_str;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::ConnectOptions;
 use super::entry::Entry;
-use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
 use crate::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
 use crate::router::Message;
+use crate::state::events::json_message;
 use crate::state::{Applier, DurableRoute, LiveMessage, MessageForm, ReplicatedState};
 use crate::topic::{matches, overlaps};
 use crate::types::{ClientId, Millis, QoS};
@@ -50,15 +50,6 @@ fn client_in(topic: &str) -> Option<String> {
     Some(percent_decode_str(level).decode_utf8_lossy().into_owned())
 }
 
-/// Omits the fields that are null.
-fn message(topic: &str, qos: QoS, retain: bool, mut fields: Value) -> Option<Message> {
-    fields.as_object_mut()?.retain(|_, value| !value.is_null());
-    let (payload, properties) = (fields.to_string(), PublishProperties::default());
-    let payload = payload.as_bytes();
-    let publish = Publish { dup: false, qos, retain, topic, packet_id: None, properties, payload };
-    Message::new(&publish, Millis::NEVER).ok()
-}
-
 impl ReplicatedState {
     fn presence_message(&self, topic: &str, entry: &Entry<'_>, retain: bool) -> Option<Message> {
         let fields = json!({
@@ -68,7 +59,7 @@ impl ReplicatedState {
             "sequence": entry.sequence,
             "reason": entry.disconnect.filter(|_| entry.owner.is_none()).map(|it| it.1),
         });
-        message(topic, QoS::AtLeastOnce, retain, fields)
+        json_message(topic, QoS::AtLeastOnce, retain, fields)
     }
 
     /// Whether a retained message is its device's current presence; `None` for other messages.
@@ -137,7 +128,7 @@ impl Applier<'_> {
             address: connection.address,
             ..Stamp::of(entry.since(), entry.client_id, None)
         };
-        if let Some(event) = message(topic, QoS::AtMostOnce, false, fields) {
+        if let Some(event) = json_message(topic, QoS::AtMostOnce, false, fields) {
             self.offer(topic, MessageForm::of(&event), stamp);
         }
     }

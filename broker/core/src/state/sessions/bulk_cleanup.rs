@@ -289,7 +289,7 @@ impl Applier<'_> {
         };
         if self.control.sweeps.waiting.iter().any(ends) {
             self.store.sessions.shard(client_id).change(client_id, |record| record.will = None);
-            self.end_session(client_id);
+            self.erase_session(client_id);
         }
     }
 

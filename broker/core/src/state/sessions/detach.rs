@@ -115,6 +115,15 @@ impl Applier<'_> {
 
     /// Removes a session, publishes its will and reassigns its shared subscription messages.
     pub(in crate::state) fn end_session(&mut self, client_id: &str) {
+        self.remove_session(client_id, Self::announce_end);
+    }
+
+    /// Like [`Self::end_session`], for a user that is removed. An event would name it.
+    pub(in crate::state) fn erase_session(&mut self, client_id: &str) {
+        self.remove_session(client_id, |_, _| {});
+    }
+
+    fn remove_session(&mut self, client_id: &str, announce: fn(&mut Self, &SessionRecord)) {
         let window = self.store.sessions.take_send_window(client_id);
         let Some(record) = self.store.remove(&mut self.control, client_id) else { return };
         self.tell_former(client_id, record.holder);
@@ -122,6 +131,7 @@ impl Applier<'_> {
         if let Some(will) = take_will(&mut record) {
             self.publish_will(will);
         }
+        announce(self, &record);
         if record.holder.is_some() {
             record.note_sent(None, window);
         }

@@ -308,8 +308,7 @@ fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
     topic::validate_filter(&filter).map_err(|error| error.to_string())?;
     match filter.split('/').next() {
         Some("$events") => {
-            let wanted =
-                |event: &Event| event.topics().iter().any(|name| topic::matches(&filter, name));
+            let wanted = |event: &Event| event.is_selected_by(&filter);
             if !Event::ALL.iter().any(wanted) {
                 return Err(format!("there is no such event; {}", instead_of(&filter)));
             }

@@ -116,7 +116,8 @@ fn a_mistake_is_refused_with_its_line_and_column() {
         SELECT * FROM t/# => ! in quotes
         SELECT * FROM "a/#/b" => ! column 15: `#` must occupy the entire last level
         SELECT * FROM "$share/g/t" => ! remove the prefix
-        SELECT * FROM "$events/message_acked" => ! no such event
+        SELECT * FROM "$events/message_lost" => ! no such event
+        SELECT packet_id FROM "$events/#" => ! no field `packet_id`
         SELECT * FROM "$events/client_check_authn_complete" => ! select "$events/client_connack"
         SELECT * FROM "$events/auth/check_authz_complete" => ! `reason = 'not_authorized'`
         SELECT * FROM "t => ! column 15: the closing " is missing

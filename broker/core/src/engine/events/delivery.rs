@@ -1,0 +1,132 @@
+//! Events for messages that are sent to subscribers, and for their acknowledgements.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::Event;
+use super::client::snake_case;
+use super::message::{has_loop_guard, message_fields};
+use crate::codec::PublishHeader;
+use crate::codec::packet::{Publish, PublishAck};
+use crate::connection::ConnectionSlot;
+use crate::engine::durable::DurablePart;
+use crate::engine::publish::CONTROL_PREFIX;
+use crate::engine::split_borrows::Outputs;
+use crate::engine::sys::is_of_broker;
+use crate::types::{Millis, PacketId};
+
+/// Above this, an acknowledgement's event does not describe the message.
+const UNACKED_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The event fields of messages in flight, as JSON. Clean sessions do not keep the messages.
+#[derive(Debug, Default)]
+pub(super) struct Unacked {
+    fields: BTreeMap<(ConnectionSlot, u16), Box<str>>,
+    bytes: usize,
+}
+
+impl Unacked {
+    /// Calls `fields` only if there is room, because a message may have many subscribers.
+    fn insert(&mut self, key: (ConnectionSlot, u16), fields: impl FnOnce() -> Value) {
+        self.take(key);
+        let text =
+            if self.bytes < UNACKED_BYTES_MAX { fields().to_string() } else { String::new() };
+        self.bytes += text.len();
+        self.fields.insert(key, text.into());
+    }
+
+    fn take(&mut self, key: (ConnectionSlot, u16)) -> Option<Box<str>> {
+        self.fields.remove(&key).inspect(|text| self.bytes -= text.len())
+    }
+}
+
+impl DurablePart {
+    /// Forgets the messages in flight on a connection that has closed.
+    pub(in crate::engine) fn forget_unacked(&mut self, slot: ConnectionSlot) {
+        let Some(unacked) = self.events().map(|events| &mut events.unacked) else { return };
+        while let Some((&key, _)) = unacked.fields.range((slot, 0)..=(slot, u16::MAX)).next() {
+            unacked.take(key);
+        }
+    }
+}
+
+impl Outputs<'_> {
+    /// Emits the event for a PUBLISH that was sent, and prepares that of its acknowledgement.
+    #[inline(always)]
+    pub(in crate::engine) fn emit_delivered(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        publish: &Publish<'_>,
+        header: PublishHeader,
+    ) {
+        if self.durable.has_feeds()
+            && (self.durable.wants(Event::Delivered) || self.durable.wants(Event::Acked))
+        {
+            self.describe_delivery(now, slot, publish, header);
+        }
+    }
+
+    #[cold]
+    fn describe_delivery(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        publish: &Publish<'_>,
+        PublishHeader { dup, qos, retain, packet_id }: PublishHeader,
+    ) {
+        // A command's response may hold credentials.
+        let is_internal = is_of_broker(publish.topic) || publish.topic.starts_with(CONTROL_PREFIX);
+        if is_internal || has_loop_guard(publish) || !self.durable.has_room_for_events() {
+            return;
+        }
+        let fields = || {
+            let mut fields = message_fields(&Publish { qos, retain, ..*publish });
+            fields["flags"]["dup"] = dup.into();
+            fields["packet_id"] = json!(packet_id.map(PacketId::get));
+            fields
+        };
+        if let Some(packet_id) = packet_id.filter(|_| self.durable.wants(Event::Acked))
+            && let Some(events) = self.durable.events()
+        {
+            events.unacked.insert((slot, packet_id.get()), fields);
+        }
+        if self.durable.wants(Event::Delivered) {
+            self.emit_to(now, slot, Event::Delivered, fields());
+        }
+    }
+
+    /// Emits the event for a PUBACK or PUBREC.
+    #[inline(always)]
+    pub(in crate::engine) fn emit_acked(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        ack: &PublishAck<'_>,
+    ) {
+        if self.durable.events().is_some_and(|events| !events.unacked.fields.is_empty()) {
+            self.describe_ack(now, slot, ack);
+        }
+    }
+
+    #[cold]
+    fn describe_ack(&mut self, now: Millis, slot: ConnectionSlot, ack: &PublishAck<'_>) {
+        let packet_id = ack.packet_id.get();
+        if let Some(text) = self.durable.events().and_then(|it| it.unacked.take((slot, packet_id)))
+            && self.durable.has_room_for_events()
+        {
+            let mut fields =
+                serde_json::from_str(&text).unwrap_or_else(|_| json!({"packet_id": packet_id}));
+            fields["reason_code"] = snake_case(&format!("{:?}", ack.reason_code)).into();
+            self.emit_to(now, slot, Event::Acked, fields);
+        }
+    }
+
+    fn emit_to(&mut self, now: Millis, slot: ConnectionSlot, event: Event, fields: Value) {
+        let session = self.connections.at(slot).and_then(|connection| connection.session);
+        if let Some(stamp) = session.and_then(|session| self.event_stamp(now, event, session)) {
+            self.durable.emit(event, stamp, fields);
+        }
+    }
+}
