@@ -88,12 +88,50 @@ fn causes_come_before_their_effects_and_what_does_no_harm_yet_comes_last() {
         "Broker b2 is not responding",
         "The disk space limit has been reached",
         "Identity provider ldap is failing",
-        "Sink db is not connected",
-        "Rule store is waiting for a target",
         "Clients are losing messages",
         "The memory limit is almost reached",
     ];
     assert_eq!(evaluate(&reports, &silent), (Health::Down, titles.map(String::from).into()));
+}
+
+#[test]
+fn a_stopped_database_is_one_problem_and_only_the_clusters_own_faults_degrade_it() {
+    let mut reports = cluster(3);
+    let waiting = |kind, name, why: &str| IntegrationStatus {
+        problem: Some(why.to_owned()),
+        ..disconnected(kind, name)
+    };
+    reports[0].is_losing = true;
+    reports[0].status.failing_sources.insert("ldap".to_owned(), "refused".to_owned());
+    reports[0].status.integrations = vec![
+        waiting(IntegrationKind::Rule, "store", "sink db: refused"),
+        waiting(IntegrationKind::Sink, "db", "refused"),
+    ];
+    let mut with = |findings: &[(&str, &str)]| {
+        let findings = findings.iter().map(|&(object, message)| OperatorFinding {
+            object: object.into(),
+            message: message.into(),
+            next_step: None,
+        });
+        let findings = findings.collect();
+        reports[1].diagnosis = Some(ReceivedDiagnosis { age_seconds: 0, findings });
+        evaluate(&reports, &[])
+    };
+    let titles = [
+        "Identity provider ldap is failing",
+        "Sink db is not connected",
+        "Clients are losing messages",
+    ];
+    let repeated = with(&[("mqttsink/db", "TargetDown"), ("mqttrule/store", "TargetDown")]);
+    assert_eq!(repeated, (Health::Well, titles.map(String::from).into()));
+    for (finding, health) in [
+        (("mqttuser/ann", "SecretMissing"), Health::Well),
+        (("mqttcluster/fleet", "Warning: Paused"), Health::Well),
+        (("mqttcluster/fleet", "Reverted"), Health::Degraded),
+    ] {
+        let (found, titles) = with(&[finding]);
+        assert_eq!((found, titles.len()), (health, 4), "{finding:?}");
+    }
 }
 
 #[test]
@@ -157,7 +195,7 @@ fn only_the_operators_latest_report_counts_and_only_while_it_is_fresh() {
         evaluate(&reports, &[]).1
     };
     assert_eq!(titles([60, 5]), ["The operator reports a problem with 5"]);
-    assert_eq!(titles([901, 5_000]), [""; 0]);
+    assert_eq!(titles([901, 5_000]), ["The operator has stopped reporting"]);
 }
 
 #[test]
@@ -167,7 +205,9 @@ fn a_schemas_failure_is_a_problem_for_five_minutes() {
         let status = json!({"kind": "schema", "name": "t", "state": "Running", "schema": tally});
         let mut reports = cluster(3);
         reports[1].status.integrations = vec![serde_json::from_value(status).unwrap()];
-        assert_eq!(evaluate(&reports, &[]).1, titles);
+        let (health, found) = evaluate(&reports, &[]);
+        assert_eq!(found, titles);
+        assert_eq!(health, Health::Well);
     }
 }
 

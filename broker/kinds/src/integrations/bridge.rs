@@ -10,7 +10,7 @@ use broker_redact::Sensitive;
 
 use super::dead_letter_format::{Cause, DeadLetterWriter, is_announcement};
 use super::health::{Health, Problem};
-use super::thread::{Context, Work};
+use super::thread::{Context, Interruption, Work};
 use broker_cluster::feeds::Member;
 
 /// How often the bridge's report is copied to the status.
@@ -24,9 +24,9 @@ fn is_hooked(stamp: &Stamp) -> bool {
 pub(super) struct BridgeWork(pub(super) Arc<BridgeSpec>);
 
 impl Work for BridgeWork {
-    async fn run(&mut self, context: &Context) -> Result<(), String> {
+    async fn run(&mut self, context: &Context) -> Result<(), Interruption> {
         let serve = async |member: &Member| self.serve(context, member).await;
-        context.as_member(true, serve).await.map_err(|error| error.to_string())
+        context.as_member(true, serve).await
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::health::Health;
-use super::thread::{BACKOFF, Context, Work};
+use super::thread::{BACKOFF, Context, Interruption, Work};
 
 /// The health check interval for a working target.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(10);
@@ -82,7 +82,7 @@ impl SinkWork {
 }
 
 impl Work for SinkWork {
-    async fn run(&mut self, context: &Context) -> Result<(), String> {
+    async fn run(&mut self, context: &Context) -> Result<(), Interruption> {
         let (mut jobs, health) = (self.jobs.lock().await, &*context.health);
         let sink = match Sink::new(&self.spec) {
             Ok(sink) => sink,

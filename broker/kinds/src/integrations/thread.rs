@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The work of a thread.
 pub(super) trait Work: Send + 'static {
     /// Runs to completion. It is called again after an error or a panic.
-    async fn run(&mut self, context: &Context) -> Result<(), String>;
+    async fn run(&mut self, context: &Context) -> Result<(), Interruption>;
 }
 
 /// The supervisor's handle of a thread.
@@ -108,10 +108,10 @@ impl Context {
         &self,
         takes_turns: bool,
         work: impl AsyncFnOnce(&Member) -> Result<(), FeedError>,
-    ) -> Result<(), FeedError> {
+    ) -> Result<(), Interruption> {
         let feed = self.health.key.feed();
-        let Some(member) = self.unless_stopped(self.site.feeds.join(&feed)).await.transpose()?
-        else {
+        let joined = self.unless_stopped(self.site.feeds.join(&feed)).await;
+        let Some(member) = joined.transpose().map_err(|error| error.to_string())? else {
             return Ok(());
         };
         let serve = async {
@@ -131,7 +131,23 @@ impl Context {
             () = self.stopped().then(|()| sleep(FINISH_TIMEOUT)) => Ok(()),
         };
         let _ = timeout(LEAVE_TIMEOUT, member.leave()).await;
-        result
+        result.map_err(|error| match error {
+            FeedError::Lost => Interruption::Evicted,
+            error => error.to_string().into(),
+        })
+    }
+}
+
+/// Why work has ended without being stopped.
+pub(super) enum Interruption {
+    /// Other brokers have taken over its messages, for example because this one was slow. It rejoins.
+    Evicted,
+    Failed(String),
+}
+
+impl From<String> for Interruption {
+    fn from(reason: String) -> Self {
+        Self::Failed(reason)
     }
 }
 
@@ -139,19 +155,24 @@ impl Context {
 async fn repeat(
     health: &Health,
     stop: &watch::Receiver<bool>,
-    mut work: impl AsyncFnMut() -> Result<(), String>,
+    mut work: impl AsyncFnMut() -> Result<(), Interruption>,
 ) {
     let is_stopped = || *stop.borrow() || stop.has_changed().is_err();
     let mut backoff = BACKOFF;
     while !is_stopped() {
         let started = Instant::now();
-        let reason = match AssertUnwindSafe(work()).catch_unwind().await {
+        match AssertUnwindSafe(work()).catch_unwind().await {
             Ok(Ok(())) => return,
             Ok(Err(_)) if is_stopped() => return,
-            Ok(Err(reason)) => reason,
-            Err(panic) => format!("panicked and is restarting: {}", panic_message(&*panic)),
-        };
-        health.fail(reason);
+            Ok(Err(Interruption::Evicted)) => {
+                tracing::info!(integration = health.key.feed(), "rejoining an integration's queue");
+                health.enter(IntegrationState::Starting);
+            }
+            Ok(Err(Interruption::Failed(reason))) => health.fail(reason),
+            Err(panic) => {
+                health.fail(format!("panicked and is restarting: {}", panic_message(&*panic)));
+            }
+        }
         if started.elapsed() > PAUSE_MAX {
             backoff = BACKOFF;
         }
@@ -174,10 +195,22 @@ mod tests {
             runs += 1;
             assert!(runs > 2, "run {runs}");
             thread.stop();
-            Err("stopped".to_owned())
+            Err("stopped".to_owned().into())
         };
         repeat(&health, &thread.0.subscribe(), work).await;
         assert_eq!(runs, 3);
         assert_eq!(health.status().problem.unwrap(), "panicked and is restarting: run 2");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_evicted_member_rejoins_without_reporting_a_problem() {
+        let health = Health::new(Key::new(IntegrationKind::Rule, "r"), None);
+        let (thread, mut runs) = (Thread::default(), 0);
+        let work = async || {
+            runs += 1;
+            if runs == 1 { Err(Interruption::Evicted) } else { Ok(()) }
+        };
+        repeat(&health, &thread.0.subscribe(), work).await;
+        assert_eq!((runs, health.status().problem), (2, None));
     }
 }

@@ -85,6 +85,17 @@ pub(super) fn failure<K: DeclaredKind>(status: &Status) -> Option<Problem> {
     Some(K::problem(severity, status, [what, &detail.join(" "), next_step]))
 }
 
+/// Whether a rule only waits for a sink or bridge that has its own failure, and loses nothing yet.
+pub(super) fn waits_for_failure(rule: &Status, all: &[Status]) -> bool {
+    let mut failed =
+        all.iter().filter(|it| it.kind != IntegrationKind::Rule && it.connected == Some(false));
+    let Some(why) = rule.problem.as_ref().filter(|_| rule.kind == IntegrationKind::Rule) else {
+        return false;
+    };
+    !rule.queue.is_some_and(is_full)
+        && failed.any(|it| why.starts_with(&format!("{} {}:", it.kind.as_str(), it.name)))
+}
+
 /// A queue limited by bytes starts dropping slightly below its limit.
 fn is_full(queue: QueueStatus) -> bool {
     let is_near = |used: u64, max: u64| max > 0 && used >= max - max / 20;

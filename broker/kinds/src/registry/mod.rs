@@ -101,7 +101,8 @@ pub(crate) fn plan(policy: &Policy, file: &File) -> Plan {
 pub fn problems(facts: &HealthInputs<'_>) -> [Vec<Problem>; 2] {
     let all = &Status::merge(facts.statuses.iter().flat_map(|broker| &broker.integrations));
     let of = |kind: IntegrationKind| all.iter().filter(move |status| status.kind == kind);
-    let failures = each_kind!(K => Vec::from_iter(of(K::ID.0).filter_map(K::failure)));
+    let causes = |kind| of(kind).filter(|it| !integrations::waits_for_failure(it, all));
+    let failures = each_kind!(K => Vec::from_iter(causes(K::ID.0).filter_map(K::failure)));
     let warnings = all
         .iter()
         .flat_map(|it| each_kind!(K => (it.kind == K::ID.0).then(|| K::warning(it, facts.now))));

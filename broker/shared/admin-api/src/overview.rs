@@ -22,7 +22,8 @@ pub struct Overview {
     pub has_quorum: bool,
     /// The overall health.
     pub health: Health,
-    /// Current problems, causes before their effects. Empty for a healthy cluster.
+    /// Current problems, causes before their effects. Those of devices, declared objects and
+    /// external systems do not affect `health`.
     pub problems: Vec<Problem>,
     /// The responding brokers, sorted by name.
     pub brokers: Vec<BrokerLoad>,
@@ -37,7 +38,7 @@ pub struct Overview {
 pub enum Health {
     /// The cluster is healthy.
     Well,
-    /// The cluster serves clients but has problems.
+    /// The cluster serves clients, but has a fault or is being changed.
     Degraded,
     /// The cluster has no quorum, or no broker accepts clients.
     Down,
@@ -188,6 +189,17 @@ pub struct OperatorFinding {
     /// The suggested action.
     #[serde(default)]
     pub next_step: Option<String>,
+}
+
+impl OperatorFinding {
+    /// Begins the message of a finding about the cluster that does not degrade it.
+    pub const WARNING_PREFIX: &str = "Warning: ";
+
+    /// Whether it is a fault of the cluster itself, not of a user, rule or other object.
+    #[must_use]
+    pub fn degrades_cluster(&self) -> bool {
+        self.object.starts_with("mqttcluster/") && !self.message.starts_with(Self::WARNING_PREFIX)
+    }
 }
 
 /// The operator's report, as stored by a broker.

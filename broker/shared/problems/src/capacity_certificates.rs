@@ -57,32 +57,31 @@ const LONG_QUEUES: &str =
 const NOT_RETAINED: &str = "new messages are not retained";
 const OLD_RETAINED: &str = "Delete obsolete retained messages, or raise the limit.";
 
-impl HealthInputs<'_> {
-    /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
-    pub(super) fn limits(&self, severity: ProblemSeverity) -> Vec<Problem> {
-        let one = |(what, fill, effect, next_step): Limit| {
-            let percent = |of: &BrokerStatus| {
-                let usage = of.usage?;
-                // Disk pressure is a problem of its own.
-                let disk = if of.health.disk_pressure { Fill::default() } else { usage.disk };
-                fill(&Usage { disk, ..usage }).percent()
-            };
-            let full = self.statuses().filter_map(|of| Some((&of.name, percent(of)?)));
-            let full: Vec<_> =
-                full.filter(|(_, percent)| *percent >= NEARLY_FULL_PERCENT).collect();
-            let title = match (full.iter().map(|(_, percent)| *percent).max()?, severity) {
-                (100, Critical) => format!("The {what} limit has been reached"),
-                (..100, Warning) => format!("The {what} limit is almost reached"),
-                _ => return None,
-            };
-            let uses: Vec<_> =
-                full.iter().map(|(name, used)| format!("{name} uses {used} %")).collect();
-            let detail = format!("Broker {}. At the limit, {effect}.", uses.join(", "));
-            Some(problem(severity, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
+/// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
+pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Problem> {
+    let one = |(what, fill, effect, next_step): Limit| {
+        let percent = |of: &BrokerStatus| {
+            let usage = of.usage?;
+            // Disk pressure is a problem of its own.
+            let disk = if of.health.disk_pressure { Fill::default() } else { usage.disk };
+            fill(&Usage { disk, ..usage }).percent()
         };
-        LIMITS.into_iter().filter_map(one).collect()
-    }
+        let full = statuses.iter().filter_map(|of| Some((&of.name, percent(of)?)));
+        let full: Vec<_> = full.filter(|(_, percent)| *percent >= NEARLY_FULL_PERCENT).collect();
+        let title = match (full.iter().map(|(_, percent)| *percent).max()?, severity) {
+            (100, Critical) => format!("The {what} limit has been reached"),
+            (..100, Warning) => format!("The {what} limit is almost reached"),
+            _ => return None,
+        };
+        let uses: Vec<_> =
+            full.iter().map(|(name, used)| format!("{name} uses {used} %")).collect();
+        let detail = format!("Broker {}. At the limit, {effect}.", uses.join(", "));
+        Some(problem(severity, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
+    };
+    LIMITS.into_iter().filter_map(one).collect()
+}
 
+impl HealthInputs<'_> {
     pub(super) fn expired_certificates(&self) -> Vec<Problem> {
         self.certificates(Critical, "has expired", |left| left <= 0)
     }
@@ -126,7 +125,7 @@ impl HealthInputs<'_> {
         problems
     }
 
-    /// Rejected certificate files and stale revocation checks.
+    /// Rejected certificate files.
     pub(super) fn certificate_files(&self) -> Vec<Problem> {
         let refused = self.statuses().filter_map(|BrokerStatus { name, certificates, .. }| {
             let why = cause(&certificates.last_reload_error.as_ref()?.message);
@@ -135,6 +134,10 @@ impl HealthInputs<'_> {
             let texts = [&title, &detail, "Correct the file named in the cause."];
             Some(problem(Warning, ProblemSubject::Certificate, Some(name), texts))
         });
+        refused.collect()
+    }
+
+    pub(super) fn revocation_checks(&self) -> Vec<Problem> {
         let checks = self.statuses().flat_map(|status| &status.certificates.revocation_checks);
         let stale = checks.filter_map(|of| Some((&of.origin, (of.stale.as_ref()?, &of.failure))));
         let stale = BTreeMap::from_iter(stale).into_iter().map(|(origin, (stale, failure))| {
@@ -144,6 +147,6 @@ impl HealthInputs<'_> {
             let texts = [&title, &detail, "Renew the CRL, or make its server reachable."];
             problem(Warning, ProblemSubject::Certificate, None, texts)
         });
-        refused.chain(stale).collect()
+        stale.collect()
     }
 }

@@ -14,6 +14,7 @@ use broker_admin_api::{
 };
 
 use HostFault::{ClockSkew, DataLost, DiskPressure, Diverged, Repaired, Repairing};
+pub use capacity_certificates::limits;
 pub use disk_and_clock::{HostFault, HostReport};
 
 pub use quorum_recovery::plan_recovery;
@@ -87,39 +88,47 @@ pub fn cause(words: &str) -> String {
 
 impl HealthInputs<'_> {
     /// Returns the health and the problems, with causes before effects and early warnings last.
-    /// `failures` and `warnings` come from the declared kinds.
-    pub fn evaluate(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
+    /// `failures` and `warnings` come from the declared kinds. Only faults of the cluster itself
+    /// degrade it, unlike those of devices, declared objects and external systems.
+    pub fn evaluate(&self, [mut failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
-        let groups = [
+        let (of_cluster, mut of_objects) = self.findings(&failures);
+        if !self.has_quorum && !self.is_alone {
+            // They need the Raft log, so the quorum is their cause.
+            failures.clear();
+            of_objects.clear();
+        }
+        let faults = [
             self.hosts(Critical, &[DiskPressure, DataLost]),
             Vec::from_iter(self.quorum()),
             self.silent.iter().map(|silent| self.silence(silent)).collect(),
             self.expired_certificates(),
-            self.limits(Critical),
+            limits(&self.statuses, Critical),
             self.hosts(Warning, &[Diverged, Repairing, ClockSkew]),
             self.unready(),
             self.links(),
-            self.sources(),
             self.certificate_files(),
-            failures,
-            Vec::from_iter(self.losses()),
-            self.findings(),
-            self.limits(Warning),
-            lagging,
-            self.expiring_certificates(),
-            warnings,
+            of_cluster,
         ];
-        let mut problems: Vec<_> = groups.into_iter().flatten().collect();
-        let health = match problems.is_empty() {
+        let health = match faults.iter().all(Vec::is_empty) {
             _ if !self.has_quorum || !self.may_serve() => Health::Down,
             true => Health::Well,
             false => Health::Degraded,
         };
-        // A completed repair is listed, but does not degrade the cluster.
-        problems.extend(self.hosts(Warning, &[Repaired]));
-        problems.truncate(PROBLEMS_MAX);
-        (health, problems)
+        let others = [
+            self.sources(),
+            self.revocation_checks(),
+            failures,
+            Vec::from_iter(self.losses()),
+            of_objects,
+            limits(&self.statuses, Warning),
+            lagging,
+            self.expiring_certificates(),
+            warnings,
+            self.hosts(Warning, &[Repaired]),
+        ];
+        (health, faults.into_iter().chain(others).flatten().take(PROBLEMS_MAX).collect())
     }
 
     fn hosts(&self, severity: ProblemSeverity, faults: &[HostFault]) -> Vec<Problem> {
@@ -267,15 +276,39 @@ impl HealthInputs<'_> {
         self.is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
     }
 
-    fn findings(&self) -> Vec<Problem> {
+    /// The operator's findings that degrade the cluster, and the others that no failure repeats.
+    fn findings(&self, failures: &[Problem]) -> (Vec<Problem>, Vec<Problem>) {
         let fresh = self.diagnosis.filter(|of| of.age_seconds <= DiagnosisReport::FRESH_SECONDS);
-        let findings = fresh.iter().flat_map(|diagnosis| &diagnosis.findings);
-        let problems = findings.map(|finding| {
+        // A rule that waits for a sink has no failure of its own, so the statuses count too.
+        let statuses = self.statuses().flat_map(|of| &of.integrations);
+        let troubled = statuses.filter(|it| it.problem.is_some());
+        let object = |kind: &str, name: &str| format!("mqtt{}/{name}", kind.to_lowercase());
+        let mut known = BTreeSet::from_iter(troubled.map(|it| object(it.kind.as_str(), &it.name)));
+        known.extend(
+            failures
+                .iter()
+                .filter_map(|it| Some(object(&format!("{:?}", it.subject), it.name.as_ref()?))),
+        );
+        let (mut faults, mut others) = (Vec::new(), Vec::new());
+        if self.diagnosis.is_some() && fresh.is_none() {
+            let texts = [
+                "The operator has stopped reporting",
+                "Without it, edits have no effect, and nothing is renewed or repaired.",
+                "Check that the operator is running.",
+            ];
+            faults.push(problem(Warning, ProblemSubject::Operator, None, texts));
+        }
+        for finding in fresh.iter().flat_map(|diagnosis| &diagnosis.findings) {
             let title = format!("The operator reports a problem with {}", finding.object);
             let next_step = finding.next_step.as_deref().unwrap_or("Run `kubectl mqtt why`.");
             let texts = [&title, &finding.message, next_step];
-            problem(Warning, ProblemSubject::Operator, Some(&finding.object), texts)
-        });
-        problems.collect()
+            let problem = problem(Warning, ProblemSubject::Operator, Some(&finding.object), texts);
+            if finding.degrades_cluster() {
+                faults.push(problem);
+            } else if !known.contains(&finding.object) {
+                others.push(problem);
+            }
+        }
+        (faults, others)
     }
 }

@@ -1,7 +1,8 @@
 //! Diagnoses one broker: volume, pod, process, peer links and certificates. Pure.
 
+use broker_admin_api::ProblemSeverity;
 use broker_admin_api::latest::BrokerStatus;
-use broker_problems::{BrokerProblem, HostFault, HostReport};
+use broker_problems::{BrokerProblem, HostFault, HostReport, limits};
 use jiff::{SignedDuration, Timestamp};
 
 use super::objects::certificate;
@@ -35,6 +36,15 @@ pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symp
         _ => {}
     }
     symptoms
+}
+
+/// The capacity limits that any broker has reached, as the console reports them.
+pub(super) fn reached_limits(evidence: &Evidence) -> impl Iterator<Item = Symptom> {
+    let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
+    limits(&responding, ProblemSeverity::Critical).into_iter().map(|it| {
+        let message = format!("{}. {}", it.title, it.detail);
+        Symptom::problem(Area::Capacity, &evidence.object(), message, &it.next_step)
+    })
 }
 
 fn logs(evidence: &Evidence, broker: &BrokerEvidence) -> String {

@@ -57,7 +57,7 @@ impl Findings {
     pub fn report(mut self) -> DiagnosisReport {
         // Brokers report their own health, and the operator is about to process the latest edit.
         self.symptoms.retain(|one| {
-            !matches!(one.area, Area::Quorum | Area::Readiness | Area::Host)
+            !matches!(one.area, Area::Quorum | Area::Readiness | Area::Host | Area::Source)
                 && one.advice != CHECK_OPERATOR
         });
         self.symptoms
@@ -74,7 +74,11 @@ impl Findings {
 }
 
 fn finding(symptom: Symptom) -> OperatorFinding {
+    let is_warning = !symptom.is_problem();
     let Symptom { object, mut message, advice, .. } = symptom;
+    if is_warning && object.starts_with("mqttcluster/") {
+        message.insert_str(0, OperatorFinding::WARNING_PREFIX);
+    }
     if let Some((end, _)) = message.char_indices().nth(MESSAGE_CHARS_MAX) {
         message.replace_range(end.., "…");
     }

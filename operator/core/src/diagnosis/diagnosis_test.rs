@@ -64,6 +64,7 @@ fn each_condition_has_its_weight() {
     for (condition, health, area) in [
         (("Reverted", "True", "BrokerNotReady"), Health::Degraded, Area::Rollout),
         (("QuorumHealthy", "True", "MajorityAnswers"), Health::Degraded, Area::Quorum),
+        (("QuorumHealthy", "False", "NoLeader"), Health::Down, Area::Quorum),
         (("MembersAligned", "False", "LearnerCatchingUp"), Health::Degraded, Area::Membership),
         (("CertificatesValid", "False", "Expired"), Health::Degraded, Area::Certificate),
         (("Ready", "False", "InvalidPodTemplate"), Health::Degraded, Area::Spec),
@@ -76,6 +77,11 @@ fn each_condition_has_its_weight() {
     ] {
         let found = diagnose(&evidence(&[condition, WELL[0], WELL[1]]));
         assert_eq!((found.health, areas(&found.symptoms)), (health, vec![area]), "{condition:?}");
+        // Brokers see these areas themselves. For the others, the console takes the operator's word.
+        let findings = Findings::of(&evidence(&[condition, WELL[0], WELL[1]])).report().findings;
+        if ![Area::Quorum, Area::Host].contains(&area) {
+            assert_eq!(findings[0].degrades_cluster(), health == Health::Degraded, "{condition:?}");
+        }
     }
 }
 

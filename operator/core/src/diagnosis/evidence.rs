@@ -142,6 +142,11 @@ impl Evidence {
         (left < all && (left <= all / 2 || said.reason == "AllVotersAnswer")).then_some((left, all))
     }
 
+    pub(super) fn has_quorum(&self) -> bool {
+        self.said_of_quorum().is_none_or(|said| said.status != "False")
+            && self.unreported_loss().is_none_or(|(left, all)| left > all / 2)
+    }
+
     pub(super) fn is_available(&self) -> bool {
         let seen = self.brokers.iter().filter_map(BrokerEvidence::serves).max();
         let said = |one: &Condition| one.type_ == "Available" && one.status == "True";

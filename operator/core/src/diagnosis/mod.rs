@@ -22,7 +22,7 @@ pub use redact::{Redactor, redact_object};
 /// The overall health of a cluster, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Health {
-    /// No broker accepts clients.
+    /// There is no quorum, or no broker accepts clients.
     Down,
     /// Clients are served, but there is a fault or a change in progress.
     Degraded,
@@ -133,12 +133,13 @@ pub fn diagnose(evidence: &Evidence) -> Diagnosis {
         symptoms.retain(|symptom| symptom.area != Area::Host);
     }
     symptoms.extend(evidence.brokers.iter().flat_map(|one| brokers::symptoms(evidence, one)));
+    symptoms.extend(brokers::reached_limits(evidence));
     // A broken user or backup does not keep the cluster from serving.
     let dependents = evidence.dependents.iter().flat_map(|one| one.symptoms(evidence.now));
     symptoms.extend(dependents.map(Symptom::into_warning));
     conditions::reduce_to_restore(evidence, &mut symptoms);
     symptoms.sort_by_key(|symptom| (symptom.severity, symptom.area));
-    let health = if !evidence.is_available() {
+    let health = if !evidence.is_available() || !evidence.has_quorum() {
         Health::Down
     } else if symptoms.iter().any(Symptom::is_problem) {
         Health::Degraded

@@ -32,7 +32,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::dead_letter_format::DeadLetterWriter;
 use super::plan::RuleDefinition;
 use super::sink::{PROBE_INTERVAL, SinkHandle};
-use super::thread::{BACKOFF, Context, Work};
+use super::thread::{BACKOFF, Context, Interruption, Work};
 use batch::Batch;
 use broker_cluster::feeds::Member;
 use broker_cluster::{Environment as _, Process};
@@ -62,7 +62,7 @@ pub(super) struct RuleWork {
 }
 
 impl Work for RuleWork {
-    async fn run(&mut self, context: &Context) -> Result<(), String> {
+    async fn run(&mut self, context: &Context) -> Result<(), Interruption> {
         let (work, spec, mut seed) = (&*self, &self.definition.spec, [0; 16]);
         Process::fill_random(&mut seed).map_err(|error| error.to_string())?;
         let filler = Filler::of(context, spec);
@@ -101,7 +101,7 @@ impl Work for RuleWork {
             }
         };
         let takes_turns = spec.ordered || filler.is_some();
-        context.as_member(takes_turns, serve).await.map_err(|error| error.to_string())
+        context.as_member(takes_turns, serve).await
     }
 }
 
