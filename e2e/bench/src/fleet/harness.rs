@@ -51,6 +51,16 @@ impl Harness {
         workers: u16,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
+        Self::with_tables(binaries, workers, "", measure)
+    }
+
+    /// As [`Self::with`], with further `tables` in each broker.toml.
+    pub(super) fn with_tables<T>(
+        binaries: &Path,
+        workers: u16,
+        tables: &str,
+        measure: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
         let settings = ClusterSettings {
             program: binaries.join(FLEET_PROGRAM),
@@ -58,7 +68,8 @@ impl Harness {
             places: loopback(3, dir.path()),
             workers,
         };
-        let mut rig = Self { brokers: Brokers::start_with(&settings, LIMITS)? };
+        let mut rig =
+            Self { brokers: Brokers::start_with(&settings, &format!("{LIMITS}{tables}"))? };
         for node in rig.running() {
             // A broker is ready a moment before its listeners are open.
             until("the listeners are open", || Ok(std::net::TcpStream::connect(node.tls)?))?;

@@ -6,6 +6,7 @@ pub(crate) mod harness;
 mod metrics;
 mod plan;
 pub(crate) mod queues;
+mod registry;
 mod sessions;
 mod table;
 
@@ -62,6 +63,9 @@ pub struct FleetArgs {
     /// Messages of 512 B in each of those queues.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(4..))]
     queue_length: u32,
+    /// Devices in the device registry.
+    #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(6..))]
+    registered: u32,
     /// Devices in the run that is compared with its capacity plan.
     #[arg(long, default_value_t = 500_000, value_parser = value_parser!(u32).range(20..))]
     planned: u32,
@@ -109,6 +113,8 @@ enum Part {
     Join,
     /// Event-loop iteration times of the cluster thread when a follower and the leader are killed.
     Deaths,
+    /// Memory, listing time and CPU time of the device registry.
+    Registry,
     /// A real run compared with its capacity plan.
     Plan,
 }
@@ -139,7 +145,7 @@ type Measure = fn(&FleetArgs, &mut Table) -> Result<()>;
 /// A part could not be measured, or a goal is missed with `--strict`. The other parts still run.
 pub fn main(args: &FleetArgs) -> Result<()> {
     use Part::{Backup, Broadcast, Join, Listing, Scrape, Sessions, Snapshot};
-    let groups: [(&[Part], Measure); 8] = [
+    let groups: [(&[Part], Measure); 9] = [
         (&[Part::Filters], connections::filters),
         (&[Part::Idle], connections::idle),
         (&[Part::Returning], connections::returning),
@@ -147,6 +153,7 @@ pub fn main(args: &FleetArgs) -> Result<()> {
         (&[Part::Queues, Part::Still], queues::measure),
         (&[Sessions, Scrape, Listing, Backup, Snapshot, Broadcast, Join], sessions::measure),
         (&[Part::Deaths], broker_failure::turns),
+        (&[Part::Registry], registry::measure),
         (&[Part::Plan], plan::measure),
     ];
     let mut table = Table::begin();

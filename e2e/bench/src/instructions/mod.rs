@@ -54,6 +54,9 @@ pub struct InstructionsArgs {
     /// Instead, measure a message with and without a stream on other topics.
     #[arg(long, conflicts_with_all = ["beside", "views", "schemas", "extensions"])]
     streams: bool,
+    /// Instead, measure each row with and without the device registry.
+    #[arg(long, conflicts_with_all = ["beside", "views", "schemas", "extensions", "streams"])]
+    devices: bool,
 }
 
 /// Prints the table.
@@ -62,11 +65,12 @@ pub struct InstructionsArgs {
 /// valgrind is missing, a broker doesn't start, or a message doesn't arrive.
 pub fn main(args: &InstructionsArgs) -> Result<()> {
     let title = "Broker instructions (callgrind)";
-    if args.schemas || args.extensions || args.streams {
+    if args.schemas || args.extensions || args.streams || args.devices {
         print_head(title, &["", "with", "without", "change"]);
         return match (args.schemas, args.extensions) {
             (true, _) => count_schemas(args),
             (_, true) => count_extensions(args),
+            _ if args.devices => count_devices(args),
             _ => count_streams(args),
         };
     }
@@ -155,6 +159,19 @@ fn count_streams(args: &InstructionsArgs) -> Result<()> {
             workload::ensure_wanted(broker.address, "bench/other")
         })?;
         println!("{}", row(name, count(&broker, work, traffic, args.rounds)?, Some(without)));
+    }
+    Ok(())
+}
+
+fn count_devices(args: &InstructionsArgs) -> Result<()> {
+    let program = args.binaries.join("mqtt-broker");
+    for (name, work) in ROWS {
+        let [with, without] = [true, false].map(|is_enabled| {
+            let broker =
+                ProfiledBroker::start(&program, &format!("[devices]\nenabled = {is_enabled}\n"))?;
+            count(&broker, work, Traffic::default(), args.rounds).context(name)
+        });
+        println!("{}", row(name, with?, Some(without?)));
     }
     Ok(())
 }
