@@ -30,10 +30,15 @@ fn main() -> ExitCode {
 
 fn embed() -> io::Result<()> {
     let out = PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default());
-    let page = match variable("DUNLIN_CONSOLE_DIR") {
+    let mut page = match variable("DUNLIN_CONSOLE_DIR") {
         Some(dir) => finished(&dir)?,
         None => built(&out).or_else(|error| missing(&error))?,
     };
+    // The console links problems to the runbook, also where the manual cannot be reached.
+    let runbook = Path::new("../docs/reference/runbook.md");
+    watch(runbook);
+    page.push(("runbook.txt".to_owned(), fs::read(runbook)?));
+    page.sort();
     let mut table = String::new();
     for (number, (path, bytes)) in page.iter().enumerate() {
         let mut gzip = GzEncoder::new(Vec::new(), Compression::best());

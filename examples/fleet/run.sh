@@ -18,7 +18,10 @@ mqtt-operator local get mqttcluster fleet -o json >cluster.json
 say "The devices connect"
 example-fleet run cluster.json "$DUNLIN_STATE/secrets" &
 
-say "Open the console. The link works once"
+say "Connect your own clients"
+mqtt-operator ctl status | grep '^Endpoints' || true
+
+say "Open the console. The link works once, for 15 minutes"
 mqtt-operator ctl console --print || true
 
 say "Try these in another terminal. Ctrl-C stops everything"

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
-    CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, path,
+    CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, contains_term,
+    path,
 };
 use broker_certificates::CertificateFields;
 use broker_process::blocking::spawn_blocking;
@@ -124,7 +125,7 @@ impl Search {
     /// `holder` is the client identifier or the file.
     fn wants(&self, position: Position, glance: &SearchFields<'_>, holder: &str) -> bool {
         self.after.as_ref().is_none_or(|(last, of)| (position, &self.broker) > (*last, of))
-            && (holder.contains(&self.query.search) || glance.has(&self.query.search))
+            && (contains_term(holder, &self.query.search) || glance.has(&self.query.search))
     }
 
     fn keep_first<T>(&self, rows: &mut Vec<(Position, T)>) {

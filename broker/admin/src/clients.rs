@@ -154,10 +154,18 @@ async fn list(Call(context, actor, body): Call<ClientQuery>) -> Answer<ClientLis
 }
 
 async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathered<ClientList>> {
-    let query = checked(body)?;
-    let parts = everywhere(&context, &actor, List(query.clone()));
-    let (parts, offline) = try_join!(parts, list_offline(&context, &query))?;
-    Ok(Json(parts.joined(|given| dated_list(merged(&query, given.into_values().chain([offline]))))))
+    gather(&context, &actor, checked(body)?).await.map(Json)
+}
+
+/// A page of the whole cluster's sessions.
+pub(super) async fn gather(
+    context: &AdminContext,
+    actor: &Actor,
+    query: ClientQuery,
+) -> Result<Gathered<ClientList>, ApiError> {
+    let parts = everywhere(context, actor, List(query.clone()));
+    let (parts, offline) = try_join!(parts, list_offline(context, &query))?;
+    Ok(parts.joined(|given| dated_list(merged(&query, given.into_values().chain([offline])))))
 }
 
 /// Peer query for the session with this client ID.

@@ -1,32 +1,23 @@
-//! Routes for integration status and dead letters.
+//! Routes for integration status.
 
 use axum::{Extension, Json};
-use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
-use broker_admin_api::{
-    DeadLetterList, DeadLetterRequest, DeadLettersTaken, Gathered, IntegrationList,
-    IntegrationStatus, Reason, path,
-};
+use broker_admin_api::AdminRole::Viewer;
+use broker_admin_api::{Gathered, IntegrationList, IntegrationStatus, path};
 use broker_records::Actor;
-use broker_records::audit::AuditNote;
 use serde::{Deserialize, Serialize};
 
 use super::AdminContext;
 use super::api_error::ApiError;
 use super::peer_query::{PeerQuery, QueryHandler, everywhere};
-use super::route_definition::{Answer, Call, Route, get, post};
-use broker_kinds::integrations::{DeadLetterError, Disposal};
+use super::route_definition::{Answer, Route, get};
 
-/// Listing dead letters exposes payloads, and discarding them loses data.
 pub(super) fn routes() -> Vec<Route> {
-    let disposing = |disposal| move |call| dispose(disposal, call);
-    let (replay, discard) = (disposing(Disposal::Replay), disposing(Disposal::Discard));
-    vec![
+    let mut routes = vec![
         get(Viewer, path::INTEGRATIONS, status, "Lists integrations on this broker."),
         get(Viewer, path::ALL_INTEGRATIONS, all, "Lists integrations across the cluster."),
-        post(Operator, path::DEAD_LETTERS_REPLAY, replay, "Requeues dead letters."),
-        post(Administrator, path::DEAD_LETTERS_LIST, list, "Lists the oldest dead letters."),
-        post(Administrator, path::DEAD_LETTERS_DISCARD, discard, "Discards dead letters."),
-    ]
+    ];
+    routes.extend(super::dead_letters::routes());
+    routes
 }
 
 pub(super) fn questions() -> Vec<QueryHandler> {
@@ -57,47 +48,4 @@ async fn all(
     Ok(Json(parts.joined(|given| IntegrationList {
         integrations: IntegrationStatus::merge(given.values().flatten()),
     })))
-}
-
-async fn list(Call(context, actor, request): Call<DeadLetterRequest>) -> Answer<DeadLetterList> {
-    let list = context.kinds.integrations.dead_letters(&request).await?;
-    let (kind, name) = (request.kind.as_str(), request.name);
-    broker_services::audit::acted(AuditNote::action(
-        actor,
-        format!("read the dead letters of the {kind} {name}"),
-    ));
-    Ok(Json(list))
-}
-
-async fn dispose(
-    disposal: Disposal,
-    Call(context, actor, request): Call<DeadLetterRequest>,
-) -> Answer<DeadLettersTaken> {
-    // The task survives a caller disconnect, so no message is left in both queues.
-    let task = tokio::spawn(async move {
-        let result = context.kinds.integrations.dispose(&request, disposal).await;
-        let count = match &result {
-            Ok(DeadLettersTaken { taken: 0, .. }) | Err(DeadLetterError::Unknown { .. }) => {
-                return result;
-            }
-            Ok(DeadLettersTaken { taken, .. }) => taken.to_string(),
-            Err(DeadLetterError::Feed(_)) => "an unknown number of".to_owned(),
-        };
-        let verb = if disposal == Disposal::Replay { "replayed" } else { "discarded" };
-        let (kind, name) = (request.kind.as_str(), request.name);
-        let detail = format!("{verb} {count} dead letters of the {kind} {name}");
-        broker_services::audit::acted(AuditNote::action(actor, detail));
-        result
-    });
-    Ok(Json(task.await??))
-}
-
-impl From<DeadLetterError> for ApiError {
-    fn from(error: DeadLetterError) -> Self {
-        let reason = match error {
-            DeadLetterError::Unknown { .. } => Reason::InvalidField,
-            DeadLetterError::Feed(_) => Reason::Unavailable,
-        };
-        Self::new(reason, error.to_string())
-    }
 }

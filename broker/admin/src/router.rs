@@ -49,6 +49,9 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
         super::audit::routes(),
         super::backup::routes(),
         super::bans::routes(),
+        super::bulk_deletion::routes(),
+        super::listeners::routes(),
+        super::senders::routes(),
         super::role_binding::routes(),
         super::certificates::routes(),
         super::clients::routes(),
@@ -79,7 +82,9 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
 /// Handlers for all peer queries.
 pub(super) fn questions() -> Vec<QueryHandler> {
     let areas = [
+        super::bulk_deletion::questions(),
         super::clients::questions(),
+        super::senders::questions(),
         super::certificates::questions(),
         super::console_login::questions(),
         super::live_views::questions(),

@@ -87,7 +87,10 @@ pub(super) fn readiness(context: &AdminContext) -> Option<String> {
         // Listeners open shortly after the gate does, and may fail to rebind their port.
         GateState::Open => {
             let shut = context.listeners.iter().find(|(_, counters)| !counters.is_listening());
-            shut.map(|(name, _)| format!("the listener {name:?} is not open yet"))
+            shut.map(|(name, counters)| match counters.listen_error() {
+                Some(error) => format!("the listener {name:?} cannot listen on {error}"),
+                None => format!("the listener {name:?} is not open yet"),
+            })
         }
         GateState::Closed { reason } => Some(reason),
     }

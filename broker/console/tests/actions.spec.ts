@@ -229,3 +229,28 @@ test("an extension reports its calls and appears in routes, and its log requires
     /The extension guard processes the message.*The message is not delivered/s,
   );
 });
+
+test("shows a quiet topic's last value, and deletes retained messages after counting them", async ({ page }) => {
+  const client = await cluster().connect("old-site");
+  for (const topic of ["gone/a", "gone/b", "stays/gone"]) await cluster().retain(client, topic, Buffer.from("1234567"));
+  await cluster().open(page, "/topics?search=gone/a", "operator");
+  await card(page, "Stored values").getByRole("link", { name: "gone/a" }).click();
+  await expect(card(page, "Topic")).toContainText(/Retained message.*1234567/s);
+  await expectUsable(page, "last-value");
+  await page.goto(`${cluster().url()}#/topics/retained?search=gone/%23`);
+  await button(page, "Delete all matches").click();
+  await expect(button(page, "Delete 2 retained messages")).toBeVisible();
+  await expectUsable(page, "bulk-deletion");
+  await submitDialog(page, "Delete 2 retained messages");
+  await page.getByRole("searchbox").fill("gone");
+  await expect(row(page, "stays/gone")).toBeVisible();
+  await expect(page.getByRole("row")).toHaveCount(2);
+});
+
+test("charts booleans and numeric strings, with exact values", async ({ page }) => {
+  const client = await cluster().connect("counter");
+  await cluster().open(page, "/topics/messages?filter=meter/total", "operator");
+  const publish = () => client.publishAsync("meter/total", '{"total":"1234539","on":true}');
+  await repeatUntil(publish, page.getByRole("figure", { name: "total" }).filter({ hasText: "1,234,539" }));
+  await expect(button(page, "on")).toBeVisible();
+});

@@ -7,8 +7,11 @@ const cluster = withCluster((cluster) => cluster.start());
 
 const SCREENS = {
   "/": "Connect a device",
-  "/clients": "No client has connected yet",
+  "/clients": "No sessions",
   "/clients/devices": "No device has connected yet",
+  "/clients/senders": "No client is publishing",
+  "/clients/connect": "Name the device",
+  "/runbook?section=mqttrule": "MqttSink, MqttRule and MqttBridge",
   "/clients/timeline": "No events",
   "/clients/flapping": "No flapping clients",
   "/clients/bans": "No banned clients",
@@ -80,6 +83,8 @@ test("search and dialogs work by keyboard, and closing a dialog restores focus",
   await page.keyboard.type("pump/7");
   await expect(page).toHaveURL(/search=pump%2F7$/);
   await expect(page.getByText("No matching users")).toBeVisible();
+  await page.keyboard.press("Tab");
+  await expect(page.getByRole("button", { name: "Export" })).toBeFocused();
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("dialog").getByLabel("Name", { exact: true })).toBeFocused();

@@ -1,6 +1,6 @@
 // Tests broker failures while the console is open.
 
-import { button, expect, expectUsable, repeatUntil, row, submitDialog, test, withCluster } from "./support/test";
+import { button, card, expect, expectUsable, repeatUntil, row, submitDialog, test, withCluster } from "./support/test";
 
 const cluster = withCluster(async (cluster) => {
   await cluster.start();
@@ -12,6 +12,15 @@ test.afterEach(async () => {
   await expect(() => cluster().operator("local", "status", "--wait", "5s")).toPass({ timeout: 180_000 });
 });
 
+/** `status` fails unless the cluster is healthy. */
+async function expectVerdict(verdict: string): Promise<void> {
+  const status = () =>
+    cluster()
+      .operator("ctl", "status")
+      .catch((error: { stdout: string }) => error.stdout);
+  await expect.poll(status).toContain(`fleet is ${verdict}`);
+}
+
 test("reports a failed broker while a trace continues", async ({ page }) => {
   await cluster().open(page, "/trace?topic=after/%23");
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
@@ -21,8 +30,10 @@ test("reports a failed broker while a trace continues", async ({ page }) => {
   await repeatUntil(() => survivor.publishAsync("after/death", ""), row(page, "after/death"));
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(page.getByRole("banner")).toContainText("Degraded");
+  await expectVerdict("Degraded");
   await expect(page.getByRole("listitem").filter({ hasText: /fleet-2 is not responding.*Next:/s })).toBeVisible();
   await expect(row(page, "fleet-2")).toContainText("Unreachable");
+  await expect(page.getByText("These charts are incomplete. They omit fleet-2")).toBeVisible();
   await expectUsable(page, "fault-broker");
   cluster().heal();
   await expect(page.getByText("The cluster is healthy")).toBeVisible();
@@ -52,8 +63,12 @@ test("login and reads work without a quorum, and writes report why they fail", a
   cluster().kill("fleet-1", "fleet-2");
   await cluster().open(page, "/");
   await expect(page.getByRole("banner")).toContainText("Down");
+  await expectVerdict("Down");
   await expect(page.getByRole("listitem").first()).toContainText("quorum");
   await expectUsable(page, "fault-quorum");
+  await page.getByRole("link", { name: "Runbook" }).first().click();
+  await expect(row(card(page, "QuorumHealthy"), "NoLeader")).toBeVisible();
+  expect(await cluster().operator("ctl", "console", "--print")).toContain("link=");
   await page.goto(`${cluster().url()}#/rights/record?kind=user&name=device`);
   await button(page, "Edit user").click();
   await page.getByLabel("Description").fill("kept");

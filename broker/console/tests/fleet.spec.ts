@@ -1,5 +1,6 @@
 // Tests every screen, including diagnostics, with data from `make example-fleet`.
 
+import { retried } from "./support/cluster";
 import {
   button,
   card,
@@ -19,7 +20,8 @@ const FRIDGE = "sites/lyon/fridge/fridge-lyon-05/telemetry";
 
 /** Maps each view to text that appears only when the fleet's data is loaded. */
 const SCREENS: Record<string, string | RegExp> = {
-  "/": /fleet-2\s*Serving/,
+  "/": /The cluster is healthy.*warning.*Devices that need attention.*fleet-2\s*Serving/s,
+  "/clients/senders?order=bytes": /\d\/s\s*[\d.]+ k?B\/s\s*fleet-/,
   "/clients": /charger-gdansk-01\s*Connected/,
   "/client?id=control-room": /Certificate.*CN=control-room/s,
   "/client?id=cold-chain-archive": /Offline.*the oldest of/s,
@@ -137,8 +139,16 @@ test("a viewer sees validation failures, but flagged payloads require the operat
 test("dead letters are shown and replayed", async ({ page }) => {
   await cluster().open(page, "/integration?name=too-warm");
   await button(page, "Show oldest").click();
-  await expect(row(card(page, "Dead letters"), "fridge-porto-02")).toContainText("E4");
-  await button(page, "Replay").click();
+  await button(row(card(page, "Dead letters"), "fridge-porto-02"), "Open").click();
+  await expect(page.getByLabel("Payload", { exact: true })).toContainText("E4");
+  await expectUsable(page, "fleet-dead-letter");
+  await button(page.getByRole("dialog"), "Replay").click();
+  await expect(page.getByText("Replayed 1 dead letter.")).toBeVisible();
+  await button(row(card(page, "Dead letters"), "fridge-porto-02"), "Open").click();
+  await button(page, "Test SQL with it").click();
+  await expect(card(page, "Dead letter")).toContainText("compare a string");
+  await page.goBack();
+  await button(page, "Replay all").click();
   await button(page.getByRole("dialog"), "Replay").click();
   await expect(page.getByText(/Replayed [1-9]\d* dead letter/)).toBeVisible();
 });
@@ -175,6 +185,36 @@ test("filters a stream by topic and time, and restores the chart from the URL", 
   await page.getByLabel("From", { exact: true }).fill("yesterday");
   await page.keyboard.press("Enter");
   await expect(messages.getByRole("alert")).toContainText("first");
+});
+
+test("follows a stream, and searches its payloads", async ({ page }) => {
+  await cluster().open(page, "/stream?name=cold-chain", "operator");
+  const messages = card(page, "Messages");
+  await button(page, "Follow").click();
+  const newest = messages.getByRole("row").nth(1).locator("time");
+  await expect(newest).not.toHaveAttribute("title", (await newest.getAttribute("title")) ?? "");
+  await page.getByRole("searchbox").fill('"e4"');
+  await expect(messages.getByRole("row").filter({ hasNotText: "fridge-porto-02" })).toHaveCount(1);
+  await expect(row(messages, "fridge-porto-02")).toBeVisible();
+  await expectUsable(page, "fleet-stream-search");
+});
+
+test("an export has every match, not one page", async ({ page }) => {
+  await cluster().open(page, "/clients/devices");
+  await button(page, "Export").click();
+  await expect(page.getByText(/Exported 2\d\d rows\./)).toBeVisible();
+});
+
+test("the command and the console agree that faulty devices leave the cluster healthy", async ({ page }) => {
+  await cluster().open(page, "/");
+  await expect(page.getByText("Schema meters has failures")).toBeVisible();
+  await expect(page.getByRole("banner")).toContainText("Healthy");
+  await retried(async () => expect(await cluster().operator("ctl", "status")).toContain("fleet is Healthy"));
+});
+
+test("each CA is listed once", async ({ page }) => {
+  await cluster().open(page, "/certificates?role=authority");
+  await expect(row(page, "fleet-0, fleet-1, fleet-2")).toBeVisible();
 });
 
 test("a viewer sees a stream without payloads, and only an operator rewinds its group", async ({ page }) => {

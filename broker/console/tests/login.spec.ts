@@ -126,7 +126,7 @@ test("logs in with a token and creates an account, whose removal logs out its se
   await expect(other.getByRole("alert")).toContainText("password");
   await other.getByLabel("Password").fill("a long password");
   await button(other, "Log in").click();
-  await expect(other.getByText("No client has connected yet")).toBeVisible();
+  await expect(other.getByText("No sessions")).toBeVisible();
 
   await button(row(page, "night-shift"), "Remove").click();
   await submitDialog(page, "Remove");

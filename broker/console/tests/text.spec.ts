@@ -80,14 +80,25 @@ test("a payload that is not UTF-8 is shown as hex, and downloaded as it is", asy
   expect(await downloaded(page, "Download")).toEqual(NOT_UTF8);
 });
 
+test("names that differ only in an invisible character, or at their end, look different", async ({ page }) => {
+  await cluster().connect("twin\u2060-1");
+  await cluster().connect(`twin/${"site/".repeat(20)}charger-07`);
+  await page.setViewportSize({ width: 390, height: 844 });
+  await cluster().open(page, "/clients?search=TWIN");
+  await expect(row(page, "twin\\u{2060}-1")).toBeVisible();
+  await expect(row(page, "twin/site").locator("bdi").first()).toHaveAttribute("data-tail", /charger-07$/);
+});
+
 test("CSV exports escape spreadsheet formulas", async ({ page }) => {
   const cell = `"'=HYPERLINK(""x"",""y""),1"`;
   await cluster().open(page, "/clients");
   await expect(row(page, FORMULA)).toBeVisible();
-  const clients = String(await downloaded(page, "Download page"));
+  const clients = String(await downloaded(page, "Export"));
   expect(clients).toContain(`\r\n${cell},"device",true,`);
   expect(clients).toContain(`"${LONG}"`);
   await page.goto(`${cluster().url()}#/audit`);
   await expect(row(page, FORMULA)).toBeVisible();
-  expect(String(await downloaded(page, "Download"))).toContain(cell);
+  const audit = String(await downloaded(page, "Export"));
+  expect(audit).toContain(cell);
+  expect(audit).toMatch(/\r\n1,"20\d\d-\d\d-\d\dT[\d:.]+Z",/);
 });

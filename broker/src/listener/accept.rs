@@ -65,6 +65,7 @@ async fn serve(
             }
             Err(error) => {
                 tracing::error!(listener = name, %error, "cannot listen, retrying");
+                listener.counters.listen_failed(format!("{}: {error}", listener.place));
                 tokio::time::sleep(REOPEN_PAUSE).await;
             }
         }

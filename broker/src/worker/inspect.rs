@@ -2,7 +2,9 @@
 
 use broker_admin_api::ClientDetail;
 use broker_certificates::CertificateFields;
-use broker_cluster::inter_thread::{CertificateBatch, PresentedCertificate, WorkerView};
+use broker_cluster::inter_thread::{
+    CertificateBatch, ConnectionTraffic, PresentedCertificate, WorkerView,
+};
 use broker_core::engine::Inspector;
 use broker_core::incremental_scan::{BATCH_BUDGET, Scan};
 
@@ -36,6 +38,23 @@ impl WorkerView for Worker {
                 let der = socket.transport().client_chain().first()?.to_vec();
                 let client_id = inspector.client_id_of(socket.connection)?.clone();
                 Some(PresentedCertificate { slot, client_id, der })
+            }));
+            0
+        });
+        (found, scan.cursor())
+    }
+
+    fn traffic(
+        &self,
+        inspector: Inspector<'_>,
+        from: usize,
+    ) -> (Vec<ConnectionTraffic>, Option<usize>) {
+        let mut found = Vec::new();
+        let scan = Scan::new(from..self.slot_count()).advance(BATCH_BUDGET, |slot| {
+            found.extend(self.socket_at(slot).and_then(|socket| {
+                let (connection, bytes) = (socket.connection, socket.bytes_in.get());
+                let messages = inspector.messages_from(connection).filter(|count| *count > 0)?;
+                Some(ConnectionTraffic { connection, messages, bytes })
             }));
             0
         });

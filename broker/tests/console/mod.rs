@@ -1,6 +1,7 @@
 //! The routes of the console, against real brokers.
 
 mod access_control;
+mod bulk_deletion;
 pub(crate) mod clients;
 mod devices;
 mod listener;

@@ -93,3 +93,17 @@ fn a_stand_alone_broker_is_well_and_keeps_a_history_only_with_a_console() {
         assert_eq!(broker.broker.path("data/history").exists(), samples);
     }
 }
+
+#[test]
+fn a_port_that_another_process_has_taken_is_named() {
+    let broker = Broker::founded();
+    let address = broker.process.listener("plain");
+    let drain =
+        |drain: bool| broker.call("POST", path::DRAIN, &json!({"enabled": drain}).to_string());
+    assert_eq!(drain(true).0, 200);
+    let _other = eventually("the port is free", || std::net::TcpListener::bind(address).ok());
+    assert_eq!(drain(false).0, 200);
+    until(&broker, "the overview has the error", |of| {
+        of.problems.iter().any(|it| it.detail.contains(&format!("cannot listen on {address}")))
+    });
+}

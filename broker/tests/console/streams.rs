@@ -1,8 +1,10 @@
 //! Streams in the admin API.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{
-    AuditPage, ErrorBody, StreamGroupStatus, StreamList, StreamPage, StreamSeries, TokenCreated,
-    path,
+    AuditPage, ErrorBody, StreamGroupStatus, StreamList, StreamMatches, StreamPage, StreamSeries,
+    TokenCreated, path,
 };
 use serde_json::{Value, json};
 
@@ -40,6 +42,41 @@ fn pages_of_a_stream_meet_each_selected_message_once_and_lead_on_to_new_ones() {
 }
 
 #[test]
+fn a_search_meets_each_match_once_and_newest_first() {
+    let broker = single(&table("plant", ROOMY));
+    let padding = "x".repeat(1_000);
+    let payloads = Vec::from_iter((0..3_000).map(|n| format!("{n} Lot-{} {padding}", n % 7)));
+    for part in payloads.chunks(100) {
+        broker.publish("plant/a", &Vec::from_iter(part.iter().map(String::as_str)));
+    }
+    let all = |text: &str, limit: usize| {
+        let (mut end, mut numbers) = (None, Vec::<usize>::new());
+        loop {
+            let query = json!({"name": "plant", "text": text, "limit": limit, "end": end});
+            let page: StreamMatches = broker.call("POST", path::STREAMS_SEARCH, &query.to_string());
+            assert!(page.messages.len() <= limit);
+            numbers.extend(page.messages.into_iter().map(|message| {
+                let payload = STANDARD.decode(message.payload.unwrap().base64).unwrap();
+                String::from_utf8(payload)
+                    .unwrap()
+                    .split(' ')
+                    .next()
+                    .unwrap()
+                    .parse::<usize>()
+                    .unwrap()
+            }));
+            end = page.next;
+            if end.is_none() {
+                return numbers;
+            }
+        }
+    };
+    assert_eq!(all("", 700), Vec::from_iter((0..3_000).rev()));
+    assert_eq!(all("LOT-3", 100), Vec::from_iter((0..3_000).rev().filter(|n| n % 7 == 3)));
+    assert_eq!(all("absent", 100), [0; 0]);
+}
+
+#[test]
 fn a_series_sums_up_the_numbers_of_a_stream_and_a_bad_request_says_what_to_change() {
     let broker = single(&table("plant", ROOMY));
     let series = |filter: &str, value: &str, limit: usize| {
@@ -47,7 +84,7 @@ fn a_series_sums_up_the_numbers_of_a_stream_and_a_bad_request_says_what_to_chang
         broker.call::<StreamSeries>("POST", path::STREAMS_SERIES, &query.to_string())
     };
     assert_eq!(series("#", "payload", 10).points, []);
-    broker.publish("plant/a", &[r#"{"t": [-2]}"#, r#"{"t": [5.0]}"#, r#"{"t": ["E4"]}"#, "{"]);
+    broker.publish("plant/a", &[r#"{"t": [-2]}"#, r#"{"t": ["5.0"]}"#, r#"{"t": ["E4"]}"#, "{"]);
     broker.publish("plant/b", &["21.5", "22", "nan"]);
     let StreamSeries { points, skipped, sampled, .. } = series("plant/a", "payload.t[1]", 1);
     let points = Vec::from_iter(points.iter().map(|it| (it.count, it.min, it.mean, it.max)));
@@ -77,11 +114,15 @@ fn a_viewer_gets_no_payload_of_a_stream_and_reads_and_rewinds_are_audited() {
     ask::<Value>(broker, path::MESSAGES_PUBLISH, &message);
     let TokenCreated { token, .. } =
         ask(broker, path::TOKENS, &json!({"name": "v", "role": "viewer"}));
-    let call = |path| {
+    let post = |path, body| {
         let viewer = connection(broker.process.admin, &broker.pki.device()).unwrap();
         let viewer = viewer.with_header("authorization", &format!("Bearer {token}"));
-        viewer.call("POST", path, r#"{"name": "plant"}"#).unwrap()
+        viewer.call("POST", path, body).unwrap()
     };
+    let call = |path| post(path, r#"{"name": "plant"}"#);
+    let found = call(path::STREAMS_SEARCH).1;
+    assert!(found.contains("plant/a") && !found.contains("aush"), "{found}");
+    assert_eq!(post(path::STREAMS_SEARCH, r#"{"name": "plant", "text": "a"}"#).0, 403);
     let (plant, seen) = (json!({"name": "plant"}), call(path::STREAMS_READ).1);
     assert!(seen.contains("plant/a") && !seen.contains("aush"), "{seen}");
     assert_eq!([path::STREAMS_SERIES, path::STREAM_GROUPS_REWIND].map(|it| call(it).0), [403; 2]);

@@ -257,9 +257,12 @@ fn the_device_registry_names_the_schema_or_extension_that_rejected_a_message() {
     rig.start_with(&tables);
     rig.until_runs("gate", &module);
     for (topic, rule) in [("hooked", "extension gate"), ("typed", "readings")] {
-        assert!(rig.peer(topic).publish(topic, "hot").0 >= 0x80);
+        let (mut peer, request) = (rig.peer(topic), json!({"client_id": topic}).to_string());
+        assert!(peer.publish(topic, "hot").0 >= 0x80);
+        let session: serde_json::Value = rig.call("POST", path::CLIENTS_DESCRIBE, &request);
+        assert_eq!(session["dropped_messages"], 1);
+        drop(peer);
         eventually(topic, || {
-            let request = json!({"client_id": topic}).to_string();
             let found: DeviceDiagnosis = rig.call("POST", path::DEVICES_DESCRIBE, &request);
             let is_named =
                 |it: &DeviceRefusal| it.kind == RefusalKind::Validation && it.rule.contains(rule);

@@ -58,6 +58,49 @@ fn metric(broker: &Single, rule: &str, name: &str) -> u64 {
 }
 
 #[test]
+fn one_dead_letter_is_read_whole_and_replayed_or_discarded_without_the_others() {
+    let hot = rule("hot", r#"SELECT payload.t AS t FROM "in""#, &[&republish("out", "${t}")]);
+    let broker = Single::started(&hot);
+    broker.publish("in", &["{a", &"{".repeat(5_000), "{c"]);
+    let post = |path: &str, mut body: serde_json::Value| -> serde_json::Value {
+        body["name"] = "hot".into();
+        broker.call("POST", path, &body.to_string())
+    };
+    let until = |sizes: &[u64]| {
+        crate::support::eventually("the dead letters are stored", || {
+            let found = broker.dead_letters("hot").into_iter().map(|it| it.payload_bytes);
+            found.eq(sizes.iter().copied())
+        });
+    };
+    until(&[2, 5_000, 2]);
+    let first = post(path::DEAD_LETTERS_PAGE, serde_json::json!({"limit": 1}));
+    let rest =
+        post(path::DEAD_LETTERS_PAGE, serde_json::json!({"after": first["items"][0]["number"]}));
+    assert_eq!([&first["more"], &rest["more"]], [true, false]);
+    let [long, last] = [0, 1].map(|at| serde_json::json!({"number": rest["items"][at]["number"]}));
+    let base64 = post(path::DEAD_LETTERS_READ, long.clone())["payload"]["base64"].take();
+    assert_eq!(base64.as_str().unwrap().len(), 6_668);
+    assert_eq!(post(path::DEAD_LETTERS_REPLAY_ONE, long.clone())["taken"], 1);
+    until(&[2, 2, 5_000]);
+    assert_eq!(post(path::DEAD_LETTERS_DISCARD_ONE, long)["taken"], 0);
+    assert_eq!(post(path::DEAD_LETTERS_DISCARD_ONE, last)["taken"], 1);
+    until(&[2, 5_000]);
+}
+
+#[test]
+fn a_rule_that_republishes_acknowledgements_does_not_trigger_itself() {
+    let sql = r#"SELECT clientid, payload FROM "$events/message_acked""#;
+    let receipts = rule("receipts", sql, &[&republish("seen/${clientid}", "${payload}")]);
+    let broker = Single::started(&receipts);
+    let mut device = broker.client("valve");
+    device.subscribe("+/valve", 1);
+    for payload in ["open", "close"] {
+        broker.publish("commands/valve", &[payload]);
+        assert_eq!([(); 2].map(|()| device.acknowledged_message()), [payload.as_bytes(); 2]);
+    }
+}
+
+#[test]
 fn a_rule_republishes_what_matches_and_keeps_what_is_not_json() {
     let sql = r#"SELECT payload.t AS t, clientid FROM "in" WHERE t > 50"#;
     let hot = rule("hot", sql, &[&republish("alerts/${clientid}", r#"{"t":${t}}"#)]);

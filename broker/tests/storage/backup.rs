@@ -82,6 +82,12 @@ fn has_all(broker: &Broker) {
 #[test]
 fn a_cluster_is_bootstrapped_from_a_backup_with_all_it_had_and_keeps_it() {
     let before = full();
+    let is_registered = |broker: &Broker, online: bool| {
+        let query = format!(r#"{{"search": "sensor", "online": {online}}}"#);
+        broker.call("POST", path::DEVICES_LIST, &query).1.contains(r#""client_id":"sensor""#)
+    };
+    let _sensor = before.plain("sensor");
+    eventually("the sensor is registered", || is_registered(&before, true));
     let backup = backup(&before);
     let applied = before.status().raft.last_applied_index.unwrap();
     drop(before);
@@ -92,6 +98,9 @@ fn a_cluster_is_bootstrapped_from_a_backup_with_all_it_had_and_keeps_it() {
     assert_eq!(restored.members.len(), 1);
     let status = broker.status();
     assert_eq!((status.raft.role, status.node_id), (Role::Leader, restored.members[0].node_id));
+    eventually("the registry has the sensor, which was connected to the old cluster", || {
+        is_registered(&broker, false)
+    });
     has_all(&broker);
     broker.process.kill();
     broker.restart();

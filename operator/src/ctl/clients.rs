@@ -2,8 +2,8 @@
 
 use anyhow::{Result, anyhow};
 use broker_admin_api::{
-    ClientDetail, ClientList, ClientPage, ClientQuery, ClientRequest, ClientSummary,
-    DisconnectRequest, Disconnected, path,
+    ClientDetail, ClientEventPage, ClientEventQuery, ClientList, ClientPage, ClientQuery,
+    ClientRequest, ClientSummary, DeviceDiagnosis, DisconnectRequest, Disconnected, path,
 };
 use futures::future::join_all;
 use indicatif::HumanBytes;
@@ -12,7 +12,10 @@ use serde_json::json;
 use super::args::{ClientsArgs, DisconnectArgs};
 use super::broker_connections::{Brokers, Responses};
 use super::command_context::Session;
-use super::output::{CommandOutput, columns, facts, or_dash, relative, sections};
+use super::devices::ago;
+use super::output::{
+    CommandOutput, abbreviated, columns, facts, or_dash, printable, relative, sections,
+};
 use crate::local::table::span;
 
 pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<CommandOutput> {
@@ -95,8 +98,8 @@ async fn list(
 
 fn row(client: &ClientSummary) -> [String; 8] {
     [
-        client.client_id.clone(),
-        or_dash(client.username.as_ref()),
+        abbreviated(&client.client_id),
+        or_dash(client.username.as_deref().map(abbreviated)),
         if client.connected { "connected" } else { "offline" }.to_owned(),
         or_dash(client.broker.as_ref()),
         or_dash(client.address.as_ref()),
@@ -131,7 +134,7 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
     answers.missing.iter().for_each(|gap| session.progress.note(gap));
     let filters = detail.filters.iter().map(|one| {
         [
-            one.filter.clone(),
+            abbreviated(&one.filter),
             one.qos.to_string(),
             one.no_local.to_string(),
             one.retain_as_published.to_string(),
@@ -139,14 +142,38 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
     });
     let queue = detail.queue.iter().map(|one| {
         let payload = HumanBytes(one.payload_bytes).to_string();
-        [one.topic.clone(), one.qos.to_string(), payload, or_dash(one.expires_at.map(relative))]
+        [
+            abbreviated(&one.topic),
+            one.qos.to_string(),
+            payload,
+            or_dash(one.expires_at.map(relative)),
+        ]
     });
+    let [refusal, timeline] = history(brokers, request).await;
     let text = sections([
+        refusal,
         session_facts(&detail),
+        timeline,
         columns(["SUBSCRIPTION", "QOS", "NO LOCAL", "RETAIN AS PUBLISHED"], filters),
         columns(["OLDEST QUEUED", "QOS", "PAYLOAD", "EXPIRES"], queue),
     ]);
     Ok(CommandOutput { text, json: json!(detail), is_yes: true })
+}
+
+/// The client's latest refusal, and its last connection events. Older brokers have neither.
+async fn history(brokers: &Brokers, request: ClientRequest) -> [String; 2] {
+    let Ok(broker) = brokers.newest().await else { return Default::default() };
+    let client_id = Some(request.client_id.clone());
+    let query = ClientEventQuery { client_id, limit: Some(5), ..ClientEventQuery::default() };
+    let (diagnosis, page) = futures::join!(
+        brokers.ask::<DeviceDiagnosis>(broker, path::DEVICES_DESCRIBE, &request),
+        brokers.ask::<ClientEventPage>(broker, path::CLIENTS_EVENTS, &query),
+    );
+    let refusal = diagnosis.ok().and_then(|it| it.refusal);
+    let refusal = refusal.map(|it| format!("{} ({})\n", printable(&it.summary()), ago(it.at_ms)));
+    let events = page.into_iter().flat_map(|it| it.events);
+    let rows = events.map(|it| [ago(it.at_ms), format!("{:?}", it.kind), it.broker, it.reason]);
+    [refusal.unwrap_or_default(), columns(["WHEN", "EVENT", "BROKER", "REASON"], rows)]
 }
 
 fn session_facts(detail: &ClientDetail) -> String {
@@ -168,6 +195,10 @@ fn session_facts(detail: &ClientDetail) -> String {
                     span(link.idle_seconds)
                 ),
             ),
+            (
+                "Messages",
+                format!("{} in, {} out", link.counters.messages_in, link.counters.messages_out),
+            ),
             ("In flight", format!("{} of {}, {unsent} unsent", link.in_flight, link.in_flight_max)),
         ]);
     }
@@ -179,9 +210,10 @@ fn session_facts(detail: &ClientDetail) -> String {
     };
     lines.extend([
         ("Session", format!("{kind}, {end}")),
-        ("Will", or_dash(detail.will_topic.as_ref())),
+        ("Will", or_dash(detail.will_topic.as_deref().map(abbreviated))),
         ("Subscriptions", subscriptions),
         ("Queued", format!("{queued} ({})", HumanBytes(detail.summary.queued_bytes))),
+        ("Dropped", detail.summary.dropped_messages.to_string()),
     ]);
     facts(lines)
 }

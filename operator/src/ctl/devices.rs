@@ -113,6 +113,6 @@ fn state(device: &Device) -> String {
     format!("{} ({})", if device.online { "online" } else { "offline" }, ago(device.since_ms))
 }
 
-fn ago(millis: u64) -> String {
+pub(super) fn ago(millis: u64) -> String {
     relative(i64::try_from(millis / 1_000).unwrap_or(i64::MAX))
 }

@@ -111,6 +111,16 @@ pub(super) fn sections(parts: impl IntoIterator<Item = String>) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
+/// Cuts the middle out of a name or topic that would not fit on a line.
+pub(super) fn abbreviated(text: &str) -> String {
+    const KEPT: usize = 40;
+    let (head, tail) = (text.char_indices().nth(KEPT), text.char_indices().nth_back(KEPT - 1));
+    match head.zip(tail).filter(|((head, _), (tail, _))| head < tail) {
+        Some(((head, _), (tail, _))) => format!("{}…{}", &text[..head], &text[tail..]),
+        None => text.to_owned(),
+    }
+}
+
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -133,6 +143,16 @@ mod tests {
     use super::*;
 
     const HOSTILE: &str = "ä\u{1b}[2J\n\u{9b}\u{202e}";
+
+    #[test]
+    fn a_long_name_keeps_both_ends() {
+        let ends = "ä".repeat(40);
+        assert_eq!(abbreviated(&ends.repeat(2)), ends.repeat(2));
+        assert_eq!(
+            abbreviated(&format!("{ends}{}{ends}", "x".repeat(60_000))),
+            format!("{ends}…{ends}")
+        );
+    }
 
     #[test]
     fn a_clients_text_cannot_steer_the_terminal() {

@@ -155,7 +155,19 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
     // An existing reference may point to a record that its owner has deleted.
     let (new, kept) = (keys(record), old.map(keys).unwrap_or_default());
     match new.difference(&kept).find(|key| policy.records().get(key).is_none()) {
-        Some(key) => Err(invalid(format!("there is no {}: create it first", named(key)))),
+        Some(key) => {
+            // The operator qualifies the names of its records, as in `k8s:default:pumps`.
+            let suffix = format!(":{}", key.name());
+            let first = match key.kind() {
+                broker_policy::RecordKind::Group => RecordKey::group(""),
+                _ => RecordKey::role(""),
+            };
+            let mut keys = policy.records().of_kind(first).map(|it| it.key());
+            let advice = keys
+                .find(|it| it.name().ends_with(&suffix))
+                .map_or("create it first".to_owned(), |it| format!("use {:?}", it.name()));
+            Err(invalid(format!("there is no {}: {advice}", named(key))))
+        }
         None => Ok(()),
     }
 }

@@ -45,7 +45,8 @@ impl View {
         let after = query.after.as_deref().unwrap_or_default();
         let all = self.policy.records().of_kind(api_conversion::key(query.kind, after));
         let names = all.map(|record| name_and_title(record).0);
-        let found = names.filter(|name| name.contains(&query.search) && *name != after);
+        let found = names
+            .filter(|name| broker_admin_api::contains_term(name, &query.search) && *name != after);
         let mut found = found.filter_map(|name| self.row(&api_conversion::key(query.kind, name)));
         let (mut rows, mut bytes) = (Vec::new(), 0);
         while rows.len() < limit

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_admin_api::{MessageContent, MessageProperty, MessageSummary, Payload};
+use broker_admin_api::{MessageContent, MessageProperty, MessageSummary, Payload, contains_term};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicFilter, TopicName};
@@ -27,7 +27,7 @@ pub(crate) fn summary(message: &Message) -> MessageSummary {
     }
 }
 
-pub(super) fn content(message: &Message) -> Option<MessageContent> {
+pub(crate) fn content(message: &Message) -> Option<MessageContent> {
     let Publish { payload, properties, .. } = message.publish()?;
     let shown = |bytes| Payload::of(bytes, PAYLOAD_BYTES_MAX);
     Some(MessageContent {
@@ -75,5 +75,5 @@ pub(crate) fn check_filter(filter: Option<&str>) -> Result<(), ApiError> {
 
 /// Whether any of the texts contains the search term.
 pub(super) fn is_found(search: Option<&str>, texts: &[&str]) -> bool {
-    search.is_none_or(|part| texts.iter().any(|text| text.contains(part)))
+    search.is_none_or(|part| texts.iter().any(|text| contains_term(text, part)))
 }

@@ -8,7 +8,7 @@ mod explain_routing;
 mod page;
 mod publish;
 mod receivers;
-mod retained;
+pub(super) mod retained;
 mod shared_subscriptions;
 mod subscriptions;
 
@@ -68,7 +68,7 @@ pub(super) fn questions() -> Vec<QueryHandler> {
 }
 
 /// Checks that the feature level supports individual deletions from the replicated state.
-fn check_removals(context: &AdminContext) -> Result<(), ApiError> {
+pub(super) fn check_removals(context: &AdminContext) -> Result<(), ApiError> {
     if context.meta.state().has_feature(Feature::SingleRemovals) {
         return Ok(());
     }

@@ -6,6 +6,7 @@ use broker_admin_api::{
 };
 use broker_core::cluster_state::{Command, Feature, RetainedStore};
 use broker_core::retained::RetainedChange;
+use broker_core::router::Message;
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
@@ -43,20 +44,35 @@ fn search(
     limit: usize,
     now: Millis,
 ) -> Listing<MessageSummary> {
-    let (filter, search) = (query.filter.as_deref(), query.search.as_deref());
-    let (mut page, mut after) = (Page::new(limit), query.after);
-    while page.end().is_none() {
+    let (terms, mut page) = ((query.filter.as_deref(), query.search.as_deref()), Page::new(limit));
+    matching(store, terms, query.after, now, |message| {
+        page.offer(summary(message));
+        page.end().is_none()
+    });
+    page.finish()
+}
+
+/// Visits the messages that match a filter and a search term. Stops after the batch in which `visit`
+/// returns false.
+pub(crate) fn matching(
+    store: &RetainedStore,
+    (filter, search): (Option<&str>, Option<&str>),
+    mut after: Option<String>,
+    now: Millis,
+    mut visit: impl FnMut(&Message) -> bool,
+) {
+    let mut wants_more = true;
+    while wants_more {
         let portion = store.portion(filter, after.as_deref());
         let Some(last) = portion.last() else { break };
         after = Some(last.topic().to_owned());
         for message in portion.iter().filter(|message| message.expires_at() > now) {
             let topic = message.topic();
             if filter.is_none_or(|filter| matches(filter, topic)) && is_found(search, &[topic]) {
-                page.offer(summary(message));
+                wants_more &= visit(message);
             }
         }
     }
-    page.finish()
 }
 
 pub(super) async fn read(

@@ -3,6 +3,7 @@
 mod groups;
 mod read;
 mod scan;
+mod search;
 mod time_series;
 
 use axum::Json;
@@ -18,6 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         get(Viewer, path::STREAMS, list, "Lists streams and their groups."),
         post(Viewer, path::STREAMS_READ, read::read, "Reads a page of stream messages."),
+        post(Viewer, path::STREAMS_SEARCH, search::search, "Searches a stream, newest first."),
         post(Operator, path::STREAMS_SERIES, time_series::series, "Returns a stream time series."),
         post(Operator, path::STREAM_GROUPS_REWIND, rewind, "Rewinds a consumer group."),
         post(Administrator, path::STREAM_GROUPS_DELETE, delete, "Deletes a consumer group."),

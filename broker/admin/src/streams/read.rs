@@ -14,9 +14,9 @@ use crate::paging::limit;
 use crate::route_definition::{Answer, Call};
 
 /// A page ends with the message that reaches this size.
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const PAGE_BYTES: usize = 4 << 20;
 /// A page ends after this time, even without a match.
-const SEARCH_TIME: Duration = Duration::from_secs(2);
+pub(super) const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn read(
     Call(context, caller, query): Call<StreamQuery, Caller>,
@@ -34,9 +34,7 @@ pub(super) async fn read(
             let has_room = messages.len() < limit && bytes < PAGE_BYTES;
             if has_room {
                 let message = message(item, shown_bytes);
-                let names =
-                    message.client_id.len() + message.username.as_ref().map_or(0, String::len);
-                bytes += item.bytes() + names;
+                bytes += item.bytes() + name_bytes(&message);
                 messages.push(message);
             }
             has_room
@@ -51,8 +49,12 @@ pub(super) async fn read(
     page.await.map(Json)
 }
 
+pub(super) fn name_bytes(message: &StreamMessage) -> usize {
+    message.client_id.len() + message.username.as_ref().map_or(0, String::len)
+}
+
 /// Without `shown_bytes` it has neither payload nor properties.
-fn message(item: Item<'_>, shown_bytes: Option<usize>) -> StreamMessage {
+pub(super) fn message(item: Item<'_>, shown_bytes: Option<usize>) -> StreamMessage {
     let Stamp { client_id, username, .. } = item.stamp();
     let publish = item.publish();
     let shown = publish.as_ref().zip(shown_bytes);

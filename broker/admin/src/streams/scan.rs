@@ -122,6 +122,15 @@ impl Scan {
         }
     }
 
+    /// The ID at which a window of `ids` begins that ends with the range, and has about `count` messages
+    /// on any topic. It is below the range's end.
+    pub(super) fn window_start(&self, ids: &Range<u64>, count: u64) -> u64 {
+        let offset = self.seek(ids.end).saturating_sub(count);
+        let near = self.streams.store().id_near(&self.name, offset);
+        let near = near.filter(|id| offset > self.stats.bounds.first && *id < ids.end);
+        near.unwrap_or(ids.start).max(ids.start)
+    }
+
     /// Estimates the number of messages in this ID range, on any topic.
     pub(super) fn count_near(&self, ids: &Range<u64>) -> u64 {
         self.seek(ids.end).saturating_sub(self.seek(ids.start))

@@ -11,6 +11,7 @@ use broker_admin_api::{StreamPoint, StreamSeries, StreamSeriesQuery};
 use broker_core::state::streams::Item;
 use broker_sql::{Context, Query};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::scan::Scan;
 use crate::api_error::ApiError;
@@ -92,11 +93,15 @@ fn sum_up(
 fn number(query: &Query, context: &Context<'_>, item: Item<'_>) -> Option<f64> {
     #[derive(Deserialize)]
     struct Selected {
-        number: f64,
+        number: Value,
     }
     let run = |message: &broker_sql::Message<'_>| query.run(message, context);
     let rows = with_sql_message(&item.stamp(), &item.message(), "", run)?.ok()?;
-    serde_json::from_str::<Selected>(&rows.first()?.to_json()).ok().map(|row| row.number)
+    match serde_json::from_str::<Selected>(&rows.first()?.to_json()).ok()?.number {
+        Value::Bool(is_set) => Some(u8::from(is_set).into()),
+        Value::String(text) => text.parse().ok().filter(|it: &f64| it.is_finite()),
+        other => other.as_f64(),
+    }
 }
 
 fn add(point: &mut StreamPoint, value: f64) {

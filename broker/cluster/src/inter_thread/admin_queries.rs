@@ -2,7 +2,7 @@
 
 use broker_admin_api::ClientDetail;
 use broker_core::engine::{Engine, Inspector};
-use broker_core::types::Millis;
+use broker_core::types::{ConnectionId, Millis};
 
 /// The certificate of a connected client.
 #[derive(Debug)]
@@ -15,6 +15,17 @@ pub struct PresentedCertificate {
     pub der: Vec<u8>,
 }
 
+/// What a connection has sent so far.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionTraffic {
+    /// The connection.
+    pub connection: ConnectionId,
+    /// Its PUBLISH packets.
+    pub messages: u64,
+    /// The bytes of all its packets.
+    pub bytes: u64,
+}
+
 /// Queries that need a worker's listeners and sockets, which its engine cannot see.
 pub trait WorkerView {
     /// The name of the listener with this number.
@@ -25,6 +36,13 @@ pub trait WorkerView {
 
     /// Returns the batch of client certificates that starts at cursor `from`.
     fn certificates(&self, inspector: Inspector<'_>, from: usize) -> CertificateBatch;
+
+    /// Returns the batch of counters that starts at cursor `from`, and the next cursor.
+    fn traffic(
+        &self,
+        inspector: Inspector<'_>,
+        from: usize,
+    ) -> (Vec<ConnectionTraffic>, Option<usize>);
 }
 
 /// Client certificates, and the cursor of the next batch.

@@ -183,6 +183,8 @@ pub struct ListenerCounters {
     paused: AtomicU64,
     /// Sockets that are not listening. A listener has one socket per address.
     sockets_shut: AtomicU64,
+    /// Why the last attempt to listen failed.
+    listen_error: Mutex<Option<String>>,
 }
 
 /// A snapshot of [`ListenerCounters`].
@@ -244,6 +246,18 @@ impl ListenerCounters {
     /// Notes that such a socket listens now.
     pub fn socket_listens(&self) {
         self.sockets_shut.fetch_sub(1, Ordering::Relaxed);
+        *lock(&self.listen_error) = None;
+    }
+
+    /// Notes why a socket cannot listen.
+    pub fn listen_failed(&self, error: String) {
+        *lock(&self.listen_error) = Some(error);
+    }
+
+    /// The error noted by [`Self::listen_failed`], until a socket listens.
+    #[must_use]
+    pub fn listen_error(&self) -> Option<String> {
+        lock(&self.listen_error).clone()
     }
 
     /// Whether it listens on all its addresses.

@@ -13,7 +13,9 @@ mod memory_gauges;
 mod message;
 mod readiness_gate;
 
-pub use admin_queries::{CertificateBatch, EngineTask, PresentedCertificate, WorkerView};
+pub use admin_queries::{
+    CertificateBatch, ConnectionTraffic, EngineTask, PresentedCertificate, WorkerView,
+};
 pub use clock::Clock;
 pub use connection_limits::{Admission, AdmissionLimits, AdmissionReading, ConnectionPermit};
 pub use control_api_messages::{ControlAction, ControlQueue, ControlRequest, UserAddresses};

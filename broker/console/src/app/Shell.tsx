@@ -30,7 +30,7 @@ export function Shell() {
     document.title = title;
   }, [title]);
   useEffect(() => {
-    // On a phone the sections and the tabs scroll sideways.
+    // On a phone the tabs scroll sideways.
     for (const link of document.querySelectorAll("nav [aria-current]"))
       link.scrollIntoView({ block: "nearest", inline: "center" });
     scrollTo(0, 0);

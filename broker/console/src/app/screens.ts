@@ -12,6 +12,8 @@ import { Client } from "../screens/clients/Client";
 import { Clients } from "../screens/clients/Clients";
 import { Devices } from "../screens/clients/Devices";
 import { Events, Flapping } from "../screens/clients/Events";
+import { Senders } from "../screens/clients/Senders";
+import { Connect } from "../screens/connect/Connect";
 import { Explain } from "../screens/diagnostics/Explain";
 import { Trace } from "../screens/diagnostics/Trace";
 import { Extension } from "../screens/extensions/Extension";
@@ -20,6 +22,7 @@ import { Integration } from "../screens/integrations/Integration";
 import { Integrations } from "../screens/integrations/Integrations";
 import { SqlTest } from "../screens/integrations/SqlTest";
 import { Overview } from "../screens/Overview";
+import { Runbook } from "../screens/Runbook";
 import { Schema } from "../screens/schemas/Schema";
 import { SchemaEditor } from "../screens/schemas/SchemaEditor";
 import { SchemaList } from "../screens/schemas/SchemaList";
@@ -50,16 +53,25 @@ export interface Section {
 }
 
 export const SECTIONS: Section[] = [
-  { title: "Overview", icon: "gauge", views: [{ path: "/", screen: Overview }] },
+  {
+    title: "Overview",
+    icon: "gauge",
+    views: [
+      { path: "/", screen: Overview },
+      { path: "/runbook", screen: Runbook },
+    ],
+  },
   {
     title: "Clients",
     icon: "chip",
     views: [
       { path: "/clients", tab: "Sessions", screen: Clients },
       { path: "/clients/devices", tab: "Devices", screen: Devices },
+      { path: "/clients/senders", tab: "Top senders", screen: Senders },
       { path: "/clients/timeline", tab: "Timeline", screen: Events },
       { path: "/clients/flapping", tab: "Flapping", screen: Flapping },
       { path: "/clients/bans", tab: "Bans", screen: Bans },
+      { path: "/clients/connect", tab: "Connect a device", screen: Connect },
       { path: "/client", screen: Client },
     ],
   },

@@ -3,8 +3,8 @@
 import { get, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
 import { setParams, useChoice, useParam } from "../app/router";
-import { downloadCsv } from "../text/download";
 import { count } from "../text/format";
+import { Export } from "../ui/Export";
 import { Choice, Search } from "../ui/Form";
 import { Card } from "../ui/Layout";
 import { Empty, Loaded } from "../ui/States";
@@ -19,21 +19,6 @@ export function Audit() {
   const only = useChoice("only", ["all", "done", "refused"]);
   const query = { name: useParam("search") || null, refused: only === "all" ? null : only === "refused", limit: 200 };
   const trail = useQuery(() => get("/v1/audit", query), query, 5000);
-  const save = () =>
-    downloadCsv("audit", trail.data?.entries ?? [], [
-      "number",
-      "time",
-      "event",
-      "via",
-      "actor",
-      "address",
-      "client_id",
-      "kind",
-      "subject",
-      "origin",
-      "detail",
-      "count",
-    ]);
   const tools = (
     <>
       <Search label="Search by exact actor or record name" />
@@ -47,9 +32,26 @@ export function Audit() {
         value={only}
         choose={(only) => setParams({ only })}
       />
-      <button type="button" onClick={save}>
-        Download
-      </button>
+      <Export
+        name="audit"
+        load={(after: number = 0) => get("/v1/audit", { ...query, after, limit: 500 })}
+        rows={(page) => page.entries}
+        next={(page) => page.more > 0 && page.next}
+        columns={[
+          "number",
+          "time",
+          "event",
+          "via",
+          "actor",
+          "address",
+          "client_id",
+          "kind",
+          "subject",
+          "origin",
+          "detail",
+          "count",
+        ]}
+      />
     </>
   );
   return (
@@ -88,9 +90,7 @@ export function Audit() {
               ]}
             />
             {more > 0 && (
-              <p class="faint note">
-                {count(more)} older entries match. Search for a name, or run <code>kubectl mqtt audit</code>.
-              </p>
+              <p class="faint note">{count(more)} older entries match. Search for a name, or export them.</p>
             )}
           </>
         )}

@@ -5,6 +5,7 @@ import { usePages } from "../api/query";
 import { setParams, useChoice, useParam } from "../app/router";
 import { words } from "../text/format";
 import { appliedMessage, FormAction } from "../ui/Action";
+import { Export } from "../ui/Export";
 import { Choice, Field, Search, Select, type Values } from "../ui/Form";
 import { Card } from "../ui/Layout";
 import { Empty, Loaded } from "../ui/States";
@@ -62,6 +63,17 @@ export function Revoke({ certificate }: { certificate?: Certificate }) {
   );
 }
 
+/** Lists a CA once, with all brokers that have it. */
+function withoutCopies(rows: Schemas["CertificateRow"][]): Schemas["CertificateRow"][] {
+  const isCopy = (one: Certificate, other: Schemas["CertificateRow"]) =>
+    other.role === "authority" && one.serial === other.serial && one.issuer_id === other.issuer_id;
+  return rows.flatMap((row) => {
+    if (row.role !== "authority") return [row];
+    const copies = rows.filter((other) => isCopy(row, other));
+    return copies[0] === row ? [{ ...row, broker: [...new Set(copies.map(({ broker }) => broker))].join(", ") }] : [];
+  });
+}
+
 export function Certificates() {
   const role = useChoice("role", ["all", "client", "broker", "authority"]);
   const query = { search: useParam("search"), role: role === "all" ? null : role, limit: 50 };
@@ -85,6 +97,23 @@ export function Certificates() {
         value={role}
         choose={(role) => setParams({ role })}
       />
+      <Export
+        name="certificates"
+        load={(after?: string) => post("/v1/certificates/list", { ...query, after, limit: 1000 })}
+        rows={(page) => page.certificates}
+        next={(page) => page.next}
+        columns={[
+          "subject",
+          "issuer",
+          "serial",
+          "not_before",
+          "not_after",
+          "is_revoked",
+          "role",
+          "client_id",
+          "broker",
+        ]}
+      />
     </>
   );
   return (
@@ -93,7 +122,7 @@ export function Certificates() {
         {({ certificates }) => (
           <Table
             label="Certificates"
-            rows={certificates}
+            rows={withoutCopies(certificates)}
             id={({ serial, broker, client_id, file, role }) => JSON.stringify([serial, broker, client_id, file, role])}
             empty={
               <Empty title="No certificates">

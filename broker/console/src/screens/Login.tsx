@@ -29,8 +29,10 @@ export function Login({ refusal }: { refusal?: string }) {
         )}
       </Loaded>
       <p class="faint">
-        There is no default password. <code>kubectl mqtt console</code> creates a login link. For a stand-alone broker,
-        run <code>mqtt-broker console-link -c mosquitto.conf</code>, or the same with <code>--config broker.toml</code>.
+        There is no default password. A login link works once, for 15 minutes. To get one, run{" "}
+        <code>kubectl mqtt console</code>, or <code>mqtt-operator ctl console</code> in local mode. For a stand-alone
+        broker, run <code>mqtt-broker console-link -c mosquitto.conf</code>, or the same with{" "}
+        <code>--config broker.toml</code>.
       </p>
     </main>
   );

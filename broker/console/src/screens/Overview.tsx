@@ -13,6 +13,8 @@ import { Card, Heading, Stats } from "../ui/Layout";
 import { Loaded, Notice } from "../ui/States";
 import { Table } from "../ui/Table";
 import { Meter, Name, Sentence, Status, Tag } from "../ui/Text";
+import { Attention } from "./clients/Attention";
+import { runbookUrl } from "./Runbook";
 
 type ClusterOverview = Schemas["GatheredOverview"];
 
@@ -25,8 +27,10 @@ export function Overview() {
       <Loaded query={useContext(Cluster)} quiet="silent">
         {(cluster) => (
           <>
-            <HealthSummary cluster={cluster} />
+            {cluster.health === "Well" ? <Healthy cluster={cluster} /> : <Problems cluster={cluster} />}
             <Totals totals={cluster.totals} />
+            {cluster.health === "Well" && <Problems cluster={cluster} />}
+            <Attention />
             <History />
             <Brokers cluster={cluster} />
           </>
@@ -48,23 +52,27 @@ function problemUrl({ subject, name }: Schemas["Problem"]): string | undefined {
   return subject === "clients" ? href("/clients", { order: "drops" }) : undefined;
 }
 
-function HealthSummary({ cluster: { problems, brokers, totals, standalone } }: { cluster: ClusterOverview }) {
-  if (problems.length === 0) {
-    return (
-      <Notice tone="good">
-        <strong>The cluster is healthy.</strong>{" "}
-        {standalone || brokers.length === 1 ? "The broker serves" : `${brokers.length} brokers serve`}{" "}
-        {plural(totals.connections, "client")}.{" "}
-        {totals.sessions === 0 && (
-          <>
-            Connect a device, or <a href={href("/topics/messages")}>publish a message from here</a>.
-          </>
-        )}
-      </Notice>
-    );
-  }
+function Healthy({ cluster: { brokers, totals, standalone } }: { cluster: ClusterOverview }) {
   return (
-    <Card title={problems.length === 1 ? "1 problem" : `${problems.length} problems, root causes first`}>
+    <Notice tone="good">
+      <strong>The cluster is healthy.</strong>{" "}
+      {standalone || brokers.length === 1 ? "The broker serves" : `${brokers.length} brokers serve`}{" "}
+      {plural(totals.connections, "client")}.{" "}
+      {totals.sessions === 0 && (
+        <>
+          <a href={href("/clients/connect")}>Connect a device</a>, or{" "}
+          <a href={href("/topics/messages")}>publish a message from here</a>.
+        </>
+      )}
+    </Notice>
+  );
+}
+
+function Problems({ cluster: { problems, health } }: { cluster: ClusterOverview }) {
+  if (problems.length === 0) return null;
+  const title = health === "Well" ? plural(problems.length, "warning") : plural(problems.length, "problem");
+  return (
+    <Card title={problems.length === 1 ? title : `${title}, root causes first`}>
       <ol class="steps">
         {problems.map((problem) => (
           <li key={problem.title} class={problem.severity === "critical" ? "bad" : "warn"}>
@@ -74,7 +82,7 @@ function HealthSummary({ cluster: { problems, brokers, totals, standalone } }: {
               <Sentence text={problem.detail} />
             </p>
             <p>
-              <b>Next:</b> <Sentence text={problem.next_step} />
+              <b>Next:</b> <Sentence text={problem.next_step} /> <a href={runbookUrl(problem)}>Runbook</a>
             </p>
           </li>
         ))}
@@ -109,8 +117,10 @@ function History() {
     </>
   );
   const rate = (value: number) => `${short(value)}/s`;
+  const missing = history.data?.silent.map(({ broker }) => broker).join(", ");
   return (
     <Card title={broker ? `History for ${broker}` : "History"} tools={tools}>
+      {missing && <Notice tone="warn">These charts are incomplete. They omit {missing}, also in the past.</Notice>}
       <Loaded query={history} quiet="all">
         {({ times, series, drops }) => {
           const reasons = Object.entries(drops).map(([reason, line]) => [words(reason), line]);

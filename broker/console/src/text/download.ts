@@ -9,10 +9,24 @@ function quoted(cell: Cell): string {
   return `"${text.replaceAll('"', '""')}"`;
 }
 
-export function downloadCsv<T>(name: string, rows: T[], keys: (keyof T & string)[]): void {
-  const cell = (value: unknown) => (typeof value === "object" && value ? JSON.stringify(value) : (value as Cell));
-  const lines = [keys, ...rows.map((row) => keys.map((key) => cell(row[key])))];
-  download(`${name}.csv`, `\ufeff${lines.map((line) => `${line.map(quoted).join(",")}\r\n`).join("")}`);
+/** Times become ISO 8601. The API names them `…_ms` in milliseconds, and as listed here in seconds. */
+function cellOf(key: string, value: unknown): Cell {
+  const unit = key.endsWith("_ms") ? 1 : /_at$|^time$|^not_(before|after)$/.test(key) ? 1000 : 0;
+  if (unit && typeof value === "number") return new Date(value * unit).toJSON();
+  return typeof value === "object" && value ? JSON.stringify(value) : (value as Cell);
+}
+
+function line(cells: Cell[]): string {
+  return `${cells.map(quoted).join(",")}\r\n`;
+}
+
+export function csvRows<T>(rows: T[], keys: (keyof T & string)[]): string {
+  return rows.map((row) => line(keys.map((key) => cellOf(key, row[key])))).join("");
+}
+
+/** `parts` are results of `csvRows`. */
+export function downloadCsv(name: string, keys: string[], parts: string[]): void {
+  download(`${name}.csv`, new Blob(["\ufeff", line(keys.map((key) => key.replace(/_ms$/, ""))), ...parts]));
 }
 
 /** The MIME type prevents the browser from rendering the content. */

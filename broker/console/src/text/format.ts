@@ -12,8 +12,8 @@ export function short(value: number): string {
   return compact.format(Math.abs(value) < 1 ? Number(value.toFixed(2)) : value);
 }
 
-/** Five significant digits, for payload values. */
-export const precise = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 5 }).format;
+/** Payload values, without the rounding errors of a mean. */
+export const precise = new Intl.NumberFormat("en", { maximumSignificantDigits: 12 }).format;
 
 export function plural(value: number, noun: string): string {
   return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
@@ -63,9 +63,9 @@ export function words(name: string): string {
   return name.replace(/_|(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
 }
 
-/** Escapes control characters that could hide or reorder client-supplied text. */
+/** Escapes control and invisible characters that could hide or reorder client-supplied text. */
 export function visible(text: string): string {
-  return text.replace(/(?![\t\n]|\r\n)[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (hidden) => {
+  return text.replace(/(?![\t\n ]|\r\n)[\p{Cc}\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}]/gu, (hidden) => {
     return `\\u{${hidden.codePointAt(0)?.toString(16)}}`;
   });
 }

@@ -74,12 +74,14 @@ export function hexDump(data: Uint8Array): string {
 /** Object keys and array indices. */
 export type Path = (string | number)[];
 
-/** The first numbers of a JSON payload, by their paths. A bare number has the path `value`. */
+/** The first numbers, booleans and numeric strings of a JSON payload, by their paths. A bare one has the path `value`. */
 export function numbersIn(data: Uint8Array, nameOf = (path: Path) => path.join(".") || "value"): Map<string, number> {
   const found = new Map<string, number>();
   const visit = (value: unknown, path: Path) => {
     if (found.size >= FIELDS_MAX || path.length > DEPTH_MAX) return;
-    if (typeof value === "number" && Number.isFinite(value)) found.set(nameOf(path), value);
+    const isText = typeof value === "string" && /^-?\d+(\.\d+)?$/.test(value);
+    const number = isText || typeof value === "boolean" ? Number(value) : value;
+    if (typeof number === "number" && Number.isFinite(number)) found.set(nameOf(path), number);
     if (typeof value !== "object" || value === null) return;
     for (const [key, inner] of Object.entries(value)) visit(inner, [...path, Array.isArray(value) ? Number(key) : key]);
   };

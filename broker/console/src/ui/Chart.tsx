@@ -64,7 +64,12 @@ function optionsOf(element: HTMLElement, lines: number, { format, autoScale }: C
         space: 56,
         values: (_plot, times, _at, _space, step) => times.map((at) => tick(at, step)),
       },
-      { ...axis, size: 62, space: 32, values: (_plot, values) => values.map(format) },
+      {
+        ...axis,
+        size: (_plot, labels) => Math.max(62, ...(labels ?? []).map((label) => 16 + 7 * label.length)),
+        space: 32,
+        values: (_plot, values) => values.map(format),
+      },
     ],
   };
 }

@@ -7,16 +7,26 @@ import { count, markWhitespace, relative, stamp, visible } from "../text/format"
 export type Tone = "good" | "warn" | "bad" | "info" | "plain";
 
 const NAME_CHARACTERS_MAX = 200;
+/** Similar names differ at their end, so this much of it always stays visible. */
+const TAIL_CHARACTERS = 14;
 
-/** Renders arbitrary text on one line, escaped and truncated. */
+/** Renders arbitrary text on one line, escaped. Long text loses its middle. */
 export function Name({ text, none = "–" }: { text: string | null | undefined; none?: string }) {
   if (text == null) return <span class="faint">{none}</span>;
   if (text === "") return <span class="faint">(empty)</span>;
-  const shown =
-    markWhitespace(visible(text.slice(0, NAME_CHARACTERS_MAX))) + (text.length > NAME_CHARACTERS_MAX ? "…" : "");
+  const kept =
+    text.length > NAME_CHARACTERS_MAX ? `${text.slice(0, NAME_CHARACTERS_MAX - 40)}…${text.slice(-40)}` : text;
+  const shown = markWhitespace(visible(kept));
+  if (shown.length <= 24) return <bdi class="name">{shown}</bdi>;
+  const letters = Array.from(shown);
+  const tail = letters.splice(-TAIL_CHARACTERS).join("");
+  // The style sheet draws the tail. The text stays in one piece, for copying and screen readers.
   return (
-    <bdi class="name" title={shown.length > 24 ? shown : undefined}>
-      {shown}
+    <bdi class="name long" title={shown} data-tail={tail}>
+      <span>
+        {letters.join("")}
+        <span>{tail}</span>
+      </span>
     </bdi>
   );
 }

@@ -140,6 +140,8 @@ pub(crate) struct MessageCounts {
     pub(crate) sent: u64,
     /// Messages dropped for exceeding the client's Maximum Packet Size.
     pub(crate) too_large: u32,
+    /// Messages from the client that a schema or an extension has rejected.
+    pub(crate) rejected: u32,
 }
 
 /// A Network Connection.

@@ -114,7 +114,9 @@ impl Entry {
     /// Whether it meets the conditions of a query.
     #[must_use]
     pub fn matches(&self, query: &ClientEventQuery) -> bool {
-        let has = |text: Option<&str>| text.is_some_and(|text| text.contains(&query.search));
+        let has = |text: Option<&str>| {
+            text.is_some_and(|text| broker_admin_api::contains_term(text, &query.search))
+        };
         let client_id = self.client_id.as_deref();
         query.client_id.as_deref().is_none_or(|wanted| client_id == Some(cut(wanted)))
             && query.username.as_deref().is_none_or(|wanted| self.is_of(wanted))

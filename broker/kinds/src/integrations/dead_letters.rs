@@ -2,7 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind};
+use broker_admin_api::{
+    DeadLetterList, DeadLetterName, DeadLetterQuery, DeadLetterRequest, DeadLettersTaken,
+    IntegrationKind, Listing, NumberedDeadLetter,
+};
 use broker_cluster::feeds::Feeds;
 use broker_core::feed::{FeedError, PublishOutcome, Queued};
 use broker_process::blocking::spawn_blocking;
@@ -48,9 +51,49 @@ impl Integrations {
         &self,
         request: &DeadLetterRequest,
     ) -> Result<DeadLetterList, DeadLetterError> {
-        let (key, total) = self.find(request)?;
+        let (key, total) = self.find(request.kind, &request.name)?;
         let letters = self.oldest(&key, request.limit, dead_letter_format::describe).await?;
         Ok(DeadLetterList { total, letters })
+    }
+
+    /// Lists up to `limit` dead letters, and fewer if they are large.
+    pub async fn dead_letter_page(
+        &self,
+        query: &DeadLetterQuery,
+        limit: usize,
+    ) -> Result<Listing<NumberedDeadLetter>, DeadLetterError> {
+        let (key, _) = self.find(query.kind, &query.name)?;
+        let page = self.page(&key, query.after, limit as u64).await?;
+        let last = page.last().map_or(query.after, |it| it.number);
+        let describe = |it: &Queued| NumberedDeadLetter {
+            number: it.number,
+            letter: dead_letter_format::describe(it),
+        };
+        let more = !self.page(&key, last, 1).await?.is_empty();
+        Ok(Listing { items: page.iter().map(describe).collect(), more })
+    }
+
+    /// Reads one dead letter; `None` if it was replayed or discarded.
+    pub async fn dead_letter(
+        &self,
+        name: &DeadLetterName,
+    ) -> Result<Option<Queued>, DeadLetterError> {
+        let (key, _) = self.find(name.kind, &name.name)?;
+        let next = self.page(&key, name.number.saturating_sub(1), 1).await?.pop();
+        Ok(next.filter(|it| it.number == name.number))
+    }
+
+    /// Replays or discards one dead letter.
+    pub async fn dispose_one(
+        &self,
+        name: &DeadLetterName,
+        disposal: Disposal,
+    ) -> Result<DeadLettersTaken, DeadLetterError> {
+        let Some(letter) = self.dead_letter(name).await? else {
+            return Ok(DeadLettersTaken::default());
+        };
+        let taken = self.take_page(&Key::new(name.kind, &name.name), &[letter], disposal).await?;
+        Ok(DeadLettersTaken { taken, remaining: 1 - taken })
     }
 
     /// Reads the oldest dead letters or flagged messages.
@@ -77,7 +120,7 @@ impl Integrations {
         request: &DeadLetterRequest,
         disposal: Disposal,
     ) -> Result<DeadLettersTaken, DeadLetterError> {
-        let (key, total) = self.find(request)?;
+        let (key, total) = self.find(request.kind, &request.name)?;
         Ok(self.take(&key, request.limit.unwrap_or(total).min(total), disposal).await?)
     }
 
@@ -95,18 +138,28 @@ impl Integrations {
                 return Ok(DeadLettersTaken { taken, remaining: 0 });
             };
             after = last.number;
-            let numbers = match disposal {
-                Disposal::Replay => self.replay(key, &page).await?,
-                Disposal::Discard => page.iter().map(|kept| kept.number).collect(),
-            };
-            self.site.feeds.remove(&key.dead_feed(), &numbers).await?;
-            taken += numbers.len() as u64;
-            remaining -= numbers.len() as u64;
-            if numbers.len() < page.len() {
+            let count = self.take_page(key, &page, disposal).await?;
+            (taken, remaining) = (taken + count, remaining - count);
+            if count < page.len() as u64 {
                 break;
             }
         }
         Ok(DeadLettersTaken { taken, remaining })
+    }
+
+    /// Returns how many of these dead letters were replayed or discarded.
+    async fn take_page(
+        &self,
+        key: &Key,
+        page: &[Queued],
+        disposal: Disposal,
+    ) -> Result<u64, FeedError> {
+        let numbers = match disposal {
+            Disposal::Replay => self.replay(key, page).await?,
+            Disposal::Discard => page.iter().map(|kept| kept.number).collect(),
+        };
+        self.site.feeds.remove(&key.dead_feed(), &numbers).await?;
+        Ok(numbers.len() as u64)
     }
 
     /// Requeues the dead letters that fit without evicting messages. Returns their numbers.
@@ -158,8 +211,8 @@ impl Integrations {
         Ok(numbers)
     }
 
-    fn find(&self, request: &DeadLetterRequest) -> Result<(Key, u64), DeadLetterError> {
-        let key = Key::new(request.kind, &request.name);
+    fn find(&self, kind: IntegrationKind, name: &str) -> Result<(Key, u64), DeadLetterError> {
+        let key = Key::new(kind, name);
         match self.site.feeds.lag(&key.dead_feed()).filter(|_| key.kind != IntegrationKind::Schema)
         {
             Some(lag) => Ok((key, lag.messages)),

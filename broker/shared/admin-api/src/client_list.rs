@@ -10,7 +10,7 @@ use std::ops::Range;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClientSummary, ListedClient};
+use crate::{ClientSummary, ListedClient, contains_term};
 
 /// Maximum bytes of client IDs and usernames per page. JSON escaping can multiply this by six, and
 /// a page must fit in one peer frame.
@@ -41,7 +41,7 @@ pub enum ClientOrder {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientQuery {
-    /// A substring of the client ID, username or address.
+    /// A substring of the client ID, username or address, ignoring ASCII case.
     pub search: Option<String>,
     /// The exact username.
     pub username: Option<String>,
@@ -87,10 +87,10 @@ impl ClientQuery {
 
     fn selects(&self, client: &impl ListedClient) -> bool {
         let is_found = |part: &str| {
-            client.client_id().contains(part)
-                || client.username().is_some_and(|name| name.contains(part))
+            contains_term(client.client_id(), part)
+                || client.username().is_some_and(|name| contains_term(name, part))
                 // Formatting an address allocates.
-                || may_be_in_address(part) && client.address().is_some_and(|it| it.contains(part))
+                || may_be_in_address(part) && client.address().is_some_and(|it| contains_term(&it, part))
         };
         self.connected.is_none_or(|wanted| wanted == client.connected())
             && self.username.as_deref().is_none_or(|name| client.username() == Some(name))
@@ -366,7 +366,7 @@ mod tests {
             address: Some("[fe80::1%2]:40000".into()),
             ..ClientSummary::default()
         };
-        for (part, count) in [("mp-", 1), ("lan", 1), ("[fe80::1%2]:4", 1), ("fe81", 0), ("z", 0)] {
+        for (part, count) in [("MP-", 1), ("lan", 1), ("[fe80::1%2]:4", 1), ("fe81", 0), ("z", 0)] {
             let query = ClientQuery { search: Some(part.into()), ..ClientQuery::default() };
             assert_eq!(page(&query, [&client].into_iter()).clients.len(), count, "{part}");
         }

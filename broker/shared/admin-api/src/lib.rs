@@ -17,18 +17,21 @@ mod aggregated;
 mod audit;
 mod backup;
 mod broker_health;
+mod bulk_deletion;
 mod certificates;
 mod client_events;
 mod client_list;
 mod clients;
 mod cluster;
 mod cluster_view;
+mod dead_letters;
 mod devices;
 mod drain;
 mod error;
 mod extensions;
 mod integration_status;
 mod listed_client;
+mod listeners;
 mod login;
 mod message_route;
 mod metrics_history;
@@ -44,12 +47,15 @@ mod revocation_checks;
 mod roles;
 mod rule_dry_run;
 mod schemas;
+mod search;
 mod status;
 mod stored_messages;
+mod stream_search;
 mod streams;
 mod subscriptions;
 mod topic_tree;
 mod trace;
+mod traffic;
 mod usage;
 
 pub mod latest;
@@ -68,6 +74,7 @@ pub use aggregated::{Gathered, SilentBroker};
 pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
 pub use broker_health::{BrokerHealth, Repair, RepairState};
+pub use bulk_deletion::{BulkDeleted, RetainedDeletion, SessionDeletion};
 pub use certificates::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, CertificateSummary,
     RevocationPage, RevocationQuery, RevocationRow,
@@ -87,6 +94,7 @@ pub use cluster::{
     RemoveRequest, TransferAccepted, TransferRequest,
 };
 pub use cluster_view::{ClusterView, MemberView, ShardView, ShardsView};
+pub use dead_letters::{DeadLetterName, DeadLetterQuery, NumberedDeadLetter};
 pub use devices::{Device, DeviceDiagnosis, DevicePage, DeviceQuery, DeviceRefusal, RefusalKind};
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
@@ -100,6 +108,7 @@ pub use integration_status::{
     QueueStatus,
 };
 pub use listed_client::ListedClient;
+pub use listeners::{ListenerList, ListenerSummary};
 pub use login::{
     AccountRequest, AccountSummary, CONSOLE_HEADER, LinkRequest, LoggedOut, LoginLink,
     LoginMethods, LoginRequest, OidcCallback, PasswordRequest,
@@ -139,6 +148,7 @@ pub use schemas::{
     SchemaOutcome, SchemaSummary, SchemaTally, SchemaTestRequest, SchemaTestResult, VersionDetail,
     VersionTally,
 };
+pub use search::contains_term;
 pub use status::{
     BrokerState, BrokerStatus, CertificateStatus, Connects, EnrolmentCas, Member, PeerLink,
     PolicyCounts, PolicyStatus, RaftStatus, ReloadError, Role, ServedCertificate,
@@ -147,6 +157,7 @@ pub use stored_messages::{
     DelayedId, DelayedQuery, DelayedRequest, DelayedSummary, EntryDeleted, Listing, MessageContent,
     MessageProperty, MessageSummary, PublishAnswer, PublishRequest, RetainedQuery, RetainedRequest,
 };
+pub use stream_search::{StreamMatches, StreamSearch};
 pub use streams::{
     StreamBacklog, StreamGroupRequest, StreamGroupStatus, StreamList, StreamMessage, StreamPage,
     StreamPoint, StreamQuery, StreamRewindRequest, StreamSeries, StreamSeriesQuery, StreamStatus,
@@ -160,4 +171,5 @@ pub use trace::{
     TraceDirection, TraceEvent, TracePacket, TracePage, TraceRequest, TraceVerdict, WatchPage,
     WatchRequest, WatchedMessage, WatchedProperties,
 };
+pub use traffic::{Sender, SenderList, SenderQuery};
 pub use usage::{Fill, Usage};

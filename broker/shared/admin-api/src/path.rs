@@ -224,3 +224,21 @@ pub const ORPHANS_PURGE: &str = "/v1/orphans/purge";
 pub const DEVICES_LIST: &str = "/v1/devices/list";
 /// `POST` [`crate::ClientRequest`]: [`crate::DeviceDiagnosis`].
 pub const DEVICES_DESCRIBE: &str = "/v1/devices/describe";
+/// `POST` [`crate::SenderQuery`]: a gathered [`crate::SenderList`].
+pub const CLIENTS_SENDERS: &str = "/v1/clients/senders";
+/// `POST` [`crate::SessionDeletion`]: a gathered [`crate::BulkDeleted`].
+pub const CLIENTS_DELETE_OFFLINE: &str = "/v1/clients/delete-offline";
+/// `POST` [`crate::RetainedDeletion`]: [`crate::BulkDeleted`].
+pub const RETAINED_DELETE_MATCHING: &str = "/v1/retained/delete-matching";
+/// `POST` [`crate::DeadLetterQuery`]: a [`crate::Listing`] of [`crate::NumberedDeadLetter`].
+pub const DEAD_LETTERS_PAGE: &str = "/v1/dead-letters/page";
+/// `POST` [`crate::DeadLetterName`]: [`crate::MessageContent`], or `null`.
+pub const DEAD_LETTERS_READ: &str = "/v1/dead-letters/read";
+/// `POST` [`crate::DeadLetterName`]: [`crate::DeadLettersTaken`].
+pub const DEAD_LETTERS_REPLAY_ONE: &str = "/v1/dead-letters/replay-one";
+/// `POST` [`crate::DeadLetterName`]: [`crate::DeadLettersTaken`].
+pub const DEAD_LETTERS_DISCARD_ONE: &str = "/v1/dead-letters/discard-one";
+/// `POST` [`crate::StreamSearch`]: [`crate::StreamMatches`]. On any broker.
+pub const STREAMS_SEARCH: &str = "/v1/streams/search";
+/// `GET`: [`crate::ListenerList`].
+pub const LISTENERS: &str = "/v1/listeners";

@@ -124,6 +124,7 @@ async fn a_dynamic_user_goes_with_its_own_messages(ctl: &Ctl, up: &LocalUp) -> R
     ensure!(counts == [1, 260, 260] && messages[0]["payload"] == "will", "{counts:?}");
     ensure!(export["record"]["facts"] == json!(["password", "role people"]));
     ensure!(export["audit"][0]["event"] == "created" && export["sessions"][1].is_null());
+    ensure!(export["devices"][0]["username"] == "ann", "{}", export["devices"]);
 
     ctl.says("forget ann -t #", 2, &["all users' topics"])?;
     ctl.says("forget ann -t a+", 2, &["must occupy an entire level"])?;

@@ -100,7 +100,15 @@ async fn link(
         }
     })?;
     let brokers = Brokers::of(session, cluster).await?;
-    let broker = brokers.newest().await?;
+    // A link needs no quorum, and the console is most useful when the cluster is down.
+    let responding = async |error| {
+        let answer = brokers.statuses().await.into_iter().find(|(_, status)| status.is_ok());
+        answer.map(|(broker, _)| broker).ok_or(error)
+    };
+    let broker = match brokers.newest().await {
+        Ok(broker) => broker,
+        Err(error) => responding(error).await?,
+    };
     let link: LoginLink = brokers.ask(broker, path::LOGIN_LINKS, &LinkRequest { role }).await?;
     // Without Kubernetes, each broker has its own address.
     let own = brokers.all.iter().zip(urls).find(|(one, _)| *one == broker).map(|(_, url)| url);

@@ -41,6 +41,8 @@ pub(super) struct Reported {
     /// When the cluster became unready after it was last reported Ready.
     unready_since: Option<Instant>,
     serving: BTreeSet<String>,
+    /// The brokers whose port another process has taken, with the error.
+    blocked: BTreeSet<(String, String)>,
     membership: String,
     /// When the membership planner became blocked.
     refused_since: Option<Instant>,
@@ -183,6 +185,14 @@ impl ClusterTask {
             self.platform.console.step(broker, "serves");
         }
         self.told.serving = serving;
+        let statuses = found.observed.iter().flat_map(|broker| &broker.status);
+        let blocked = statuses.filter(|status| status.ready_message.contains("cannot listen"));
+        let blocked =
+            BTreeSet::from_iter(blocked.map(|it| (it.name.clone(), it.ready_message.clone())));
+        for (broker, error) in blocked.difference(&self.told.blocked) {
+            self.platform.console.step(broker, &format!("{error}; stop the process that uses it"));
+        }
+        self.told.blocked = blocked;
         if let Step::Refuse { message, .. } = &found.membership {
             let since = self.told.refused_since.get_or_insert_with(Instant::now);
             if since.elapsed() >= PASSING && self.told.membership != *message {

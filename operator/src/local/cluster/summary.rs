@@ -56,6 +56,8 @@ impl Summary<'_> {
         }
         if let Some(link) = &self.console {
             self.row(&mut text, "console", link);
+            let advice = "works once, for 15 minutes; for another, run `mqtt-operator ctl console`";
+            self.row(&mut text, "", advice);
         }
         self.row(&mut text, "CA certificate", &self.ca());
         for user in self.desired.users.iter().take(LISTED_MAX) {

@@ -1,7 +1,8 @@
 // Creates or edits a user, group or role managed by the console or by dynamic security.
 
-import { useState } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
+import { useQuery } from "../../api/query";
 import { words } from "../../text/format";
 import { appliedMessage, FormAction } from "../../ui/Action";
 import { Checkbox, Field, type Values } from "../../ui/Form";
@@ -76,10 +77,8 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
       )}
       {kind !== "role" && (
         <div class="row">
-          <Field label="Roles (one per line)" name="roles" rows={3} initial={names((user ?? group)?.roles)} />
-          {kind === "user" && (
-            <Field label="Groups (one per line)" name="groups" rows={3} initial={names(user?.groups)} />
-          )}
+          <Names kind="role" initial={names((user ?? group)?.roles)} />
+          {kind === "user" && <Names kind="group" initial={names(user?.groups)} />}
         </div>
       )}
       {kind === "user" && (
@@ -106,6 +105,41 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
         </>
       )}
     </FormAction>
+  );
+}
+
+/** A list of roles or groups, which can be typed or picked. */
+function Names({ kind, initial = "" }: { kind: "role" | "group"; initial?: string }) {
+  const [text, setText] = useState(initial);
+  const { data } = useQuery(() => post("/v1/rights/list", { kind, limit: 1000 }), kind);
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{kind === "role" ? "Roles" : "Groups"} (one per line)</label>
+      <textarea
+        id={id}
+        name={`${kind}s`}
+        rows={3}
+        spellcheck={false}
+        value={text}
+        onInput={({ currentTarget }) => setText(currentTarget.value)}
+      />
+      <select
+        aria-label={`Pick a ${kind}`}
+        value=""
+        onChange={({ currentTarget }) => setText([...lines(text), currentTarget.value].join("\n"))}
+      >
+        <option value="">Pick a {kind}…</option>
+        {data?.rows.map(
+          ({ name }) =>
+            !lines(text).includes(name) && (
+              <option key={name} value={name}>
+                {name}
+              </option>
+            ),
+        )}
+      </select>
+    </div>
   );
 }
 

@@ -4,6 +4,7 @@ import { type Body, post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
 import { useParam } from "../../app/router";
 import { plural } from "../../text/format";
+import { Export } from "../../ui/Export";
 import { Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -62,6 +63,13 @@ function Records({ kind }: { kind: Kind }) {
     <>
       <Search label={`Search ${kind}s`} />
       {pages.data && <small>{plural(pages.data.total, kind)}</small>}
+      <Export
+        name={`${kind}s`}
+        load={(after?: string) => post("/v1/rights/list", { kind, search, after, limit: 1000 })}
+        rows={(page) => page.rows}
+        next={(page) => page.more && page.rows.at(-1)?.name}
+        columns={["name", "owner", "origin", "disabled", "logins", "groups", "roles"]}
+      />
       {pages.data && !pages.data.cannot_create && <Edit kind={kind} />}
     </>
   );

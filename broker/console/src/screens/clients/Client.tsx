@@ -110,12 +110,6 @@ function Session({ client }: { client: Detail }) {
   const certificate = client.connection?.certificate;
   return (
     <>
-      {client.drops.publish_denied > 0 && (
-        <Notice tone="warn">
-          This client was not authorised to publish {plural(client.drops.publish_denied, "message")}. A{" "}
-          <a href={href("/trace", { client: client.client_id })}>trace</a> shows the topic and the rule.
-        </Notice>
-      )}
       <Stats stats={stats} />
       <div class="split">
         <div class="stack">
@@ -147,7 +141,8 @@ function Session({ client }: { client: Detail }) {
 
 function SessionDetails({ client }: { client: Detail }) {
   const { connection, session_expiry_seconds: expiry, username, source, groups } = client;
-  const drops = Object.entries(client.drops).filter(([, number]) => number > 0);
+  const rejected = Object.values(client.drops).reduce((rest, number) => rest - number, client.dropped_messages);
+  const drops = Object.entries({ ...client.drops, schema_or_extension: rejected }).filter(([, number]) => number > 0);
   return (
     <Card title="Session">
       <DescriptionList

@@ -3,8 +3,9 @@
 import { post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
 import { href, setParams, useChoice, useParam } from "../../app/router";
-import { downloadCsv } from "../../text/download";
 import { duration, plural } from "../../text/format";
+import { BulkDelete } from "../../ui/BulkDelete";
+import { Export } from "../../ui/Export";
 import { Choice, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -38,16 +39,6 @@ export function Clients() {
       direction: key === "id" ? "ascending" : "descending",
       choose: () => setParams({ order: key }),
     }) as const;
-  const save = () =>
-    downloadCsv("clients", pages.data?.clients ?? [], [
-      "client_id",
-      "username",
-      "connected",
-      "broker",
-      "address",
-      "queued_messages",
-      "dropped_messages",
-    ]);
   const tools = (
     <>
       <Search label="Search client ID, username or address" />
@@ -62,9 +53,32 @@ export function Clients() {
         value={state}
         choose={(state) => setParams({ state })}
       />
-      <button type="button" onClick={save}>
-        Download page
-      </button>
+      <Export
+        name="clients"
+        load={(after?: Summary) => post("/v1/all/clients/list", { ...query, order: "id", after, limit: 5000 })}
+        rows={(page) => page.clients}
+        next={(page) => page.more > 0 && page.clients.at(-1)}
+        columns={[
+          "client_id",
+          "username",
+          "connected",
+          "broker",
+          "address",
+          "connected_at",
+          "expires_at",
+          "queued_messages",
+          "dropped_messages",
+        ]}
+      />
+      {state === "away" && (
+        <BulkDelete
+          label="Delete all matches"
+          noun="offline session"
+          request={(confirmed) => post("/v1/clients/delete-offline", { search: query.search, confirmed })}
+        >
+          These sessions lose their subscriptions and queued messages. This cannot be undone.
+        </BulkDelete>
+      )}
     </>
   );
   return (
@@ -76,8 +90,9 @@ export function Clients() {
             rows={clients}
             id={(row) => row.client_id}
             empty={
-              <Empty title={search || state !== "all" ? "No matching sessions" : "No client has connected yet"}>
-                A device that is refused has no session. The{" "}
+              <Empty title={search || state !== "all" ? "No matching sessions" : "No sessions"}>
+                A clean session ends with its connection, but its{" "}
+                <a href={href("/clients/devices", { search })}>device</a> stays listed. The{" "}
                 <a href={href("/clients/timeline", { search })}>timeline</a> shows failed connection attempts and their
                 reasons.
               </Empty>

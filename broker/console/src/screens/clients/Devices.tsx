@@ -4,6 +4,7 @@ import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
 import { href, setParams, useChoice, useParam } from "../../app/router";
 import { plural, words } from "../../text/format";
+import { Export } from "../../ui/Export";
 import { Choice, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded, Notice } from "../../ui/States";
@@ -18,7 +19,7 @@ const FILTERS = {
   refused: { only_refused: true },
 };
 
-const REFUSALS: Record<Schemas["RefusalKind"], string> = {
+export const REFUSALS: Record<Schemas["RefusalKind"], string> = {
   connect: "Connection rejected",
   publish: "Publish denied",
   subscribe: "Subscription denied",
@@ -57,6 +58,25 @@ export function Devices() {
         value={only}
         choose={(only) => setParams({ only })}
       />
+      <Export
+        name="devices"
+        load={(after?: string) => post("/v1/devices/list", { ...query, after, limit: 1000 })}
+        rows={(page) =>
+          page.devices.map((it) => ({ ...it, refusal: it.refusal?.kind, refused_at_ms: it.refusal?.at_ms }))
+        }
+        next={(page) => page.next}
+        columns={[
+          "client_id",
+          "username",
+          "address",
+          "online",
+          "since_ms",
+          "last_seen_ms",
+          "disconnect_reason",
+          "refusal",
+          "refused_at_ms",
+        ]}
+      />
     </>
   );
   return (
@@ -71,7 +91,8 @@ export function Devices() {
               enabled ? (
                 <Empty title={search || only !== "all" ? "No matching devices" : "No device has connected yet"}>
                   A device is registered when its first connection is accepted. The{" "}
-                  <a href={href("/clients/timeline", { search })}>timeline</a> shows failed attempts.
+                  <a href={href("/clients/timeline", { search })}>timeline</a> shows failed attempts.{" "}
+                  <a href={href("/clients/connect")}>Connect a device</a>.
                 </Empty>
               ) : (
                 <Empty title="The device registry is disabled">

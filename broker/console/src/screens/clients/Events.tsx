@@ -2,8 +2,9 @@
 
 import { get, post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
-import { setParams, useChoice, useParam } from "../../app/router";
+import { href, setParams, useChoice, useParam } from "../../app/router";
 import { count, duration, stamp } from "../../text/format";
+import { Export } from "../../ui/Export";
 import { Choice, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -21,6 +22,7 @@ const KINDS: Record<Schemas["ClientEventKind"], [string, Tone]> = {
 export function Events() {
   const search = useParam("search");
   const only = useChoice("only", ["all", "refused"]);
+  const query = { search, only_refused: only === "refused", limit: 50 };
   const tools = (
     <>
       <Search label="Search client, user, address or reason" />
@@ -33,11 +35,18 @@ export function Events() {
         value={only}
         choose={(only) => setParams({ only })}
       />
+      <Export
+        name="timeline"
+        load={(before?: string) => post("/v1/clients/events", { ...query, before, limit: 1000 })}
+        rows={(page) => page.events}
+        next={(page) => page.next}
+        columns={["at_ms", "first_at_ms", "count", "kind", "client_id", "username", "address", "broker", "reason"]}
+      />
     </>
   );
   return (
     <Card tools={tools}>
-      <EventList query={{ search, only_refused: only === "refused", limit: 50 }} />
+      <EventList query={query} />
     </Card>
   );
 }
@@ -75,8 +84,9 @@ function EventList({
           empty={
             <Empty title="No events">
               The timeline covers connections, refusals and disconnections since{" "}
-              {stamp(remembered_since_ms).slice(0, 16)}. If a device is missing here, it has not reached a broker since
-              then.
+              {stamp(remembered_since_ms).slice(0, 16)}. A device that fails the TLS handshake sends no client ID: look
+              for its address among the <a href={href("/clients/timeline", { only: "refused" })}>refused connections</a>
+              .
             </Empty>
           }
           columns={[

@@ -5,7 +5,7 @@ import { post, type Schemas } from "../../api/client";
 import { LIVE_ITEMS_MAX, useLive } from "../../api/query";
 import { useParam } from "../../app/router";
 import { useHasRole } from "../../app/session";
-import { downloadCsv } from "../../text/download";
+import { csvRows, downloadCsv } from "../../text/download";
 import { count } from "../../text/format";
 import { Dialog } from "../../ui/Action";
 import { Checkbox, Field, QueryForm } from "../../ui/Form";
@@ -14,6 +14,20 @@ import { Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, LiveTools } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Name, RecordLink, Sentence, Tag, Time, type Tone } from "../../ui/Text";
+
+const COLUMNS: (keyof Schemas["TraceEvent"])[] = [
+  "at_ms",
+  "broker",
+  "client_id",
+  "direction",
+  "packet",
+  "topic",
+  "qos",
+  "verdict",
+  "why",
+  "role",
+  "origin",
+];
 
 const TONES: Record<Schemas["TraceVerdict"], Tone | undefined> = {
   allowed: "good",
@@ -64,20 +78,7 @@ function Packets({ target }: { target: { client_id: string | null; topic: string
     (page) => page.events,
   );
   const [shown, show] = useState<{ topic?: string | null; payload: Schemas["Payload"] }>();
-  const save = () =>
-    downloadCsv("trace", live.items.toReversed(), [
-      "at_ms",
-      "broker",
-      "client_id",
-      "direction",
-      "packet",
-      "topic",
-      "qos",
-      "verdict",
-      "why",
-      "role",
-      "origin",
-    ]);
+  const save = () => downloadCsv("trace", COLUMNS, [csvRows(live.items.toReversed(), COLUMNS)]);
   const tools = (
     <>
       <LiveTools live={live} />

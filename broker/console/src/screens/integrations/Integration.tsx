@@ -1,18 +1,15 @@
 // Detail page for a rule, sink or bridge.
 
-import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { href, useChoice, useParam } from "../../app/router";
-import { useHasRole } from "../../app/session";
 import { count, plural } from "../../text/format";
-import { FormAction } from "../../ui/Action";
 import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Code } from "../../ui/Payload";
 import { Empty, Loaded, Notice } from "../../ui/States";
-import { Table } from "../../ui/Table";
-import { ClientLink, Count, Name, Sentence, Time } from "../../ui/Text";
+import { Count, Name, Sentence, Time } from "../../ui/Text";
 import { Origin } from "../access-control/Records";
+import { DeadLetters } from "./DeadLetters";
 import { lagOf, State, useIntegrations } from "./Integrations";
 
 type Named = Schemas["IntegrationName"];
@@ -111,79 +108,5 @@ function Definition({ named }: { named: Named }) {
         )}
       </Loaded>
     </Card>
-  );
-}
-
-function DeadLetters({ named, total }: { named: Named; total: number }) {
-  const [isShown, setShown] = useState(false);
-  const canViewPayloads = useHasRole("administrator");
-  const done = (verb: string) => (answer: Schemas["DeadLettersTaken"]) =>
-    `${verb} ${plural(answer.taken, "dead letter")}.${answer.remaining > 0 ? ` Repeat for the remaining ${count(answer.remaining)}.` : ""}`;
-  const tools = total > 0 && (
-    <>
-      <FormAction
-        label="Replay"
-        minRole="operator"
-        submit="Replay"
-        run={() => post("/v1/dead-letters/replay", named)}
-        done={done("Replayed")}
-      >
-        <p>This requeues all dead letters. Messages that fail again return to this list.</p>
-      </FormAction>
-      <FormAction
-        label="Discard"
-        minRole="administrator"
-        danger
-        submit="Discard"
-        run={() => post("/v1/dead-letters/discard", named)}
-        done={done("Discarded")}
-      >
-        <p>This deletes all dead letters and cannot be undone.</p>
-      </FormAction>
-    </>
-  );
-  const offer = canViewPayloads ? (
-    <button type="button" onClick={() => setShown(true)}>
-      Show oldest
-    </button>
-  ) : (
-    "Viewing dead letters requires the administrator role."
-  );
-  return (
-    <Card title="Dead letters" tools={tools}>
-      {total === 0 && (
-        <Empty title="No dead letters">Undeliverable messages are stored here so that you can replay them.</Empty>
-      )}
-      {total > 0 &&
-        (isShown ? <DeadLetterTable named={named} /> : <Empty title={plural(total, "dead letter")}>{offer}</Empty>)}
-    </Card>
-  );
-}
-
-function DeadLetterTable({ named }: { named: Named }) {
-  return (
-    <Loaded query={useQuery(() => post("/v1/dead-letters/list", named), named)}>
-      {({ letters }) => (
-        <Table
-          label="Dead letters"
-          rows={letters}
-          empty={<Empty title="No dead letters" />}
-          columns={[
-            { title: "Published", minor: true, cell: (row) => <Time seconds={row.published_at} /> },
-            { title: "Topic", cell: (row) => <Name text={row.topic} /> },
-            { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
-            { title: "Reason", kind: "prose", cell: (row) => <Sentence text={row.reason} /> },
-            {
-              title: "Payload",
-              cell: (row) => (
-                <code class="value">
-                  <Name text={row.payload} />
-                </code>
-              ),
-            },
-          ]}
-        />
-      )}
-    </Loaded>
   );
 }

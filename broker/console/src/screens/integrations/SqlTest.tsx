@@ -2,7 +2,7 @@
 
 import { post } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { setParams, useChoice, useParam } from "../../app/router";
+import { href, setParams, useChoice, useParam } from "../../app/router";
 import { toBase64 } from "../../text/payload";
 import { Editor, EditorError } from "../../ui/Editor";
 import { Choice, Field, QueryForm } from "../../ui/Form";
@@ -18,10 +18,19 @@ const FIRST_SQL =
   'SELECT payload.temperature AS temperature, clientid\nFROM "plant/+/telemetry"\nWHERE payload.temperature > 80';
 const LIVE_SAMPLES_MAX = 20;
 
+/** A dead letter to test. It stays out of the URL, which the browser's history would keep. */
+let deadLetter: Sample | undefined;
+
+export function testDeadLetter(sql: string, letter: Sample): void {
+  deadLetter = letter;
+  location.assign(href("/rules/try", { sql, letter: "yes" }));
+}
+
 export function SqlTest() {
   const sql = useParam("sql", FIRST_SQL);
   const on = useChoice("on", ["sample", "live"]);
   const checked = useQuery(() => post("/v1/rules/test", { sql }), sql);
+  const letter = useParam("letter") ? deadLetter : undefined;
   const filters = checked.data?.filters ?? [];
   return (
     <>
@@ -29,7 +38,11 @@ export function SqlTest() {
         <Editor language="SQL" param="sql" first={sql} />
         <EditorError mistake={checked.data?.error} error={checked.error} />
       </Card>
-      {on === "sample" ? (
+      {on === "sample" && letter ? (
+        <Card title="Dead letter">
+          <Results sql={sql} samples={[letter]} />
+        </Card>
+      ) : on === "sample" ? (
         <OnSample sql={sql} filter={filters[0] ?? checked.data?.events[0]} />
       ) : (
         <NeedsRole minRole="operator" what="Live traffic">

@@ -1,12 +1,14 @@
-// Browses a stream by time and topic. Payload access is audited, so this view does not poll.
+// Searches a stream by time, topic and payload, newest first. Payload access is audited, so it polls only on request.
 
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
 import { setParams, useParam, withParams } from "../../app/router";
 import { useHasRole } from "../../app/session";
 import { bytes, stamp } from "../../text/format";
+import { asText, fromBase64 } from "../../text/payload";
 import { Dialog } from "../../ui/Action";
-import { Choice, Field, Form, Submit, submitQuery, type Values } from "../../ui/Form";
+import { Export } from "../../ui/Export";
+import { Choice, Field, Form, Search, Submit, submitQuery, type Values } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { PayloadLine } from "../../ui/Payload";
 import { Empty, Loaded, NeedsRole } from "../../ui/States";
@@ -17,6 +19,7 @@ import { START_FORMS, toStart, toTyped } from "./position";
 import { type Selection, Series } from "./Series";
 
 const PAGE = { limit: 25, payload_bytes_max: 16_384 };
+const FOLLOW_MS = 2000;
 const OPENED_BYTES_MAX = 1 << 20;
 const RANGES = [
   ["-1m", "1m"],
@@ -34,10 +37,36 @@ export function Browse({ name }: { name: string }) {
     filter: useParam("filter") || null,
   };
   const open = useParam("open");
-  const pages = usePages(
-    (next?: string) => post("/v1/streams/read", { ...selection, ...PAGE, start: next ?? selection.start }),
-    (page) => page.more && page.next,
-    selection,
+  const [text, isFollowing] = [useParam("search"), useParam("follow") !== ""];
+  const load = (next?: string) =>
+    post("/v1/streams/search", { ...selection, ...PAGE, text, end: next ?? selection.end });
+  const pages = usePages(load, (page) => page.next, [selection, text], isFollowing ? FOLLOW_MS : undefined);
+  const tools = (
+    <>
+      {useHasRole("operator") && <Search label="Search payloads" />}
+      <button type="button" aria-pressed={isFollowing} onClick={() => setParams({ follow: isFollowing ? null : "on" })}>
+        {isFollowing ? "Stop following" : "Follow"}
+      </button>
+      <Export
+        name={name}
+        load={(next?: string) =>
+          post("/v1/streams/search", { ...selection, limit: 1000, text, end: next ?? selection.end })
+        }
+        rows={(page) => page.messages.map(exported)}
+        next={(page) => page.next}
+        columns={[
+          "id",
+          "time_ms",
+          "topic",
+          "client_id",
+          "username",
+          "qos",
+          "payload_bytes",
+          "payload",
+          "payload_base64",
+        ]}
+      />
+    </>
   );
   return (
     <>
@@ -47,7 +76,7 @@ export function Browse({ name }: { name: string }) {
           <Series selection={selection} samples={pages.data?.messages ?? []} />
         </NeedsRole>
       </Card>
-      <Card title="Messages">
+      <Card title="Messages" tools={tools}>
         <Loaded query={pages}>{(page) => <Rows {...page} />}</Loaded>
       </Card>
       {open && (
@@ -59,6 +88,17 @@ export function Browse({ name }: { name: string }) {
       )}
     </>
   );
+}
+
+/** A payload that is not UTF-8 is exported in base64. */
+function exported({ payload, ...message }: Schemas["StreamMessage"]) {
+  const text = payload ? asText(fromBase64(payload.base64)) : undefined;
+  return {
+    ...message,
+    time_ms: message.id / 1000,
+    payload: text,
+    payload_base64: text === undefined ? payload?.base64 : undefined,
+  };
 }
 
 function Selector({ start, end, filter }: Selection) {
@@ -85,11 +125,11 @@ function Selector({ start, end, filter }: Selection) {
   );
 }
 
-function Rows({ messages, more, next }: Schemas["StreamPage"]) {
-  const empty = more ? (
+function Rows({ messages, next }: Schemas["StreamMatches"]) {
+  const empty = next ? (
     <Empty title="No match so far">The search has reached {stamp(Number(next) / 1000)}. Select Next to continue.</Empty>
   ) : (
-    <Empty title="No messages">No stored message matches this time range and topic filter.</Empty>
+    <Empty title="No messages">No stored message matches this search.</Empty>
   );
   const canViewPayloads = useHasRole("operator");
   return (

@@ -5,6 +5,8 @@ import { usePages, useQuery } from "../../api/query";
 import { setParams, useParam, withParams } from "../../app/router";
 import { bytes } from "../../text/format";
 import { Dialog, FormAction } from "../../ui/Action";
+import { BulkDelete } from "../../ui/BulkDelete";
+import { Export } from "../../ui/Export";
 import { Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded, NeedsRole } from "../../ui/States";
@@ -31,8 +33,27 @@ export function Retained() {
     selection,
     5000,
   );
+  const tools = (
+    <>
+      <Search label="Search by topic or topic filter" />
+      <Export
+        name="retained"
+        load={(after?: string) => post("/v1/retained/list", { ...selection, after, limit: 1000 })}
+        rows={(page) => page.items}
+        next={(page) => page.more && page.items.at(-1)?.topic}
+        columns={["topic", "qos", "payload_bytes", "expires_at"]}
+      />
+      <BulkDelete
+        label="Delete all matches"
+        noun="retained message"
+        request={(confirmed) => post("/v1/retained/delete-matching", { ...selection, confirmed })}
+      >
+        These messages will be deleted from all brokers, without notifying subscribers. This cannot be undone.
+      </BulkDelete>
+    </>
+  );
   return (
-    <Card tools={<Search label="Search by topic or topic filter" />}>
+    <Card tools={tools}>
       <Loaded query={pages}>
         {({ items }) => (
           <Table

@@ -9,11 +9,11 @@ import { byteRate, bytes, count, plural, short, visible } from "../../text/forma
 import { Search } from "../../ui/Form";
 import { Icon } from "../../ui/Icon";
 import { Card, DescriptionList } from "../../ui/Layout";
-import { Payload, PayloadLine } from "../../ui/Payload";
-import { Empty, LiveNotices, Loaded, NeedsRole, Notice } from "../../ui/States";
+import { PayloadLine } from "../../ui/Payload";
+import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Name, Status, Time } from "../../ui/Text";
-import { NumberChart, useWatch } from "./Messages";
+import { LastValue, QuietTopics } from "./LastValue";
 
 type Node = Schemas["TopicNode"];
 
@@ -49,24 +49,27 @@ export function Tree() {
   );
   return (
     <div class={chosen ? "split" : undefined}>
-      <Card tools={tools}>
-        <Loaded query={tree}>
-          {({ nodes, cut, ended }) =>
-            ended ? (
-              <Empty title="The tree has reached its time limit">
-                <button type="button" onClick={() => setId(viewId())}>
-                  Resume
-                </button>
-              </Empty>
-            ) : (
-              <>
-                <TruncationNotice cut={cut} />
-                <Nodes nodes={nodes} open={open} toggle={toggle} chosen={chosen} isFlat={search !== ""} />
-              </>
-            )
-          }
-        </Loaded>
-      </Card>
+      <div class="stack">
+        <Card tools={tools}>
+          <Loaded query={tree}>
+            {({ nodes, cut, ended }) =>
+              ended ? (
+                <Empty title="The tree has reached its time limit">
+                  <button type="button" onClick={() => setId(viewId())}>
+                    Resume
+                  </button>
+                </Empty>
+              ) : (
+                <>
+                  <TruncationNotice cut={cut} />
+                  <Nodes nodes={nodes} open={open} toggle={toggle} chosen={chosen} isFlat={search !== ""} />
+                </>
+              )
+            }
+          </Loaded>
+        </Card>
+        <QuietTopics search={search} live={tree.data?.nodes.map(({ topic }) => topic) ?? []} />
+      </div>
       {chosen && <Topic key={chosen} topic={chosen} node={tree.data?.nodes.find(({ topic }) => topic === chosen)} />}
     </div>
   );
@@ -174,21 +177,9 @@ function Topic({ topic, node }: { topic: string; node?: Node }) {
           }}
         />
         <NeedsRole minRole="operator" what="Payload access">
-          <Values topic={topic} known={last?.payload} />
+          <LastValue topic={topic} known={last?.payload} />
         </NeedsRole>
       </Card>
     </div>
-  );
-}
-
-function Values({ topic, known }: { topic: string; known?: Schemas["Payload"] | null }) {
-  const live = useWatch(topic);
-  const payload = (live.isOn && live.items[0]?.payload) || known;
-  return (
-    <>
-      <LiveNotices live={live} />
-      {payload ? <Payload topic={topic} payload={payload} /> : <Empty title="Waiting for a message" />}
-      <NumberChart messages={live.items} />
-    </>
   );
 }

@@ -54,6 +54,12 @@ impl Inspector<'_> {
         self.0.connections.of(session).map(|it| (it.id, it.listener))
     }
 
+    /// The PUBLISH packets that a connection has sent.
+    #[must_use]
+    pub fn messages_from(&self, id: ConnectionId) -> Option<u64> {
+        Some(self.0.connections.get(id)?.counts.received)
+    }
+
     /// `None` for a handover stub or an HTTP caller's session.
     fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
@@ -119,7 +125,8 @@ impl ListedClient for Listed<'_> {
     }
 
     fn dropped_messages(&self) -> u64 {
-        self.drops().total()
+        let rejected = self.engine.connections.of(self.session).map_or(0, |it| it.counts.rejected);
+        self.drops().total() + u64::from(rejected)
     }
 
     fn waiting_since(&self) -> Option<i64> {

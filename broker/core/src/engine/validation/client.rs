@@ -251,6 +251,9 @@ impl Engine {
         self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
         let (kind, rule) = (broker_admin_api::RefusalKind::Validation, |_: &_| reason.to_string());
         self.deliveries().note_refusal(session, kind, Some(publish.topic), rule);
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.counts.rejected = connection.counts.rejected.saturating_add(1);
+        }
         if code.is_error() {
             self.emit_dropped(now, session, &decision.for_events(now, publish), code);
         }

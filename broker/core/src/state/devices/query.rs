@@ -1,6 +1,6 @@
 //! Searches the device registry for the admin API. Pure. Scans read a copy, without a lock.
 
-use broker_admin_api::{Device, DeviceQuery, DeviceRefusal, PersonRequest};
+use broker_admin_api::{Device, DeviceQuery, DeviceRefusal, PersonRequest, contains_term};
 
 use super::entry::{Entry, Packed};
 use super::{DeviceOperation, DeviceTable};
@@ -10,11 +10,6 @@ use crate::types::{ClientId, Millis};
 
 /// Client IDs per erasure operation.
 const ERASURES_MAX: usize = 256;
-
-fn contains(text: &str, part: &str) -> bool {
-    let mut windows = text.as_bytes().windows(part.len().max(1));
-    part.is_empty() || windows.any(|it| it.eq_ignore_ascii_case(part.as_bytes()))
-}
 
 impl ReplicatedState {
     /// The registry's entry for a client ID.
@@ -40,8 +35,8 @@ impl ReplicatedState {
                 && query.username.as_ref().is_none_or(|name| it.username == Some(name))
                 && (!query.only_refused || it.has_current_refusal())
                 && (silence == 0 || now.since(table.last_seen(it)) >= silence)
-                && (contains(it.client_id, &query.search)
-                    || it.username.is_some_and(|name| contains(name, &query.search)))
+                && (contains_term(it.client_id, &query.search)
+                    || it.username.is_some_and(|name| contains_term(name, &query.search)))
         };
         let mut matches = table.after(after).filter_map(Packed::entry).filter(is_match);
         let page =

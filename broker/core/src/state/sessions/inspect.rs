@@ -10,6 +10,7 @@ use super::table::Slot;
 use crate::session::Since;
 use crate::session::inspect::{filters, queued, unix_seconds};
 use crate::state::store::ReplicatedState;
+use crate::types::Claim;
 
 /// A summary of a durable session's queue, which the engine does not store.
 #[derive(Debug, Default)]
@@ -36,6 +37,13 @@ impl ReplicatedState {
             let slots = from..shard.table.slot_count();
             page.offer_some(slots, |slot| Some(self.listed(offline(slot as Slot)?)))
         });
+    }
+
+    /// The claim of a session, if it is offline. A later connection has a newer claim.
+    #[must_use]
+    pub fn offline_claim(&self, client_id: &str) -> Option<Claim> {
+        let shard = self.sessions.shard(client_id);
+        shard.get(client_id).filter(|record| record.holder.is_none()).map(|record| record.claim)
     }
 
     /// The queue of a session; an empty one if there is no such session.
