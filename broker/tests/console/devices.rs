@@ -11,6 +11,7 @@ use test_servers::Pki;
 
 use super::ask;
 use crate::rules::fixture::Single;
+use crate::rules::{republish, rule};
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, SUBACK, connect, subscribe_to};
 use crate::support::eventually;
@@ -95,6 +96,19 @@ fn a_stand_alone_broker_takes_its_devices_offline_after_a_crash() {
     broker.alone.kill();
     broker.alone.start();
     eventually("it is offline", || has(&broker, false));
+}
+
+#[test]
+fn a_rule_can_select_the_sequence_numbers_of_presence() {
+    let sql = r#"SELECT sequence FROM "$events/client_connected", "$events/client_disconnected"
+        WHERE clientid = 'pump'"#;
+    let numbers = rule("numbers", sql, &[&republish("numbers", "${sequence}")]);
+    let broker = Single::started(&format!("[devices]\nenabled = true\n{numbers}"));
+    let mut subscriber = broker.subscriber("numbers");
+    drop(broker.client("pump"));
+    let numbers = [(); 2]
+        .map(|()| String::from_utf8(subscriber.message().1).unwrap().parse::<u64>().unwrap());
+    assert_eq!(numbers[0].abs_diff(numbers[1]), 1);
 }
 
 fn knock(broker: &Broker, client_id: &str, password: &[u8]) {

@@ -17,11 +17,11 @@ mod validation;
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 
 /// A `[[rule]]` table. Further keys may follow it.
-fn rule(name: &str, sql: &str, actions: &[&str]) -> String {
+pub(crate) fn rule(name: &str, sql: &str, actions: &[&str]) -> String {
     format!("[[rule]]\nname = {name:?}\nsql = {sql:?}\nactions = [{}]\n", actions.join(", "))
 }
 
-fn republish(topic: &str, payload: &str) -> String {
+pub(crate) fn republish(topic: &str, payload: &str) -> String {
     format!("{{ republish = {{ topic = {topic:?}, payload = {payload:?} }} }}")
 }
 

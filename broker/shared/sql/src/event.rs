@@ -107,10 +107,12 @@ impl Event {
         const MESSAGE: &str = "reason topic payload qos flags pub_props publish_received_at";
         const DELIVERY: &str = "topic payload qos flags pub_props publish_received_at packet_id from_clientid from_username";
         let groups: &[&str] = match self {
-            Self::Connected => &[CLIENT, CONNECT, "is_bridge receive_maximum"],
-            Self::Disconnected => {
-                &[CLIENT, "proto_name proto_ver reason connected_at disconnected_at disconn_props"]
-            }
+            Self::Connected => &[CLIENT, CONNECT, "is_bridge receive_maximum sequence"],
+            Self::Disconnected => &[
+                CLIENT,
+                "proto_name proto_ver reason connected_at disconnected_at disconn_props",
+                "sequence",
+            ],
             Self::Connack => &[CLIENT, CONNECT, "reason_code"],
             Self::Subscribed => &[CLIENT, "topic qos sub_props"],
             Self::Unsubscribed => &[CLIENT, "topic qos unsub_props"],
