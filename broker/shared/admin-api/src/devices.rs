@@ -144,11 +144,12 @@ pub struct DeviceDiagnosis {
 }
 
 impl RefusalKind {
-    /// Whether a refusal still matters, given the time of the device's latest connection.
+    /// Whether a refusal still matters, given when the device last connected and was last seen.
     #[must_use]
-    pub fn is_current(self, at_ms: u64, connected_at_ms: u64) -> bool {
+    pub fn is_current(self, at_ms: u64, connected_at_ms: u64, last_seen_ms: u64) -> bool {
         match self {
-            Self::TakenOver => at_ms + OVERLAP_MILLIS >= connected_at_ms,
+            // A connection that lasts has ended the loop.
+            Self::TakenOver => at_ms + OVERLAP_MILLIS >= connected_at_ms.max(last_seen_ms),
             // Messages are also dropped while the device is offline.
             Self::QueueFull => true,
             _ => at_ms >= connected_at_ms,
@@ -160,12 +161,18 @@ impl DeviceDiagnosis {
     /// Combines the registry's entry with the last rejected connection in the timeline.
     #[must_use]
     pub fn of(device: Option<Device>, rejected: Option<DeviceRefusal>) -> Self {
-        let connected_at = device.as_ref().map_or(0, |it| it.connected_at_ms);
+        let (connected_at, last_seen) =
+            device.as_ref().map_or((0, 0), |it| (it.connected_at_ms, it.last_seen_ms));
         let refusals =
             rejected.into_iter().chain(device.as_ref().and_then(|it| it.refusal.clone()));
-        let current = refusals.filter(|it| it.kind.is_current(it.at_ms, connected_at));
+        let current = refusals.filter(|it| it.kind.is_current(it.at_ms, connected_at, last_seen));
         let refusal = current.max_by_key(|it| it.at_ms);
         let summary = match (&refusal, &device) {
+            (Some(refusal), Some(Device { online: false, disconnect_reason: Some(why), .. }))
+                if why == "broker_down" =>
+            {
+                format!("Its broker failed. {}", refusal.summary())
+            }
             (Some(refusal), _) => refusal.summary(),
             (None, Some(Device { online: true, .. })) => {
                 "It is online, and nothing was refused".to_owned()
@@ -179,5 +186,24 @@ impl DeviceDiagnosis {
                 .to_owned(),
         };
         Self { device, refusal, summary }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_takeover_matters_until_a_connection_lasts_and_does_not_hide_a_broker_failure() {
+        let kind = RefusalKind::TakenOver;
+        let refusal = Some(DeviceRefusal { at_ms: 1_000, kind, topic: None, rule: String::new() });
+        let looping = Device { online: true, connected_at_ms: 1_000, refusal, ..Device::default() };
+        let summary = |device| DeviceDiagnosis::of(Some(device), None).summary;
+        assert!(summary(looping.clone()).starts_with("Another connection"));
+        let lasting = Device { last_seen_ms: 62_000, ..looping.clone() };
+        assert!(summary(lasting).starts_with("It is online"));
+        let disconnect_reason = Some("broker_down".to_owned());
+        let lost = Device { online: false, disconnect_reason, ..looping };
+        assert!(summary(lost).starts_with("Its broker failed"));
     }
 }

@@ -50,7 +50,9 @@ impl Entry<'_> {
     }
 
     pub(super) fn has_current_refusal(&self) -> bool {
-        self.refusal.is_some_and(|it| it.kind.is_current(it.at.0, self.connection.connected_at.0))
+        self.refusal.is_some_and(|it| {
+            it.kind.is_current(it.at.0, self.connection.connected_at.0, self.last_seen.0)
+        })
     }
 
     pub(super) fn pack(&self) -> Packed {
