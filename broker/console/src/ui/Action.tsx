@@ -97,11 +97,17 @@ function finish<T>(answer: T, done: Done<T> | undefined): void {
 
 /** Runs an action without confirmation. */
 export function Action<T>({ run, done, ...button }: ButtonProps & { run: () => Promise<T>; done?: Done<T> }) {
-  const act = () =>
-    run().then(
+  const isBusy = useRef(false);
+  const act = async () => {
+    // A double click must not replay a message twice.
+    if (isBusy.current) return;
+    isBusy.current = true;
+    await run().then(
       (answer) => finish(answer, done),
       (error: unknown) => showToast(messageOf(error), "bad"),
     );
+    isBusy.current = false;
+  };
   return <Button {...button} onClick={act} />;
 }
 
