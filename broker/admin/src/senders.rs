@@ -105,7 +105,8 @@ impl Senders {
         let before: HashMap<_, _> = before.into_iter().map(|it| (it.connection, it)).collect();
         after.retain_mut(|now| {
             if let Some(then) = before.get(&now.connection) {
-                (now.messages, now.bytes) = (now.messages - then.messages, now.bytes - then.bytes);
+                now.messages = now.messages.saturating_sub(then.messages);
+                now.bytes = now.bytes.saturating_sub(then.bytes);
             }
             now.messages > 0
         });

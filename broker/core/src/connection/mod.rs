@@ -189,7 +189,7 @@ pub(crate) struct Connection {
     pub(crate) pressed_bytes: u32,
     pub(crate) certificate_name: Option<Arc<str>>,
     /// Start of the certificate's validity, in Unix seconds.
-    pub(crate) certificate_valid_from: u64,
+    pub(crate) certificate_valid_from: u32,
     /// The listener's number.
     pub(crate) listener: u8,
     /// The reason code with which to reject CONNECT.
@@ -235,7 +235,7 @@ impl Connection {
             connected_at: now,
             pressed_bytes: 0,
             certificate_name,
-            certificate_valid_from,
+            certificate_valid_from: u32::try_from(certificate_valid_from).unwrap_or(u32::MAX),
             listener,
             refusal,
             exchange: None,

@@ -44,7 +44,7 @@ impl Engine {
         let most = own.unwrap_or(self.config.mqtt.topic_alias_maximum_outbound);
         connection.outbound_aliases = OutboundAliases::new(aliases.min(most));
         let certificate_name = connection.certificate_name.clone();
-        let certificate_valid_from = connection.certificate_valid_from;
+        let certificate_valid_from = connection.certificate_valid_from.into();
         let refusal = connection.refusal;
         match self.pending_connect(now, id, connect, refusal) {
             Ok(pending) if self.deliveries().begin_exchange(id, connect, &pending) => {
