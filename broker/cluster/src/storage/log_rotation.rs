@@ -169,7 +169,7 @@ impl SegmentFile {
         Arc::clone(&self.index)
     }
 
-    /// Size of the spare segment.
+    /// The part of the disk reserve that the spare segment covers.
     pub(super) fn spare_bytes(&self) -> u64 {
         if self.spare.is_some() { segment_bytes(&self.directory) } else { 0 }
     }
@@ -190,8 +190,7 @@ impl SegmentFile {
     pub(super) fn seal(&mut self) -> Result<(), WriteError> {
         if self.active.is_some() {
             if self.spare.is_none() {
-                // Zero-filling a file that may stay nearly empty would wear out flash storage.
-                let spare = Spare::create(&self.directory, u64::MAX);
+                let spare = Spare::reserve(&self.directory);
                 self.spare = Some(spare.map_err(WriteError::before_sync)?);
             }
             self.rotate(0)?;
@@ -269,7 +268,8 @@ impl SegmentFile {
             self.hard_states.iter().flat_map(|(group, hard)| hard.records(*group)).collect();
         let head_bytes = head.iter().map(LogRecord::frame_bytes).sum::<usize>() as u64;
         let end = (SEGMENT_HEADER_BYTES + head_bytes + bytes).max(segment_bytes(&self.directory));
-        let spare = if end <= segment_bytes(&self.directory) { self.spare.take() } else { None };
+        let spare = self.spare.take_if(|spare| end <= spare.bytes);
+        let end = spare.as_ref().map_or(end, |spare| spare.bytes);
         let file = create_segment(&self.directory, sequence, end, spare);
         let (file, offset) = (file.map_err(WriteError::before_sync)?, SEGMENT_HEADER_BYTES);
         let reader = SegmentReader::new(&self.directory, sequence);

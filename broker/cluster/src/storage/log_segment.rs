@@ -10,6 +10,16 @@ use super::{DiskPath, File, OpenMode};
 /// Batch size from which journalling is cheaper than zero-filling, so blocks are only reserved.
 const LARGE_BATCH_BYTES: u64 = 32 << 10;
 
+/// A segment that holds fewer batches than this is followed by a larger one, because a rotation
+/// costs six syncs.
+const BATCHES_FEW: u64 = 32;
+
+/// The size of that larger segment, as a multiple of the usual one.
+const GROWTH: u64 = 4;
+
+/// The free space that it requires, likewise. The disk reserve counts only usual segments.
+const FREE_SEGMENTS_MIN: u64 = 128;
+
 /// Where the first frame starts.
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 64;
 
@@ -38,6 +48,14 @@ pub(super) fn segment_bytes(directory: &DiskPath) -> u64 {
     directory.file_system().sizes().log_segment_bytes
 }
 
+/// The size of the next segment, for batches of about `batch_bytes`.
+const fn next_segment_bytes(usual: u64, batch_bytes: u64, free_bytes: u64) -> u64 {
+    match batch_bytes > usual / BATCHES_FEW && free_bytes >= FREE_SEGMENTS_MIN * usual {
+        true => GROWTH * usual,
+        false => usual,
+    }
+}
+
 /// A segment's file name.
 pub(super) fn segment_path(directory: &DiskPath, sequence: u64) -> DiskPath {
     directory.join(format!("{sequence:016x}.log"))
@@ -49,8 +67,8 @@ pub(super) fn segment_sequence(path: &DiskPath) -> Option<u64> {
     (name.len() == 16).then(|| u64::from_str_radix(name, 16).ok()).flatten()
 }
 
-/// Creates and syncs a segment of at least `bytes`, writing the header last. Uses the spare if it
-/// is large enough. Removes the file on failure.
+/// Turns the spare into a segment, or creates one of `bytes`. Writes the header last, and syncs it.
+/// Removes the file on failure.
 pub(super) fn create_segment(
     directory: &DiskPath,
     sequence: u64,
@@ -58,8 +76,8 @@ pub(super) fn create_segment(
     spare: Option<Spare>,
 ) -> io::Result<Box<dyn File>> {
     let path = segment_path(directory, sequence);
-    let file = match spare.filter(|_| bytes <= segment_bytes(directory)) {
-        Some(Spare { file }) => {
+    let file = match spare {
+        Some(Spare { file, .. }) => {
             spare_path(directory).rename(&path)?;
             file
         }
@@ -77,20 +95,30 @@ pub(super) fn create_segment(
 #[derive(Debug)]
 pub(super) struct Spare {
     file: Box<dyn File>,
+    pub(super) bytes: u64,
 }
 
 impl Spare {
     /// Creates the spare, for batches of about `batch_bytes`.
     pub(super) fn create(directory: &DiskPath, batch_bytes: u64) -> io::Result<Self> {
-        Ok(Self { file: zeros(&spare_path(directory), segment_bytes(directory), batch_bytes)? })
+        let free_bytes = directory.free_bytes().unwrap_or(0);
+        let bytes = next_segment_bytes(segment_bytes(directory), batch_bytes, free_bytes);
+        Ok(Self { file: zeros(&spare_path(directory), bytes, batch_bytes)?, bytes })
+    }
+
+    /// Creates a spare that may stay nearly empty. Zero-filling it would wear out flash storage.
+    pub(super) fn reserve(directory: &DiskPath) -> io::Result<Self> {
+        let bytes = segment_bytes(directory);
+        Ok(Self { file: zeros(&spare_path(directory), bytes, u64::MAX)?, bytes })
     }
 
     /// Returns the spare left by an earlier process, if it is intact.
     pub(super) fn find(directory: &DiskPath) -> Option<Self> {
         let file = spare_path(directory).open(OpenMode::Write).ok()?;
         let content = spare_path(directory).read().ok()?;
-        let is_whole = content.len() as u64 == segment_bytes(directory);
-        (is_whole && written_bytes(&content) == 0).then_some(Self { file })
+        let bytes = content.len() as u64;
+        let is_whole = [1, GROWTH].map(|it| it * segment_bytes(directory)).contains(&bytes);
+        (is_whole && written_bytes(&content) == 0).then_some(Self { file, bytes })
     }
 }
 
@@ -160,4 +188,16 @@ pub(super) fn header(sequence: u64) -> Vec<u8> {
     bytes.put_u32_le(crc);
     bytes.resize(SEGMENT_HEADER_BYTES as usize, 0);
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_grow_only_for_large_batches_on_a_disk_with_plenty_of_space() {
+        let mebibytes = |batch, free| next_segment_bytes(8 << 20, batch, free) >> 20;
+        assert_eq!(mebibytes(1 << 20, 1 << 30), 32);
+        assert_eq!([mebibytes(256 << 10, 1 << 30), mebibytes(1 << 20, 1 << 29)], [8, 8]);
+    }
 }
