@@ -14,8 +14,10 @@ SEEDS ?= 1000
 SEED ?= 1
 # The number of faults to inject: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
-# A directory of prebuilt binaries for sim, chaos, e2e and deb: make sim BINARIES=target/debug.
+# A directory of prebuilt binaries for sim, chaos, e2e, deb and bundle: make sim BINARIES=target/debug.
 BINARIES ?=
+# Where chart and bundle write their archives.
+DIST ?= dist
 BIN     := $(or $(BINARIES),$(TARGET)/release)
 RELEASE := $(if $(BINARIES),@true,$(CARGO) build --workspace --release)
 # broker/build.rs tries again to build a missing console when this changes.
@@ -39,7 +41,7 @@ OLDEST  := ad1a8324
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart deb install-test clean
+.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -175,6 +177,9 @@ check-compatibility:
 check-licences:
 	$(CARGO) fetch --quiet --locked
 	$(CARGO) deny --offline check licenses bans sources $$(./xtask/verify-tools.sh advisories)
+# Not a part of `make verify`, because it downloads the advisory database.
+check-advisories:
+	$(CARGO) deny --locked check advisories
 check-charts:
 	./charts/golden.sh --check
 check-workflows:
@@ -217,7 +222,11 @@ arm-test: images-multiarch ## send a message through the arm64 broker under QEMU
 	./e2e/install/arm.sh
 
 chart: ## package the Helm chart and CRDs into dist/
-	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination dist
+	helm package charts/mqtt-operator --version $(VERSION) --app-version $(VERSION) --destination "$(DIST)"
+
+bundle: ## write the images, chart, CRDs, plugin, SBOMs and checksums for an air-gapped installation into dist/
+	$(RELEASE) $(PROGRAMS)
+	./images/bundle.sh $(VERSION) $(BIN) "$(DIST)"
 
 deb: ## build the broker's Debian package into dist/, with the version in Cargo.toml
 	@$(CARGO) deb --version >/dev/null 2>&1 || { echo "make deb needs cargo-deb: cargo install --locked cargo-deb" >&2; exit 1; }

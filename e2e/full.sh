@@ -22,6 +22,7 @@ simulation() {
 
 "${build[@]}" --bins
 part 'scenarios on kind' make --silent e2e BINARIES="$target/debug" E2E_EDITS=20 E2E_SMOKE=0 E2E_KEEP=0 E2E_ONLY=
+part 'air-gapped installation' env BINARIES="$target/debug" ./e2e/install/bundle.sh
 part simulation simulation
 part rustdoc make --silent check-rustdoc
 part 'build without drivers' make --silent check-without-drivers
