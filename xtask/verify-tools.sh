@@ -6,7 +6,7 @@ set -euo pipefail
 
 if [ "${1:-}" = advisories ]; then
 	if compgen -G "${CARGO_HOME:-$HOME/.cargo}/advisory-db*/*/" >/dev/null; then echo advisories
-	else echo "no advisory database: advisories are not checked (cargo deny fetch db)" >&2; fi
+	else echo "no advisory database: advisories are not checked (make check-advisories downloads it)" >&2; fi
 	exit
 fi
 

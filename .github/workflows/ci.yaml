@@ -1,4 +1,5 @@
-# Every push runs the first tier of tests. A tag such as v0.3.0 runs both tiers, and publishes signed images, the chart and the Debian packages.
+# Every push runs the first tier of tests and checks advisories.
+# A tag such as v0.3.0 also runs the second tier, and publishes signed images, the chart and the Debian packages.
 name: ci
 on:
   push:
@@ -7,8 +8,15 @@ on:
   pull_request:
 permissions:
   contents: read
+# A push to a pull request cancels its previous run. Other runs are independent.
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.run_id }}
+  cancel-in-progress: true
 
 jobs:
+  advisories:
+    uses: ./.github/workflows/advisories.yaml
+
   check:
     uses: ./.github/workflows/tests.yaml
     with: {tier: quick}
@@ -20,22 +28,35 @@ jobs:
 
   packages:
     if: github.ref_type == 'tag'
-    needs: [check, full]
+    needs: [advisories, check, full]
     strategy:
       matrix:
-        # A package runs on the distribution release that built it, and on newer releases.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # A package runs on the distribution release that built it, and on newer releases.
+    container: ubuntu:22.04
+    timeout-minutes: 90
+    defaults:
+      run: {shell: bash}
     steps:
+    - name: Install the compilers
+      run: |
+        apt-get update
+        DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends build-essential ca-certificates curl git
+        curl --proto '=https' --tlsv1.2 -fsSL https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
+        echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
     - uses: actions/checkout@v5
       with: {persist-credentials: false}
-    - run: cargo install --locked cargo-deb@3.8.0 && make deb
-    - uses: actions/upload-artifact@v4
-      with: {name: "${{ matrix.runner }}", path: dist/*.deb}
+    - uses: actions/setup-node@v6
+      with: {node-version: 22, package-manager-cache: false}
+    - run: rustup toolchain install && cargo install --locked cargo-deb@3.8.0 && make deb
+    - uses: actions/upload-artifact@v6
+      with: {name: "${{ matrix.runner }}", path: dist/*.deb, if-no-files-found: error}
 
   publish:
     needs: packages
     runs-on: ubuntu-24.04
+    timeout-minutes: 180
     permissions: {contents: write, packages: write, id-token: write}
     env:
       GH_TOKEN: ${{ github.token }}
@@ -49,8 +70,10 @@ jobs:
         echo "IMAGE_PREFIX=$prefix" >>"$GITHUB_ENV"
         # The chart, the CRDs and the operator must name the images that this job pushes.
         git grep -lz 'ghcr.io/dunlin/' charts operator | xargs -0 sed -i "s#ghcr.io/dunlin/#$prefix/#g"
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v7
       with: {path: dist, merge-multiple: true}
+    - uses: actions/setup-node@v6
+      with: {node-version: 22, package-manager-cache: false}
     - uses: sigstore/cosign-installer@v4.0.0
     - name: Install the cross-compiler
       run: |

@@ -1,4 +1,4 @@
-# The second tier of tests, `make test-full`.
+# The second tier of tests, `make test-full`, and the advisories, which change without a commit.
 name: nightly
 on:
   schedule:
@@ -8,6 +8,9 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    uses: ./.github/workflows/advisories.yaml
+
   full:
     uses: ./.github/workflows/tests.yaml
     with: {tier: full}

@@ -15,12 +15,23 @@ jobs:
     # The upgrade tests build an earlier commit.
     - uses: actions/checkout@v5
       with: {fetch-depth: 0, persist-credentials: false}
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with: {environment-name: ci, create-args: kubernetes-server=1.34}
-    - uses: actions/setup-go@v5
+    - uses: actions/setup-go@v6
       with: {go-version: stable, cache: false}
+    - uses: actions/setup-node@v6
+      with: {node-version: 22, package-manager-cache: false}
     - name: Free disk space for the builds
       run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+    # Ubuntu's AppArmor profile denies slapd the temporary directories that the tests give it.
+    - name: Install slapd without its AppArmor profile
+      run: |
+        sudo apt-get update
+        sudo DEBIAN_FRONTEND=noninteractive apt-get install -y slapd
+        sudo systemctl stop slapd
+        if sudo grep -q slapd /sys/kernel/security/apparmor/profiles; then sudo apparmor_parser --remove /etc/apparmor.d/usr.sbin.slapd; fi
+        sudo mkdir -p /etc/apparmor.d/disable
+        sudo ln -sf /etc/apparmor.d/usr.sbin.slapd /etc/apparmor.d/disable/
     - name: Run the checks
       shell: bash -el {0}
       env:
