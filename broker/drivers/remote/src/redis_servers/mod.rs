@@ -1,23 +1,24 @@
 //! Redis client for a single server, a Sentinel-managed primary, or a Redis Cluster.
 //!
 //! Slot ownership is learnt from redirections, so the Redis user needs no permission to run
-//! `CLUSTER`.
+//! `CLUSTER`. ADR 25 says why the `redis` crate's Cluster and Sentinel clients are not used.
 
 mod node;
 mod node_faults;
 mod reply;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use broker_config::RedisSink;
 use futures::future::{join_all, select_ok};
+use redis::cluster_routing::Slot;
 use redis::{Cmd, Value, cmd};
 
 use self::node::{Group, Node, Reply};
 pub use self::reply::redis_refusal;
-use self::reply::{Redirection, key_of, slot_of};
+use self::reply::{Redirection, key_of};
 use crate::failure::{Failure, Result};
 use crate::pool::Pool;
 
@@ -37,7 +38,7 @@ pub struct RedisServers {
 #[derive(Default)]
 struct Topology {
     pools: BTreeMap<Arc<str>, Arc<Pool<Node>>>,
-    slots: BTreeMap<u16, Arc<str>>,
+    slots: HashMap<Slot, Arc<str>>,
     /// The node that receives commands whose slot owner is unknown.
     contact: Option<Arc<str>>,
 }
@@ -102,7 +103,7 @@ impl RedisServers {
             for at in (0..commands.len()).filter(|at| replies[*at].is_none()) {
                 let key = key(&commands[at]);
                 let way = detours.get(key).cloned().unwrap_or_else(|| {
-                    (self.map().slots.get(&slot_of(key)).unwrap_or(&contact).clone(), false)
+                    (self.map().slots.get(&Slot::for_key(key)).unwrap_or(&contact).clone(), false)
                 });
                 jobs.entry(way).or_default().entry(key).or_default().push(at);
             }

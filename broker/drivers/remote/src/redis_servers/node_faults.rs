@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use redis::cluster_routing::Slot;
 use redis::{Cmd, Value};
 
 use super::RedisServers;
 use super::node::{Group, Reply};
-use super::reply::{key_of, redis_refusal, slot_of};
+use super::reply::{key_of, redis_refusal};
 use crate::failure::{Failure, Result};
 
 impl RedisServers {
@@ -47,7 +48,7 @@ impl RedisServers {
 
     fn node_of(&self, command: &Cmd) -> Option<Arc<str>> {
         let map = self.map();
-        map.slots.get(&slot_of(key_of(command))).or(map.contact.as_ref()).cloned()
+        map.slots.get(&Slot::for_key(key_of(command))).or(map.contact.as_ref()).cloned()
     }
 
     /// Sends commands to a node that should not own their slots. `None` means a redirection.
@@ -64,7 +65,7 @@ impl RedisServers {
             }
             if reply.as_ref().is_some_and(|reply| reply.is_ok() && code_of(reply).is_none()) {
                 // The node does own the slot, so do not probe it this way again.
-                self.map().slots.insert(slot_of(key_of(command)), node.clone());
+                self.map().slots.insert(Slot::for_key(key_of(command)), node.clone());
             }
             reply
         };

@@ -1,13 +1,11 @@
-//! Classifies Redis replies and computes hash slots. Pure.
+//! Classifies Redis replies and finds the keys of commands. Pure.
 
 use broker_redact::{REDACTED, Sensitive, known_phrase};
-use crc::{CRC_16_XMODEM, Crc};
-use redis::{Arg, Cmd, Value};
+use redis::cluster_routing::Slot;
+use redis::{Arg, Cmd, RedisError, Value};
 
 use crate::failure::{Failure, Result};
 use crate::net::{address_of, host_and_port};
-
-const SLOTS: u16 = 16_384;
 
 /// Errors that describe the state of the server.
 const UNAVAILABLE: [&str; 11] = [
@@ -73,7 +71,7 @@ pub fn redis_refusal(reply: &Value) -> Result<Option<Sensitive>> {
 /// `MOVED` or `ASK`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Redirection {
-    pub(super) slot: u16,
+    pub(super) slot: Slot,
     pub(super) address: String,
     /// `true` for `MOVED`; otherwise the slot is still migrating.
     pub(super) is_for_good: bool,
@@ -83,19 +81,15 @@ impl Redirection {
     /// `from` is the address of the node that has replied.
     pub(super) fn of(reply: &Value, from: &str) -> Option<Self> {
         let Value::ServerError(error) = reply else { return None };
-        Self::parse(error.code(), error.details()?, from)
-    }
-
-    fn parse(code: &str, details: &str, from: &str) -> Option<Self> {
-        let (slot, address) =
-            details.split_once(' ').filter(|_| matches!(code, "MOVED" | "ASK"))?;
+        let redirection = RedisError::from(error.clone());
+        let (address, slot) = redirection.redirect_node()?;
         let (host, port) = address.rsplit_once(':')?;
         // An empty or unknown hostname means the replying node's host.
         let host = if matches!(host, "" | "?") { host_and_port(from, 1).ok()?.0 } else { host };
         Some(Self {
-            slot: slot.parse().ok()?,
+            slot: Slot::new(slot)?,
             address: address_of(host, port),
-            is_for_good: code == "MOVED",
+            is_for_good: error.code() == "MOVED",
         })
     }
 }
@@ -114,22 +108,14 @@ pub(super) fn key_of(command: &Cmd) -> &[u8] {
     }
 }
 
-/// Hashes only the key's first `{hash tag}`, unless that is empty.
-pub(super) fn slot_of(key: &[u8]) -> u16 {
-    static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
-    let rest = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-    let end = rest.iter().position(|byte| *byte == b'}').filter(|end| *end > 0);
-    CRC.checksum(end.map_or(key, |end| &rest[..end])) % SLOTS
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_key_has_the_slot_that_redis_gives_it() {
-        let slots = ["foo", "a{foo}{b}", "{}foo", "foo{"].map(|key| slot_of(key.as_bytes()));
-        assert_eq!(slots, [12_182, 12_182, 9500, 7673]);
+        let slots = ["foo", "a{foo}{b}", "{}foo", "foo{"].map(|key| Some(Slot::for_key(key)));
+        assert_eq!(slots, [12_182, 12_182, 9500, 7673].map(Slot::new));
         let script = redis::cmd("eval").arg(&["return 1", "1", "foo"]).clone();
         assert_eq!(key_of(&script), b"foo");
     }
@@ -137,8 +123,10 @@ mod tests {
     #[test]
     fn a_redirection_may_leave_the_host_out_or_name_a_bare_ipv6_address() {
         for (details, address) in [("7 :6380", "here:6380"), ("7 fd00::1:6380", "[fd00::1]:6380")] {
-            let expected = Redirection { slot: 7, address: address.into(), is_for_good: false };
-            assert_eq!(Redirection::parse("ASK", details, "here:6379"), Some(expected));
+            let reply = redis::parse_redis_value(format!("-ASK {details}\r\n").as_bytes()).unwrap();
+            let slot = Slot::new(7).unwrap();
+            let expected = Redirection { slot, address: address.into(), is_for_good: false };
+            assert_eq!(Redirection::of(&reply, "here:6379"), Some(expected));
         }
     }
 }
