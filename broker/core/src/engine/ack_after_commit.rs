@@ -35,6 +35,9 @@ impl Engine {
             return;
         }
         if let Some(acks) = &mut connection.pending_acks {
+            if failure == Some(ReasonCode::QuotaExceeded) {
+                acks.explain(proposal, super::reason::of_limit::RETAINED);
+            }
             acks.settle(proposal, failure);
         }
         self.deliveries().send_due_acks(id);
@@ -87,7 +90,10 @@ impl Deliveries<'_> {
     fn send_due_refusal(&mut self, id: ConnectionId, ack: PendingAck) {
         let acks = self.connections.get_mut(id).and_then(|state| state.pending_acks.as_mut());
         match acks.and_then(|acks| acks.pop_reason(ack.packet_id)) {
-            Some(reason) => self.outputs().send_explained_ack(slot_of(id), ack, &reason),
+            Some(reason) => {
+                self.connections.note_refusal(slot_of(id), ack.reason_code);
+                self.outputs().send_explained_ack(slot_of(id), ack, &reason);
+            }
             None => self.outputs().send_publish_ack(slot_of(id), ack),
         }
     }

@@ -52,6 +52,20 @@ pub(super) const AUTH_WITHOUT_METHOD: &str = "AUTH requires an authentication me
 const LACKS_ID_PREFIX: &str = "the client ID must start with a prefix from clientid_prefixes or \
     required_client_id_prefix";
 
+/// Reason Strings for a PUBLISH that is rejected with 0x97 (Quota exceeded).
+pub(super) mod of_limit {
+    pub(crate) const PAYLOAD: &str = "the payload exceeds this listener's size limit";
+    pub(crate) const RETAINED: &str =
+        "the limit of retained messages is reached: delete some, or publish without RETAIN";
+    pub(crate) const DELAYED: &str = "the limit of delayed messages is reached: try again later";
+    pub(crate) const ALL_QUEUES: &str =
+        "the total limit of queued messages is reached: try again later";
+    pub(crate) const QUEUE: &str =
+        "the queue of a subscriber, rule or bridge is full: try again later";
+    pub(crate) const STREAM: &str = "a stream of this topic is full: try again later";
+    pub(crate) const OVERLOADED: &str = "the broker is overloaded: try again later";
+}
+
 /// Reason Strings for HTTP callers only.
 pub(super) mod of_caller {
     use super::{PacketType, ReasonCode};
@@ -200,11 +214,7 @@ fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'sta
             config.delayed.seconds_max
         )
         .into(),
-        ReasonCode::QuotaExceeded => {
-            "a limit is reached: the payload is too large for this listener, or the queued, \
-             retained or delayed messages are at their limit"
-                .into()
-        }
+        ReasonCode::QuotaExceeded => "a limit is reached: try again later".into(),
         _ => return None,
     })
 }

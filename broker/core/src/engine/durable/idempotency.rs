@@ -2,7 +2,6 @@
 
 use super::disk_pressure::DISK_FULL;
 use super::outcomes::ProposalResult;
-use super::outcomes::REFUSED;
 use super::{CommitLevel, Completion, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -105,6 +104,7 @@ impl Engine {
         packet_id: PacketId,
         is_wanted: bool,
         verdict: ProposalResult,
+        why_refused: &'static str,
     ) {
         let success = |is_wanted| match is_wanted {
             true => ReasonCode::Success,
@@ -122,7 +122,7 @@ impl Engine {
                 (ReasonCode::QuotaExceeded, Some(of_caller::TOO_MANY_KEYS))
             }
             ProposalResult::Full => (ReasonCode::QuotaExceeded, None),
-            ProposalResult::Refused => (ReasonCode::QuotaExceeded, Some(REFUSED)),
+            ProposalResult::Refused => (ReasonCode::QuotaExceeded, Some(why_refused)),
             _ => (ReasonCode::ImplementationSpecificError, None),
         };
         self.answer_keyed(id, packet_id, code, text);

@@ -3,7 +3,6 @@
 use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
-use super::outcomes::REFUSED;
 use super::{CommitLevel, Completion, DurableRecipients};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
@@ -11,6 +10,7 @@ use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::Profile;
 use crate::engine::durable::DurablePart;
+use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
 use crate::forward_batch_format::Forwarded;
@@ -113,7 +113,7 @@ impl Proposals<'_> {
             && self.durable.has_capacity(self.config, kept.as_ref());
         let is_full = is_wanted && !has_room;
         if is_full && self.config.sessions.refuses() {
-            return Proposed { proposal: self.refuse(now, REFUSED), is_full };
+            return Proposed { proposal: self.refuse(now, of_limit::ALL_QUEUES), is_full };
         }
         if is_retained_here && has_room {
             // A session that subscribes before the commit receives it as a live message.
@@ -179,7 +179,7 @@ impl Proposals<'_> {
         message: &Message,
     ) -> Completion {
         match published.publisher.session() {
-            _ if published.is_awaited => Completion::Ack(proposal),
+            _ if published.is_awaited => Completion::Ack(proposal, published.is_retained),
             Some(_) if published.is_fed => self.durable.begin_offer(message),
             _ => Completion::Nothing,
         }

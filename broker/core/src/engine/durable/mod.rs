@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) use disk_pressure::DISK_FULL;
 pub(super) use idempotency::KeyedPublisher;
 pub(super) use inbound::{Proposed, Published};
-pub(super) use outcomes::{Completion, ProposalResult, REFUSED};
+pub(super) use outcomes::{Completion, ProposalResult};
 pub(super) use recipients::DurableRecipients;
 pub(super) use retry::is_lost;
 pub(super) use wills::WillEnd;

@@ -10,6 +10,7 @@ use super::retry::PendingDetach;
 use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, slot_of};
+use crate::engine::reason::of_limit;
 use crate::engine::streams::ReadingWait;
 use crate::router::GroupIndex;
 use crate::session::{RetainedCursor, SessionSlot};
@@ -26,7 +27,8 @@ pub(in crate::engine) enum Completion {
     /// Resolve an Attach whose outcome was unknown.
     Look(ClientId, Claim),
     /// PUBACK or PUBREC to a publisher.
-    Ack(ProposalId),
+    /// The flag is set for a retained message.
+    Ack(ProposalId, bool),
     /// PUBACK for an idempotent publish, and whether it has any recipients.
     Keyed(ConnectionId, PacketId, bool),
     /// Release the bytes accounted for a fire-and-forget feed message.
@@ -67,9 +69,14 @@ pub(in crate::engine) enum Completion {
     Deliver(SessionSlot, u32, Box<RetainedCursor>),
 }
 
-/// The Reason String for [`ProposalResult::Refused`].
-pub(in crate::engine) const REFUSED: &str =
-    "a queue or stream is full, or the broker is overloaded: try again later";
+/// The Reason String for an outcome that is [`ProposalResult::Refused`].
+const fn refusal_text(outcome: OperationOutcome) -> &'static str {
+    match outcome {
+        OperationOutcome::Refused => of_limit::STREAM,
+        OperationOutcome::QueueFull => of_limit::QUEUE,
+        _ => of_limit::OVERLOADED,
+    }
+}
 
 /// The outcome of one operation, or of a whole batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,9 +135,10 @@ impl Engine {
             SessionsOutcome::Unavailable => (Vec::new(), ProposalResult::Unavailable),
             SessionsOutcome::Unknown => (Vec::new(), ProposalResult::Unknown),
         };
-        let verdicts = outcomes.into_iter().map(ProposalResult::of).chain(std::iter::repeat(rest));
-        for (wait, verdict) in waits.into_iter().zip(verdicts) {
-            self.settle_wait(now, wait, verdict);
+        let verdicts = outcomes.into_iter().map(|it| (ProposalResult::of(it), refusal_text(it)));
+        let verdicts = verdicts.chain(std::iter::repeat((rest, of_limit::OVERLOADED)));
+        for (wait, (verdict, why)) in waits.into_iter().zip(verdicts) {
+            self.settle_wait(now, wait, verdict, why);
         }
         self.release_log(now, proposal);
         if is_applied {
@@ -138,7 +146,14 @@ impl Engine {
         }
     }
 
-    fn settle_wait(&mut self, now: Millis, wait: Completion, verdict: ProposalResult) {
+    fn settle_wait(
+        &mut self,
+        now: Millis,
+        wait: Completion,
+        verdict: ProposalResult,
+        why_refused: &'static str,
+    ) {
+        let why = |limit| if verdict == ProposalResult::Full { limit } else { why_refused };
         match wait {
             Completion::Reassign(group) => self.reassigned(group),
             Completion::Yield(id) if verdict == ProposalResult::Unknown => {
@@ -153,9 +168,12 @@ impl Engine {
             Completion::Look(client_id, claim) => {
                 self.proposals().looked(now, client_id, claim, verdict)
             }
-            Completion::Ack(proposal) => self.settle_publish(now, proposal, verdict, REFUSED),
+            Completion::Ack(proposal, is_retained) => {
+                let limit = if is_retained { of_limit::RETAINED } else { of_limit::QUEUE };
+                self.settle_publish(now, proposal, verdict, why(limit));
+            }
             Completion::Keyed(id, packet, is_wanted) => {
-                self.settle_keyed(id, packet, is_wanted, verdict)
+                self.settle_keyed(id, packet, is_wanted, verdict, why_refused)
             }
             Completion::Attach(arrival) => self.attached(now, arrival, verdict),
             Completion::Discard(arrival) => self.discarded(now, arrival, verdict),
@@ -168,7 +186,7 @@ impl Engine {
                 self.durable_unsubscribed(now, connection, *unsubscribe, verdict);
             }
             Completion::Leave(slot, serial, wait) => {
-                self.settle_wait(now, *wait, verdict);
+                self.settle_wait(now, *wait, verdict, why_refused);
                 self.has_left(now, slot, serial);
             }
             Completion::Acknowledge(connection, seqs) => match verdict {
@@ -197,7 +215,10 @@ impl Engine {
                 if matches!(verdict, Full | Refused | Unavailable) {
                     self.counters.dropped.count(DropReason::DelayedRefused);
                 }
-                self.settle_publish(now, proposal, verdict, REFUSED);
+                // With `whenFull: Refuse`, the store reports its limit as a full queue.
+                let is_limit = why_refused == of_limit::QUEUE;
+                let why = if is_limit { of_limit::DELAYED } else { why(of_limit::DELAYED) };
+                self.settle_publish(now, proposal, verdict, why);
             }
         }
     }
@@ -273,7 +294,7 @@ impl Engine {
         };
         let session = connection.session;
         if let Some(acks) = &mut connection.pending_acks {
-            if verdict == ProposalResult::Refused {
+            if refusal == Some(ReasonCode::QuotaExceeded) {
                 acks.explain(proposal, why_refused);
             }
             acks.settle(proposal, refusal);

@@ -8,6 +8,7 @@ use super::Outcome;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Packet, Publish, PublishAck};
 use crate::connection::{AckKind, ConnectionSlot, PendingAck, slot_of};
+use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::Outputs;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, PacketId, QoS};
@@ -25,6 +26,12 @@ impl Engine {
         let Some(packet_id) = publish.packet_id else { return };
         let Outcome { reason_code, proposal, is_awaited } = outcome;
         let slot = slot_of(id);
+        if reason_code == ReasonCode::QuotaExceeded
+            && proposal.is_none()
+            && self.connections.version(slot).is_v5()
+        {
+            return self.acknowledge_limit(id, session, publish);
+        }
         let kind = kind_of(publish.qos);
         // A negative PUBREC ends the exchange. MQTT 3.1.1 has none, so there it continues.
         if kind == AckKind::PubRec
@@ -39,6 +46,19 @@ impl Engine {
             self.proposals.insert(proposal, id);
         }
         self.outputs().answer(slot, PendingAck { kind, packet_id, reason_code, proposal });
+    }
+
+    /// Rejects a message that reached a limit before it was proposed, and names the limit.
+    #[cold]
+    fn acknowledge_limit(&mut self, id: ConnectionId, session: SessionSlot, publish: &Publish<'_>) {
+        let (slot, code) = (slot_of(id), ReasonCode::QuotaExceeded);
+        let limit = match self.config.is_delayed(publish.topic) {
+            _ if self.listeners().is_payload_too_large(slot, publish) => of_limit::PAYLOAD,
+            true => of_limit::DELAYED,
+            false => of_limit::ALL_QUEUES,
+        };
+        self.connections.note_refusal(slot, code);
+        self.acknowledge_refusal(id, session, publish, (code, limit.to_owned()));
     }
 
     /// Acknowledges a message that validation rejected. MQTT 3 cannot report the rejection.

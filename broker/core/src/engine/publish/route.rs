@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use super::super::durable::{DurableRecipients, Proposed, Published, REFUSED};
+use super::super::durable::{DurableRecipients, Proposed, Published};
 use super::super::outgoing::{HookStage, Outgoing, seconds_left};
+use super::super::reason::of_limit;
 use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
@@ -128,7 +129,7 @@ impl Engine {
     ) -> Outcome {
         if self.is_refused_in_memory(publish) {
             self.router.put_route(route);
-            let proposal = self.proposals().refuse(now, REFUSED);
+            let proposal = self.proposals().refuse(now, of_limit::QUEUE);
             return Outcome { reason_code: ReasonCode::QuotaExceeded, proposal, is_awaited: true };
         }
         self.durable.refresh_durable(&mut route, publish.qos);

@@ -17,7 +17,7 @@ fn mounted() -> EngineConfig {
     EngineConfig { listeners: listeners.into(), ..EngineConfig::default() }
 }
 
-fn with(options: ListenerMqtt) -> EngineConfig {
+pub(super) fn with(options: ListenerMqtt) -> EngineConfig {
     EngineConfig { listeners: [options, ListenerMqtt::default()].into(), ..EngineConfig::default() }
 }
 

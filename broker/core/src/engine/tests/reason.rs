@@ -6,6 +6,8 @@ use super::rig::*;
 use crate::codec::packet::*;
 use crate::codec::{DecodeLimits, Decoded, ReasonCode, Sender, decode};
 use crate::engine::*;
+use crate::state::streams::{StreamOperation, StreamSpec};
+use crate::state::{DelayLimits, Operation};
 use crate::types::{ConnectionId, QoS};
 
 /// Type, first refusal and Reason String of each packet that has one or refuses something.
@@ -151,4 +153,57 @@ fn a_disconnect_of_the_server_says_why() {
     let all = refusals(&mut rig, id);
     assert_eq!(all[0].1, ReasonCode::KeepAliveTimeout.as_u8());
     assert!(all[0].2.as_deref().is_some_and(|text| text.contains("PINGREQ")), "{all:?}");
+}
+
+#[test]
+fn a_rejected_publisher_is_told_which_limit_it_has_reached() {
+    type Limit = fn(&mut EngineConfig);
+    let limits: [(Limit, &str, &str); 4] = [
+        (|it| it.sessions.queued_messages_max = 1, "t", "queue of a subscriber"),
+        (|it| it.sessions.queued_messages_total_max = 1, "t", "total limit of queued"),
+        (|it| it.delayed.kept.messages_max = 1, "$delayed/5/t", "limit of delayed"),
+        (|_| {}, "full", "a stream of this topic"),
+    ];
+    for (limit, topic, expected) in limits {
+        let kept = DelayLimits { messages_max: 9, bytes_max: 999 };
+        let delayed = DelayedLimits { messages_max: 9, bytes_max: 999, seconds_max: 9, kept };
+        let mut config = EngineConfig { delayed, ..EngineConfig::default() };
+        config.sessions.when_full = broker_config::SessionWhenFull::Refuse;
+        let mut rig = Rig::durable_with(config.with(limit));
+        let messages_max = rig.engine.config.sessions.queued_messages_max;
+        let stored = &mut rig.state.as_mut().unwrap().limits;
+        (stored.messages_max, stored.refuses) = (messages_max.into(), true);
+        let (name, filters) = ("s".into(), vec!["full".into()]);
+        let streams = vec![StreamSpec { name, filters, bytes_max: 1, ..Default::default() }];
+        rig.commit(&Operation::Stream(StreamOperation::Declare { serial: 1, streams }));
+        let subscriber = rig.connect(returning("s"));
+        rig.subscribe(subscriber, "t", AtLeastOnce);
+        rig.lose(subscriber);
+        let id = rig.client("p");
+        for number in 1..=3 {
+            rig.send(id, &Packet::Publish(publish(topic, AtLeastOnce, number, "x")));
+        }
+        let refusals = refusals(&mut rig, id);
+        let names_it = |it: &(String, u8, Option<String>)| {
+            it.1 == 0x97 && it.2.as_ref().is_some_and(|it| it.contains(expected))
+        };
+        assert!(!refusals.is_empty() && refusals.iter().all(names_it), "{expected}: {refusals:?}");
+    }
+}
+
+#[test]
+fn the_limits_of_payloads_and_retained_messages_are_named() {
+    let mut rig = Rig::new();
+    rig.answers.propose = false;
+    let id = rig.client("a");
+    rig.send(id, &Packet::Publish(Publish { retain: true, ..publish("t", AtLeastOnce, 7, "x") }));
+    let Some(Effect::Propose { proposal, .. }) = rig.effects.pop() else { panic!("proposal") };
+    rig.engine.committed(rig.now, proposal, CommitOutcome::Refused);
+    assert!(refusals(&mut rig, id)[0].2.as_ref().unwrap().contains("limit of retained messages"));
+
+    let options = ListenerMqtt { payload_bytes_max: 3, ..ListenerMqtt::default() };
+    let mut rig = Rig::with(super::listener::with(options), open_policy());
+    let id = rig.client("a");
+    rig.send(id, &Packet::Publish(publish("t", AtLeastOnce, 1, "four")));
+    assert!(refusals(&mut rig, id)[0].2.as_ref().unwrap().contains("listener's size limit"));
 }
