@@ -170,7 +170,15 @@ impl HttpApi {
     fn systree(&self) -> Map<String, Value> {
         let counts = self.sys.iter().flat_map(|tree| tree.counts());
         let uptime = ("$SYS/broker/uptime".to_owned(), self.started.elapsed().as_secs());
-        counts.chain([uptime]).map(|(topic, count)| (topic, count.into())).collect()
+        let heap = [("current", "VmRSS:"), ("maximum", "VmHWM:")].into_iter().filter_map(
+            |(name, field)| {
+                Some((
+                    format!("$SYS/broker/heap/{name}"),
+                    crate::run::memory_monitor::process_bytes(field)?,
+                ))
+            },
+        );
+        counts.chain([uptime]).chain(heap).map(|(topic, count)| (topic, count.into())).collect()
     }
 }
 

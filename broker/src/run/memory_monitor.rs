@@ -55,6 +55,11 @@ fn resident() -> Option<u64> {
     Some(pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
+/// A memory field of `/proc/self/status`, in bytes.
+pub(crate) fn process_bytes(field: &str) -> Option<u64> {
+    kibibytes(&std::fs::read_to_string("/proc/self/status").ok()?, field)
+}
+
 /// The shortest time in which usage could reach half the budget, which is below every threshold.
 fn pause(budget: u64, used: u64, workers: usize) -> Duration {
     let per_milli = WORKER_BYTES_PER_MILLI * (workers as u64).max(1);

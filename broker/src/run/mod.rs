@@ -17,7 +17,7 @@ mod error;
 mod integrations;
 mod legacy_data;
 mod loop_latency;
-mod memory_monitor;
+pub(crate) mod memory_monitor;
 mod mosquitto_conf;
 mod mosquitto_db;
 mod open_file_limit;

@@ -53,7 +53,10 @@ fn the_http_api_tells_version_listeners_and_numbers_and_serves_its_dir_alone() {
     let _client = broker.client("c", None, b"");
     eventually("the client is counted", || {
         let tree = json_of(http, "/api/v1/systree");
-        tree["$SYS/broker/clients/connected"] == 1 && tree["$SYS/broker/uptime"].is_u64()
+        tree["$SYS/broker/clients/connected"] == 1
+            && ["uptime", "heap/current", "heap/maximum"]
+                .iter()
+                .all(|name| tree[format!("$SYS/broker/{name}")].is_u64())
     });
     assert_eq!(get(http, "/").unwrap(), (200, "home".into()));
     assert!(get(http, "/sub/a%20b.txt").unwrap() == (200, long));
