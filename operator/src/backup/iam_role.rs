@@ -94,6 +94,7 @@ fn sts(variable: impl Fn(&str) -> Option<String>) -> String {
         Some(region) if region.starts_with("cn-") => {
             format!("https://sts.{region}.amazonaws.com.cn")
         }
+        Some(region) if region.starts_with("eusc-") => format!("https://sts.{region}.amazonaws.eu"),
         Some(region) if !is_global || region.starts_with("us-gov-") => {
             format!("https://sts.{region}.amazonaws.com")
         }

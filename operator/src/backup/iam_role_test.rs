@@ -215,6 +215,7 @@ fn the_platforms_variables_alone_choose_where_the_token_goes() {
         (&[][..], "https://sts.amazonaws.com/"),
         (&[region], "https://sts.eu-west-1.amazonaws.com/"),
         (&[region, legacy], "https://sts.amazonaws.com/"),
+        (&[("AWS_REGION", "eusc-de-east-1")], "https://sts.eusc-de-east-1.amazonaws.eu/"),
         (&[("AWS_DEFAULT_REGION", "cn-north-1")], "https://sts.cn-north-1.amazonaws.com.cn/"),
         (&[region, ("AWS_ENDPOINT_URL_STS", "https://sts.example")], "https://sts.example/"),
     ] {
