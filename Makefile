@@ -85,7 +85,7 @@ screenshot: ## update the console screenshot in the README
 $(CONSOLE)/node_modules: $(CONSOLE)/package-lock.json
 	npm ci --silent --ignore-scripts --prefix $(CONSOLE) && touch $@
 
-test-tools: ## download the optional test tools: MQTT clients, encoders, an OIDC provider, AssemblyScript and Kafka
+test-tools: ## download the optional test tools: MQTT clients, encoders, an OIDC provider, AssemblyScript, Kafka and the Gateway API
 	./e2e/tools.sh
 
 test-previous: ## build the previous version once, and test upgrades from it (FROM=commit)

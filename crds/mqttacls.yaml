@@ -59,16 +59,21 @@ spec:
                       maxLength: 253
                       minLength: 1
                       type: "string"
+                    namespace:
+                      description: "Its namespace; default: this object's. The cluster must list this object's namespace in\n`spec.allowedNamespaces`."
+                      maxLength: 63
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be the name of one namespace: lower-case letters, digits and -"
+                          rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 priority:
                   default: 0
-                  description: "Precedence among MqttAcls; the highest wins."
+                  description: "Precedence among MqttAcls; the highest wins. Those in the cluster's namespace come before all\nothers."
                   format: "int32"
                   maximum: 1000.0
                   minimum: -1000.0
@@ -151,7 +156,7 @@ spec:
                 subjects:
                   description: "The users and groups that the ACL applies to; any entry may match."
                   items:
-                    description: "A subject of an MqttAcl. Exactly one field must be set."
+                    description: "A subject of an MqttAcl. Exactly one field other than `namespace` must be set."
                     properties:
                       anonymous:
                         description: "Clients without credentials."
@@ -165,6 +170,20 @@ spec:
                           -
                             message: "a group's name must not contain control characters"
                             rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
+                      namespace:
+                        description: "The namespace of the users, group or ServiceAccount; default: the MqttAcl's. Only an MqttAcl\nin the cluster's namespace may name another."
+                        maxLength: 63
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be the name of one namespace: lower-case letters, digits and -"
+                            rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                      serviceAccount:
+                        description: "The name of a ServiceAccount, whose pods may then log in with their token. The cluster must\nset `spec.serviceAccounts`."
+                        maxLength: 253
+                        minLength: 1
+                        type: "string"
                       user:
                         description: "The name of an MqttUser object."
                         maxLength: 253
@@ -219,8 +238,8 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "a subject requires exactly one of users, user, group and anonymous: use a separate entry for each"
-                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
+                        message: "a subject requires exactly one of users, user, group, serviceAccount and anonymous: use a separate entry for each"
+                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.serviceAccount) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
                       -
                         message: "anonymous must be true: remove the entry to exclude anonymous clients"
                         rule: "!has(self.anonymous) || self.anonymous"
@@ -300,6 +319,10 @@ spec:
             -
               message: "metadata.name must have at most 63 characters: a role is named after it"
               rule: "self.metadata.name.size() <= 63"
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

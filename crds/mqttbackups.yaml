@@ -70,10 +70,6 @@ spec:
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 destination:
                   description: "Where archives are stored."
                   properties:
@@ -332,6 +328,10 @@ spec:
             -
               message: "metadata.name must have at most 40 characters: Jobs and archives are named after it"
               rule: "self.metadata.name.size() <= 40"
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

@@ -60,6 +60,40 @@ spec:
             spec:
               description: "A cluster of MQTT brokers."
               properties:
+                allowedNamespaces:
+                  description: "Other namespaces whose MqttUsers and MqttAcls may refer to this cluster; default: none.\nRemoving one disconnects its clients and deletes their sessions."
+                  items:
+                    description: "A namespace whose MqttUsers and MqttAcls may refer to the cluster."
+                    properties:
+                      name:
+                        description: "The namespace. Usernames and client IDs that start with `<name>.` are reserved for it."
+                        maxLength: 63
+                        minLength: 1
+                        type: "string"
+                        x-kubernetes-validations:
+                          -
+                            message: "must be the name of one namespace: lower-case letters, digits and -"
+                            rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                      topicPrefixes:
+                        description: "The topics that its MqttAcls control: each of these, and all levels below it."
+                        items:
+                          maxLength: 128
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be a topic without +, #, % or a leading $, as in factory/line-1: the levels below it are included"
+                              rule: "self.matches('^[^$+#%\\\\x00-\\\\x1f][^+#%\\\\x00-\\\\x1f]*$')"
+                        maxItems: 16
+                        type: "array"
+                    required:
+                      - "name"
+                    type: "object"
+                  maxItems: 256
+                  type: "array"
+                  x-kubernetes-list-map-keys:
+                    - "name"
+                  x-kubernetes-list-type: "map"
                 authentication:
                   description: "Identity providers, queried in order after the built-in users. Their Secrets need the label\n`mqtt.dunlin.io/watch=true`."
                   items:
@@ -1314,6 +1348,43 @@ spec:
                         -
                           message: "must be a URL without credentials, as in https://login.example/mqtt"
                           rule: "self.matches('^https?://[^/?@ ]+([/?][!-~]*)?$')"
+                    gateway:
+                      description: "A Gateway that routes to the Service."
+                      properties:
+                        hostnames:
+                          description: "The route's host names, which are added to the server certificate. TLS passthrough needs at\nleast one."
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a DNS name in lower case, with or without a leading *."
+                                rule: "self.matches('^(\\\\*\\\\.)?([a-z0-9]([-a-z0-9]*[a-z0-9])?\\\\.)*[a-z]([-a-z0-9]*[a-z0-9])?$')"
+                          maxItems: 16
+                          type: "array"
+                        name:
+                          description: "The name of the Gateway."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                        namespace:
+                          description: "Its namespace; default: the cluster's."
+                          maxLength: 63
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be the name of one namespace: lower-case letters, digits and -"
+                              rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                        sectionName:
+                          description: "The name of one of its listeners; default: all that accept the route."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
                     oidc:
                       description: "OpenID Connect login."
                       properties:
@@ -1486,6 +1557,35 @@ spec:
                         - "https"
                         - "http"
                       type: "string"
+                    proxy:
+                      description: "The proxies that report a client's address."
+                      properties:
+                        forwardedHeader:
+                          description: "An HTTP header with the client's address."
+                          enum:
+                            - "X-Forwarded-For"
+                            - "Forwarded"
+                            - "X-Real-IP"
+                          type: "string"
+                        protocol:
+                          description: "Whether the proxies send a PROXY protocol header, version 1 or 2."
+                          type: "boolean"
+                        trusted:
+                          description: "Addresses or CIDRs of the proxies. Other peers are direct clients."
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            type: "string"
+                          maxItems: 256
+                          minItems: 1
+                          type: "array"
+                      required:
+                        - "trusted"
+                      type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "proxy has no effect: set protocol: true or forwardedHeader"
+                          rule: "(has(self.protocol) && self.protocol) || has(self.forwardedHeader)"
                     readOnly:
                       default: false
                       description: "Whether the admin API rejects changes to users, groups and roles, leaving them to manifests."
@@ -1502,6 +1602,34 @@ spec:
                           description: "Service annotations, such as for a load balancer controller."
                           maxProperties: 32
                           type: "object"
+                        externalTrafficPolicy:
+                          description: "A Service's external traffic policy."
+                          enum:
+                            - "Cluster"
+                            - "Local"
+                          type: "string"
+                        ipFamilies:
+                          description: "The IP families, primary first; default: those of the Kubernetes cluster."
+                          items:
+                            description: "An IP family."
+                            enum:
+                              - "IPv4"
+                              - "IPv6"
+                            type: "string"
+                          maxItems: 2
+                          type: "array"
+                        ipFamilyPolicy:
+                          description: "A Service's IP family policy."
+                          enum:
+                            - "SingleStack"
+                            - "PreferDualStack"
+                            - "RequireDualStack"
+                          type: "string"
+                        loadBalancerClass:
+                          description: "The load balancer implementation. Kubernetes does not allow changing it later."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
                         nodePort:
                           description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
@@ -1521,6 +1649,12 @@ spec:
                         -
                           message: "nodePort needs service.type NodePort or LoadBalancer"
                           rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
+                        -
+                          message: "externalTrafficPolicy needs service.type NodePort or LoadBalancer"
+                          rule: "!has(self.externalTrafficPolicy) || (has(self.type) && self.type != 'ClusterIP')"
+                        -
+                          message: "loadBalancerClass needs service.type LoadBalancer"
+                          rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
                   type: "object"
                   x-kubernetes-validations:
                     -
@@ -1623,6 +1757,43 @@ spec:
                       required:
                         - "name"
                       type: "object"
+                    gateway:
+                      description: "A Gateway that routes to the Service."
+                      properties:
+                        hostnames:
+                          description: "The route's host names, which are added to the server certificate. TLS passthrough needs at\nleast one."
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a DNS name in lower case, with or without a leading *."
+                                rule: "self.matches('^(\\\\*\\\\.)?([a-z0-9]([-a-z0-9]*[a-z0-9])?\\\\.)*[a-z]([-a-z0-9]*[a-z0-9])?$')"
+                          maxItems: 16
+                          type: "array"
+                        name:
+                          description: "The name of the Gateway."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                        namespace:
+                          description: "Its namespace; default: the cluster's."
+                          maxLength: 63
+                          minLength: 1
+                          type: "string"
+                          x-kubernetes-validations:
+                            -
+                              message: "must be the name of one namespace: lower-case letters, digits and -"
+                              rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                        sectionName:
+                          description: "The name of one of its listeners; default: all that accept the route."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
                     groups:
                       description: "Groups assigned to every enrolled device."
                       items:
@@ -1688,6 +1859,35 @@ spec:
                       maximum: 2147483647.0
                       minimum: -2147483648.0
                       type: "integer"
+                    proxy:
+                      description: "The proxies that report a client's address."
+                      properties:
+                        forwardedHeader:
+                          description: "An HTTP header with the client's address."
+                          enum:
+                            - "X-Forwarded-For"
+                            - "Forwarded"
+                            - "X-Real-IP"
+                          type: "string"
+                        protocol:
+                          description: "Whether the proxies send a PROXY protocol header, version 1 or 2."
+                          type: "boolean"
+                        trusted:
+                          description: "Addresses or CIDRs of the proxies. Other peers are direct clients."
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            type: "string"
+                          maxItems: 256
+                          minItems: 1
+                          type: "array"
+                      required:
+                        - "trusted"
+                      type: "object"
+                      x-kubernetes-validations:
+                        -
+                          message: "proxy has no effect: set protocol: true or forwardedHeader"
+                          rule: "(has(self.protocol) && self.protocol) || has(self.forwardedHeader)"
                     service:
                       default:
                         type: "ClusterIP"
@@ -1700,6 +1900,34 @@ spec:
                           description: "Service annotations, such as for a load balancer controller."
                           maxProperties: 32
                           type: "object"
+                        externalTrafficPolicy:
+                          description: "A Service's external traffic policy."
+                          enum:
+                            - "Cluster"
+                            - "Local"
+                          type: "string"
+                        ipFamilies:
+                          description: "The IP families, primary first; default: those of the Kubernetes cluster."
+                          items:
+                            description: "An IP family."
+                            enum:
+                              - "IPv4"
+                              - "IPv6"
+                            type: "string"
+                          maxItems: 2
+                          type: "array"
+                        ipFamilyPolicy:
+                          description: "A Service's IP family policy."
+                          enum:
+                            - "SingleStack"
+                            - "PreferDualStack"
+                            - "RequireDualStack"
+                          type: "string"
+                        loadBalancerClass:
+                          description: "The load balancer implementation. Kubernetes does not allow changing it later."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
                         nodePort:
                           description: "The node port; default: allocated by Kubernetes."
                           format: "int32"
@@ -1719,6 +1947,12 @@ spec:
                         -
                           message: "nodePort needs service.type NodePort or LoadBalancer"
                           rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
+                        -
+                          message: "externalTrafficPolicy needs service.type NodePort or LoadBalancer"
+                          rule: "!has(self.externalTrafficPolicy) || (has(self.type) && self.type != 'ClusterIP')"
+                        -
+                          message: "loadBalancerClass needs service.type LoadBalancer"
+                          rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
                     tokensSecretRef:
                       description: "Enrolment tokens, one `TOKEN name=PATTERN [expires=TIME]` per line; default key: `tokens`."
                       properties:
@@ -1742,6 +1976,12 @@ spec:
                     -
                       message: "factoryCrlSecretRef needs factoryCaSecretRef: specify the CA that signs the CRLs"
                       rule: "!has(self.factoryCrlSecretRef) || has(self.factoryCaSecretRef)"
+                    -
+                      message: "enrolment needs TLS passthrough, so a proxy can't add a header: use proxy.protocol"
+                      rule: "!has(self.proxy) || !has(self.proxy.forwardedHeader)"
+                    -
+                      message: "a Gateway routes TLS by server name: set gateway.hostnames"
+                      rule: "!has(self.gateway) || (has(self.gateway.hostnames) && self.gateway.hostnames.size() > 0)"
                 foundedFrom:
                   default: "New"
                   description: "How the cluster is bootstrapped. `New`: empty. `backup: {name: nightly, at: latest}`: from\nan MqttBackup archive. `Backup`: the brokers wait for `kubectl mqtt restore`. Existing\ncluster data is never replaced."
@@ -1829,6 +2069,24 @@ spec:
                           message: "repository must be an image name without tag and digest: the tag is spec.version, the digest goes into image.digest"
                           rule: "self.matches('^[a-z0-9.-]+(:[0-9]+)?(/[a-z0-9._-]+)*$')"
                   type: "object"
+                jobs:
+                  description: "Labels and annotations for backup and restore Jobs and their pods, such as a service mesh's."
+                  properties:
+                    annotations:
+                      additionalProperties:
+                        maxLength: 4096
+                        type: "string"
+                      description: "Annotations."
+                      maxProperties: 32
+                      type: "object"
+                    labels:
+                      additionalProperties:
+                        maxLength: 63
+                        type: "string"
+                      description: "Labels. The operator's own take precedence."
+                      maxProperties: 32
+                      type: "object"
+                  type: "object"
                 listeners:
                   default:
                     -
@@ -1866,6 +2124,43 @@ spec:
                           - "optional"
                           - "required"
                         type: "string"
+                      gateway:
+                        description: "A Gateway that routes to the Service."
+                        properties:
+                          hostnames:
+                            description: "The route's host names, which are added to the server certificate. TLS passthrough needs at\nleast one."
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              type: "string"
+                              x-kubernetes-validations:
+                                -
+                                  message: "must be a DNS name in lower case, with or without a leading *."
+                                  rule: "self.matches('^(\\\\*\\\\.)?([a-z0-9]([-a-z0-9]*[a-z0-9])?\\\\.)*[a-z]([-a-z0-9]*[a-z0-9])?$')"
+                            maxItems: 16
+                            type: "array"
+                          name:
+                            description: "The name of the Gateway."
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
+                          namespace:
+                            description: "Its namespace; default: the cluster's."
+                            maxLength: 63
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be the name of one namespace: lower-case letters, digits and -"
+                                rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                          sectionName:
+                            description: "The name of one of its listeners; default: all that accept the route."
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
+                        required:
+                          - "name"
+                        type: "object"
                       "httpAlways200":
                         description: "For HTTP publishing: whether a message without subscribers gets 200 instead of 202."
                         type: "boolean"
@@ -1908,6 +2203,35 @@ spec:
                           - "http"
                           - "https"
                         type: "string"
+                      proxy:
+                        description: "The proxies that report a client's address."
+                        properties:
+                          forwardedHeader:
+                            description: "An HTTP header with the client's address."
+                            enum:
+                              - "X-Forwarded-For"
+                              - "Forwarded"
+                              - "X-Real-IP"
+                            type: "string"
+                          protocol:
+                            description: "Whether the proxies send a PROXY protocol header, version 1 or 2."
+                            type: "boolean"
+                          trusted:
+                            description: "Addresses or CIDRs of the proxies. Other peers are direct clients."
+                            items:
+                              maxLength: 64
+                              minLength: 1
+                              type: "string"
+                            maxItems: 256
+                            minItems: 1
+                            type: "array"
+                        required:
+                          - "trusted"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "proxy has no effect: set protocol: true or forwardedHeader"
+                            rule: "(has(self.protocol) && self.protocol) || has(self.forwardedHeader)"
                       service:
                         description: "The Service that exposes the listener."
                         properties:
@@ -1918,6 +2242,34 @@ spec:
                             description: "Service annotations, such as for a load balancer controller."
                             maxProperties: 32
                             type: "object"
+                          externalTrafficPolicy:
+                            description: "A Service's external traffic policy."
+                            enum:
+                              - "Cluster"
+                              - "Local"
+                            type: "string"
+                          ipFamilies:
+                            description: "The IP families, primary first; default: those of the Kubernetes cluster."
+                            items:
+                              description: "An IP family."
+                              enum:
+                                - "IPv4"
+                                - "IPv6"
+                              type: "string"
+                            maxItems: 2
+                            type: "array"
+                          ipFamilyPolicy:
+                            description: "A Service's IP family policy."
+                            enum:
+                              - "SingleStack"
+                              - "PreferDualStack"
+                              - "RequireDualStack"
+                            type: "string"
+                          loadBalancerClass:
+                            description: "The load balancer implementation. Kubernetes does not allow changing it later."
+                            maxLength: 253
+                            minLength: 1
+                            type: "string"
                           nodePort:
                             description: "The node port; default: allocated by Kubernetes."
                             format: "int32"
@@ -1936,6 +2288,12 @@ spec:
                           -
                             message: "nodePort needs service.type NodePort or LoadBalancer"
                             rule: "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')"
+                          -
+                            message: "externalTrafficPolicy needs service.type NodePort or LoadBalancer"
+                            rule: "!has(self.externalTrafficPolicy) || (has(self.type) && self.type != 'ClusterIP')"
+                          -
+                            message: "loadBalancerClass needs service.type LoadBalancer"
+                            rule: "!has(self.loadBalancerClass) || (has(self.type) && self.type == 'LoadBalancer')"
                       tlsRecordBytesMax:
                         description: "Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate\nless."
                         maximum: 16384.0
@@ -1970,6 +2328,12 @@ spec:
                       -
                         message: "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"
                         rule: "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])"
+                      -
+                        message: "forwardedHeader needs WebSocket or HTTP: use proxy.protocol"
+                        rule: "!has(self.proxy) || !has(self.proxy.forwardedHeader) || (has(self.protocol) && !(self.protocol in ['mqtt', 'mqtts']))"
+                      -
+                        message: "a Gateway routes TLS by server name: set gateway.hostnames"
+                        rule: "!has(self.gateway) || (has(self.protocol) && self.protocol in ['mqtt', 'ws', 'http']) || (has(self.gateway.hostnames) && self.gateway.hostnames.size() > 0)"
                   maxItems: 16
                   minItems: 1
                   type: "array"
@@ -2100,7 +2464,7 @@ spec:
                     dynamicSecurityAdministrators:
                       description: "Subjects, as in an MqttAcl, that may use the dynamic security API. They can grant any\npermission."
                       items:
-                        description: "A subject of an MqttAcl. Exactly one field must be set."
+                        description: "A user or group in the cluster's namespace. Exactly one field must be set."
                         properties:
                           anonymous:
                             description: "Clients without credentials."
@@ -2355,6 +2719,15 @@ spec:
                       default: true
                       description: "Whether to rebalance clients after a rollout, drain or scaling, until each broker is within\n20 % of its share. Respects `paused` and maintenance windows."
                       type: "boolean"
+                  type: "object"
+                serviceAccounts:
+                  description: "Lets pods log in with a projected ServiceAccount token. Only ServiceAccounts that an MqttAcl\nnames can connect."
+                  properties:
+                    audience:
+                      description: "The audience that tokens must have; default: `mqtt.dunlin.io/<namespace>/<cluster>`."
+                      maxLength: 256
+                      minLength: 1
+                      type: "string"
                   type: "object"
                 sessions:
                   default:
@@ -2775,6 +3148,9 @@ spec:
                 -
                   message: "an identity provider refers to a listener that doesn't exist: use the names in spec.listeners"
                   rule: "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || s.listeners.all(n, self.listeners.exists(l, l.name == n)))"
+                -
+                  message: "allowedNamespaces needs policy.defaultAccess.publish and subscribe to be Deny: otherwise every namespace could use every topic"
+                  rule: "!has(self.allowedNamespaces) || self.allowedNamespaces.size() == 0 || (self.policy.defaultAccess.publish == 'Deny' && self.policy.defaultAccess.subscribe == 'Deny')"
             status:
               default:
                 observedGeneration: -1

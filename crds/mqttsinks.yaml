@@ -94,10 +94,6 @@ spec:
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 connectionsMax:
                   description: "Maximum connections per broker; default: 4."
                   maximum: 256.0
@@ -737,6 +733,11 @@ spec:
             - "spec"
           title: "MqttSink"
           type: "object"
+          x-kubernetes-validations:
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

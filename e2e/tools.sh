@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make test-tools`: fetches the clients, servers and compilers that come from PyPI, npm and Maven Central, into the user's cache directory.
+# `make test-tools`: fetches the clients, servers and compilers that come from PyPI, npm and Maven Central, and the Gateway API's CRDs, into the user's cache directory.
 # Skips tools that are already installed or whose package manager is missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -29,6 +29,11 @@ fetch_node() { echo "$1" >package.json && npm install --ignore-scripts --no-audi
 fetch_assemblyscript() { cp "$wildcards"/package*.json . && npm ci --ignore-scripts --no-audit --no-fund --silent; }
 fetch_kafka() { fetch_jars org.apache.kafka kafka_2.13 "$1"; }
 fetch_hivemq() { fetch_jars com.hivemq hivemq-mqtt-client "$1"; }
+# GATEWAY_API_CRDS=FILE names a gzipped copy, for machines without access to GitHub.
+fetch_gateway() {
+	if [ -n "${GATEWAY_API_CRDS:-}" ]; then zcat "$GATEWAY_API_CRDS" >crds.yaml; return; fi
+	curl -fsSL -o crds.yaml "https://github.com/kubernetes-sigs/gateway-api/releases/download/$1/standard-install.yaml"
+}
 fetch_jars() {
 	echo "<project><modelVersion>4.0.0</modelVersion><groupId>dunlin</groupId><artifactId>tests</artifactId><version>0</version>
 		<dependencies><dependency><groupId>$1</groupId><artifactId>$2</artifactId><version>$3</version>
@@ -43,4 +48,5 @@ fetch node npm "$(cat e2e/node/package.json)"
 fetch assemblyscript npm "$(cat "$wildcards/package-lock.json")"
 fetch kafka mvn 4.4.0
 fetch hivemq mvn 1.4.2
+fetch gateway curl v1.6.1
 exit $status

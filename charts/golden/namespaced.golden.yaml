@@ -20,6 +20,8 @@ spec:
   ingress:
     - ports:
         - {port: http, protocol: TCP}
+        - {port: 15008, protocol: TCP} # Istio ambient mode
+        - {port: 4143, protocol: TCP} # Linkerd
 ---
 # Source: mqtt-operator/templates/serviceaccount.yaml
 apiVersion: v1
@@ -107,18 +109,18 @@ rules:
   - apiGroups: [""]
     resources: [secrets, services, configmaps]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [""]
+  - apiGroups: [""] # delete: adopting a restored object, where OwnerReferencesPermissionEnforcement is on
     resources: [serviceaccounts]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""] # patch: an annotation that makes the kubelet refresh credentials at once
     resources: [pods]
     verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch, patch]
-  - apiGroups: [apps]
+  - apiGroups: [apps] # delete: as for ServiceAccounts
     resources: [statefulsets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [batch] # backups and restores
     resources: [jobs]
     verbs: [get, list, watch, create, patch, delete]
@@ -128,6 +130,9 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [gateway.networking.k8s.io] # only for clusters that name a Gateway
+    resources: [tlsroutes, tcproutes, httproutes, backendtlspolicies]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors, prometheusrules]
     verbs: [get, list, watch, create, patch, delete]
@@ -187,18 +192,18 @@ rules:
   - apiGroups: [""]
     resources: [secrets, services, configmaps]
     verbs: [get, list, watch, create, patch, delete]
-  - apiGroups: [""]
+  - apiGroups: [""] # delete: adopting a restored object, where OwnerReferencesPermissionEnforcement is on
     resources: [serviceaccounts]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""] # patch: an annotation that makes the kubelet refresh credentials at once
     resources: [pods]
     verbs: [list, watch, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [list, watch, patch]
-  - apiGroups: [apps]
+  - apiGroups: [apps] # delete: as for ServiceAccounts
     resources: [statefulsets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [batch] # backups and restores
     resources: [jobs]
     verbs: [get, list, watch, create, patch, delete]
@@ -208,6 +213,9 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [gateway.networking.k8s.io] # only for clusters that name a Gateway
+    resources: [tlsroutes, tcproutes, httproutes, backendtlspolicies]
+    verbs: [get, list, create, patch, delete]
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors, prometheusrules]
     verbs: [get, list, watch, create, patch, delete]

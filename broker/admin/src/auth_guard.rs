@@ -1,7 +1,7 @@
 //! Middleware that checks the caller's role before the request body is read.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{Request, State};
 use axum::http::HeaderMap;
@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use axum::{Extension, Json};
 use broker_admin_api::{AdminRole, CONSOLE_HEADER, WhoAmI, path};
+use broker_process::poison_free_lock::lock;
 use broker_process::wall_clock;
 use tokio::sync::Notify;
 
@@ -22,8 +23,8 @@ use broker_services::audit::{Attempt, Refused, refused};
 
 /// The other end of a connection.
 pub(super) struct Peer {
-    /// `None` on the Unix socket.
-    pub(super) address: Option<IpAddr>,
+    /// `None` on the Unix socket. A proxy may report another client for each request.
+    address: Mutex<Option<IpAddr>>,
     pub(super) proof: Option<ConnectionAuth>,
     /// Notified when a request is authorised.
     pub(super) is_proven: Notify,
@@ -38,7 +39,16 @@ pub(super) enum ConnectionAuth {
 
 impl Peer {
     pub(super) fn new(address: Option<IpAddr>, proof: Option<ConnectionAuth>) -> Arc<Self> {
-        Arc::new(Self { address, proof, is_proven: Notify::new() })
+        Arc::new(Self { address: Mutex::new(address), proof, is_proven: Notify::new() })
+    }
+
+    /// The address of the current request's client.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        *lock(&self.address)
+    }
+
+    pub(super) fn set_address(&self, address: IpAddr) {
+        *lock(&self.address) = Some(address);
     }
 
     /// Connection credentials take precedence. Reading the local replica needs no quorum.
@@ -106,7 +116,7 @@ pub(super) async fn check(
                 attempt: Attempt::AdminApi,
                 name: Some(&claim.name),
                 client_id: None,
-                address: peer.address,
+                address: peer.address(),
                 target: &format!("{} {}", request.method(), guard.path),
                 reason: &message,
             });
@@ -114,7 +124,7 @@ pub(super) async fn check(
         ApiError::new(denial.reason(), message)
     })?;
     peer.is_proven.notify_one();
-    let caller = Caller { name: claim.name, role, address: peer.address, basis: claim.basis };
+    let caller = Caller { name: claim.name, role, address: peer.address(), basis: claim.basis };
     request.extensions_mut().insert(caller.actor());
     request.extensions_mut().insert(caller);
     Ok(next.run(request).await)

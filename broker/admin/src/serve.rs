@@ -5,16 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
+use axum::extract::Request;
+use axum::middleware::map_request;
 use broker_admin_api::AdminRole;
 use broker_config::{ClientCertificates, Console};
 use broker_services::http::{
     self, ConnectionError, HANDSHAKE_TIMEOUT, OPEN_HEAD_TIMEOUT, RequestPermit, RequestPermits,
     requests,
 };
+use broker_services::proxy_protocol::{client_address, forwarded_client};
 use futures::FutureExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use super::AdminContext;
@@ -50,6 +54,8 @@ pub type Frontend = fn(axum::Router, Option<Console>) -> axum::Router;
 /// State shared by the connections of one port.
 struct Port {
     is_tls: bool,
+    /// The proxy settings. The admin port has the defaults.
+    console: Arc<Console>,
     router: axum::Router,
     context: AdminContext,
     /// For connections without a certificate.
@@ -63,6 +69,7 @@ struct Port {
 pub(super) async fn serve(listener: TcpListener, context: AdminContext, front: Frontend) {
     let port = Arc::new(Port {
         is_tls: true,
+        console: Arc::default(),
         router: front(routes(context.clone()), None),
         context,
         head_timeout: OPEN_HEAD_TIMEOUT,
@@ -87,6 +94,7 @@ pub async fn serve_console(
     let context = AdminContext { metrics_need_viewer: true, ..context };
     let port = Arc::new(Port {
         is_tls: console.tls,
+        console: Arc::new(console.clone()),
         router: front(routes(context.clone()), Some(console)),
         context,
         head_timeout: CONSOLE_HEAD_TIMEOUT,
@@ -95,7 +103,7 @@ pub async fn serve_console(
         certified: Semaphore::new(0),
     });
     let handle = |socket, address, permit| {
-        let tls = port.context.tls.listeners().for_listener(ClientCertificates::None).cloned();
+        let tls = port.context.tls.listeners().for_listener(ClientCertificates::None);
         connection(socket, address, tls, Arc::clone(&port), permit)
     };
     http::serve("console", listener, HANDSHAKES_MAX, None, handle).await;
@@ -112,19 +120,24 @@ pub(super) async fn serve_open(listener: TcpListener, context: AdminContext) {
 }
 
 async fn connection(
-    socket: TcpStream,
+    mut socket: TcpStream,
     address: IpAddr,
     tls: Option<Arc<rustls::ServerConfig>>,
     port: Arc<Port>,
     permit: RequestPermit,
 ) -> Result<(), ConnectionError> {
-    let (address, port) = (Some(address), &*port);
+    let port = &*port;
     if !port.is_tls {
-        drop(permit);
-        return serve_peer(socket, port, Peer::new(address, None)).await;
+        let header = client_address(&mut socket, address, port.console.proxy());
+        let address = permit.run(timeout(HANDSHAKE_TIMEOUT, header)).await???;
+        return serve_peer(socket, port, Peer::new(Some(address), None)).await;
     }
-    let handshake = TlsAcceptor::from(tls.ok_or("there is no server certificate")?).accept(socket);
-    let stream = permit.run(tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)).await???;
+    let acceptor = TlsAcceptor::from(tls.ok_or("there is no server certificate")?);
+    let handshake = async {
+        let address = client_address(&mut socket, address, port.console.proxy()).await?;
+        acceptor.accept(socket).await.map(|stream| (stream, Some(address)))
+    };
+    let (stream, address) = permit.run(timeout(HANDSHAKE_TIMEOUT, handshake)).await???;
     // The verifier has checked the chain against the admin intermediate, where there is one.
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate =
@@ -140,7 +153,15 @@ async fn serve_peer(
 ) -> Result<(), ConnectionError> {
     let role = peer.claim(&port.context.records, None).role;
     let head_timeout = if role.is_ok() { HEAD_TIMEOUT } else { port.head_timeout };
-    let router = with_peer(&port.router, Arc::clone(&peer));
+    let mut router = with_peer(&port.router, Arc::clone(&peer));
+    if let Some(proxy) = peer.address().filter(|it| port.console.proxy().header_of(*it).is_some()) {
+        let (peer, console) = (Arc::clone(&peer), Arc::clone(&port.console));
+        router = router.layer(map_request(move |request: Request| {
+            let client = forwarded_client(console.proxy(), (proxy, 0).into(), request.headers());
+            peer.set_address(client.ip());
+            std::future::ready(request)
+        }));
+    }
     let served = requests(stream, router, head_timeout);
     if role == Ok(AdminRole::Administrator) {
         let _place = port.certified.try_acquire()?;

@@ -7,5 +7,6 @@ pub mod enrolment;
 pub mod http;
 pub mod login;
 pub mod network;
+pub mod proxy_protocol;
 pub mod rate_limit;
 pub mod server_thread;

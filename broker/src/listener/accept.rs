@@ -1,12 +1,13 @@
 //! Accepts sockets while the node serves and hands each to the least loaded worker.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::BoundListener;
 use super::acceptor::{Accepted, Acceptor};
-use broker_config::Bind;
+use broker_config::{Bind, Proxy};
 use broker_core::token_bucket::TokenBucket;
 
 use crate::signals::is_reload_due;
@@ -82,7 +83,7 @@ async fn accept_all(
     let to = Destination {
         id: listener.id,
         connections_max: limits.connections,
-        is_behind_proxy: listener.listener.proxy_protocol,
+        proxy: Some(listener.listener.proxy()),
         counters: &listener.counters,
     };
     let cost = NANOS_PER_SECOND.checked_div(limits.connections_per_second.into());
@@ -137,7 +138,7 @@ pub(super) async fn until_not_busy(
 pub(super) struct Destination<'a> {
     pub(super) id: ListenerId,
     pub(super) connections_max: u32,
-    pub(super) is_behind_proxy: bool,
+    pub(super) proxy: Option<Proxy<'a>>,
     pub(super) counters: &'a Arc<ListenerCounters>,
 }
 
@@ -149,9 +150,12 @@ pub(super) fn hand_over(
 ) {
     let counters = listener.counters;
     let is_full = counters.connections() >= u64::from(listener.connections_max);
-    // Behind a proxy, the client's address is unknown until the PROXY header is read.
-    let address = client.address.filter(|_| !listener.is_behind_proxy);
-    let Some(place) = admission.enter(address.map(|address| address.ip()), is_full) else {
+    // Behind a proxy, the client's address is unknown until the proxy reports it.
+    let is_direct = |peer: &IpAddr| {
+        listener.proxy.is_none_or(|it| !it.expects_protocol(*peer) && it.header_of(*peer).is_none())
+    };
+    let address = client.address.map(|address| address.ip()).filter(is_direct);
+    let Some(place) = admission.enter(address, is_full) else {
         return counters.connection_refused();
     };
     let Some(worker) = workers.iter().min_by_key(|worker| worker.counters.sockets()) else {

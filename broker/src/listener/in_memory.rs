@@ -47,7 +47,7 @@ impl MemoryListener {
         let to = Destination {
             id: self.id,
             connections_max: self.connections_max,
-            is_behind_proxy: false,
+            proxy: None,
             counters: &self.counters,
         };
         let client = Accepted { socket: ClientSocket::Memory(client), address: None };

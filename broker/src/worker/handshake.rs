@@ -1,5 +1,7 @@
 //! PROXY protocol, TLS and WebSocket handshakes. TLS handshakes are [scheduled](super::tls_scheduler).
 
+use std::net::SocketAddr;
+
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -7,11 +9,11 @@ use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, 
 use tokio_tungstenite::tungstenite::http::header::{ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
-use super::proxy_protocol::read_header;
 use super::state::Worker;
 use super::tls_scheduler::{ConnectTimer, PendingClient};
 use super::transport::{Stream, TlsStream, Transport, WebSocket};
 use broker_cluster::inter_thread::{ConnectionPermit, ListenerId};
+use broker_services::proxy_protocol::{forwarded_client, read_header};
 use broker_tls::{ExternalCertificate, NoDataReceived, username, valid_from};
 
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
@@ -37,12 +39,18 @@ pub(super) async fn shake_hands(
 ) -> std::io::Result<Greeted> {
     // Allocate nothing until the client sends data.
     first_byte(&stream).await?;
-    let mut origin = ConnectionOrigin::default();
-    if listener.proxy_protocol {
+    let (mut origin, mut address) = (ConnectionOrigin::default(), stream.address());
+    if address.is_some_and(|peer| listener.proxy().expects_protocol(peer.ip())) {
         let needs_client = worker.shared.engine.mqtt.profile == Profile::Mosquitto;
         let proxied = read_header(&mut stream, needs_client).await?;
         match proxied.address {
-            Some(client) => place.is_of_proxy(client),
+            Some(client) => {
+                address = Some(client);
+                place.set_proxied(client);
+                if listener.proxy().header_of(client.ip()).is_none() {
+                    place.came_from(client.ip());
+                }
+            }
             // A health check ends here, and is not reported as a non-TLS client.
             None if listener.proxy_tls => first_byte(&stream).await?,
             None => {}
@@ -53,26 +61,34 @@ pub(super) async fn shake_hands(
         if listener.protocol != Protocol::Mqtt {
             first_byte(&stream).await?;
         }
+    } else if listener.proxy_tls {
+        return Err(std::io::Error::other("the peer is not in trusted_proxies, and uses no TLS"));
     }
     // TLS and WebSocket state takes kilobytes. Box it, so queued clients hold none.
-    if !listener.protocol.is_tls() {
-        let (stream, websocket) = Box::pin(upgrade(worker, stream, listener)).await?;
-        return Ok((Transport::new(stream.try_into()?, None, websocket), origin, None));
+    let (greeted, client) = if listener.protocol.is_tls() {
+        let who = PendingClient { address: address.map(|address| address.ip()), time };
+        worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
+        Box::pin(secure(worker, stream, (id, listener), &who, address)).await?
+    } else {
+        let (stream, websocket, client) =
+            Box::pin(upgrade(worker, stream, listener, address)).await?;
+        ((Transport::new(stream.try_into()?, None, websocket), origin, None), client)
+    };
+    if let Some(client) = client {
+        place.set_proxied(client);
+        place.came_from(client.ip());
     }
-    let address = place.proxied().or_else(|| stream.address());
-    let who = PendingClient { address: address.map(|address| address.ip()), time };
-    worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
-    Box::pin(secure(worker, stream, id, listener, &who)).await
+    Ok(greeted)
 }
 
 /// Runs a scheduled TLS handshake, then any WebSocket upgrade.
 async fn secure(
     worker: &Worker,
     stream: Stream,
-    id: ListenerId,
-    listener: &Listener,
+    (id, listener): (ListenerId, &Listener),
     who: &PendingClient<'_>,
-) -> std::io::Result<Greeted> {
+    peer: Option<SocketAddr>,
+) -> std::io::Result<(Greeted, Option<SocketAddr>)> {
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
     let config = config.ok_or_else(|| std::io::Error::other("no trust anchors for clients"))?;
@@ -82,7 +98,8 @@ async fn secure(
     let issuers = worker.shared.tls.issuers(id.0, chain)?;
     let resumed = secured.tls.state().handshake_kind() == Some(rustls::HandshakeKind::Resumed);
     worker.handle.counters.handshake_succeeded(resumed);
-    let (TlsStream { stream, tls }, websocket) = upgrade(worker, secured, listener).await?;
+    let (TlsStream { stream, tls }, websocket, client) =
+        upgrade(worker, secured, listener, peer).await?;
     let certificate =
         tls.state().peer_certificates().and_then(<[_]>::first).filter(|_| issuers.is_own);
     let (part, identity) = (listener.certificate_username, listener.certificate_identity.as_ref());
@@ -90,7 +107,8 @@ async fn secure(
     let certificate_valid_from = certificate.map_or(0, valid_from);
     let origin =
         ConnectionOrigin { certificate_name, certificate_valid_from, ..Default::default() };
-    Ok((Transport::new(stream.try_into()?, Some(tls), websocket), origin, issuers.outside))
+    let transport = Transport::new(stream.try_into()?, Some(tls), websocket);
+    Ok(((transport, origin, issuers.outside), client))
 }
 
 /// Waits for the first byte without consuming it.
@@ -120,15 +138,18 @@ async fn left_after_hello(stream: &Stream) {
     std::future::pending().await
 }
 
-/// Performs the upgrade on a WebSocket listener. Spec: MQTT 5.0 section 6, RFC 6455 section 4.
+/// Performs the upgrade on a WebSocket listener, and returns the client's address if `peer` is a
+/// trusted proxy. Spec: MQTT 5.0 section 6, RFC 6455 section 4.
 async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
     worker: &Worker,
     stream: S,
     listener: &Listener,
-) -> std::io::Result<(S, Option<Box<WebSocket>>)> {
+    peer: Option<SocketAddr>,
+) -> std::io::Result<(S, Option<Box<WebSocket>>, Option<SocketAddr>)> {
     if !listener.protocol.is_websocket() {
-        return Ok((stream, None));
+        return Ok((stream, None, None));
     }
+    let mut client = peer.filter(|peer| listener.proxy().header_of(peer.ip()).is_some());
     #[expect(clippy::result_large_err, reason = "the library's own signature")]
     let answer = |request: &Request, response: Response| {
         if !is_from_page(request, &listener.websocket_origins) {
@@ -136,11 +157,12 @@ async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
             let text = "this origin is not listed in websocket_origins\n";
             return Err(refusal(StatusCode::FORBIDDEN, text));
         }
+        client = client.map(|proxy| forwarded_client(listener.proxy(), proxy, request.headers()));
         choose_subprotocol(request, response)
     };
     let accepted = tokio_tungstenite::accept_hdr_async(stream, answer);
     let stream = accepted.await.map_err(std::io::Error::other)?.into_inner();
-    Ok((stream, Some(Box::default())))
+    Ok((stream, Some(Box::default()), client))
 }
 
 /// Checks the request's origin against the allowlist, if any. Non-browser clients send none and

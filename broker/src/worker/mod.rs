@@ -26,7 +26,6 @@ mod outbox;
 mod pacing;
 mod policy_update;
 mod poller;
-mod proxy_protocol;
 mod rejections;
 mod revocation;
 mod scram;

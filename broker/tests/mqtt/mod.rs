@@ -2,6 +2,7 @@
 
 mod bad_clients;
 mod features;
+pub(crate) mod haproxy;
 mod limits;
 mod overload;
 mod proxy;

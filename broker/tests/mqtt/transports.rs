@@ -94,7 +94,7 @@ fn upgrade_from<S: Read + Write>(
     }
 }
 
-fn websocket<S: Read + Write + Send + 'static>(stream: S) -> Client {
+pub(super) fn websocket<S: Read + Write + Send + 'static>(stream: S) -> Client {
     let (websocket, chosen) = upgrade(stream, Some("other, mqtt")).ok().unwrap();
     assert_eq!(chosen, "mqtt");
     Client::Other(Box::new(WebSocketChannel { websocket, unread: Vec::new() }))

@@ -287,6 +287,8 @@ pub(crate) fn listener(options: &Options, name: &str, protocol: Protocol) -> Lis
         more_addresses: Vec::new(),
         proxy_protocol: false,
         proxy_tls: false,
+        forwarded_header: None,
+        trusted_proxies: Default::default(),
         authentication: if is_tls {
             vec![Authentication::Password, Authentication::X509]
         } else {

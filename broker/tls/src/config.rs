@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use broker_certificates::provider;
-use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{ServerConfig, SupportedProtocolVersion};
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
+use rustls::{ConfigBuilder, ServerConfig, SupportedProtocolVersion, WantsVerifier};
 
 use super::server_certs::ServerCerts;
-use super::tickets::{Audience, Ticketer};
+use super::tickets::{Audience, Handshake, Recording, Ticketer};
 
 /// Session tickets per full handshake. A device needs only one to reconnect.
 const TICKETS_PER_HANDSHAKE: usize = 1;
@@ -23,21 +23,45 @@ pub(super) struct ServerParts<'a> {
     pub(super) versions: &'a [&'static SupportedProtocolVersion],
 }
 
-/// Builds the configuration; the error is rustls' own text.
-pub(super) fn server_config(parts: ServerParts<'_>) -> Result<Arc<ServerConfig>, String> {
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(parts.versions)
-        .map_err(|e| e.to_string())?;
-    let ServerParts { shown, verifier, audience, .. } = parts;
-    let builder = match verifier.clone() {
-        None => builder.with_no_client_auth(),
-        Some(verifier) => builder.with_client_cert_verifier(verifier),
-    };
-    let mut config = builder.with_cert_resolver(shown.resolver(audience != Audience::Admin));
-    config.time_provider = shown.surroundings.clock.clone();
-    config.ticketer = Arc::new(Ticketer { keys: Arc::clone(&shown.tickets), audience, verifier });
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = TICKETS_PER_HANDSHAKE;
-    config.alpn_protocols = parts.alpn.iter().map(|name| name.to_vec()).collect();
-    Ok(Arc::new(config))
+/// The settings that all connections of a port share.
+#[derive(Debug)]
+pub(super) struct ServerTemplate {
+    builder: ConfigBuilder<ServerConfig, WantsVerifier>,
+    resolver: Arc<dyn ResolvesServerCert>,
+    ticketer: Ticketer,
+    alpn: Vec<Vec<u8>>,
+}
+
+impl ServerTemplate {
+    /// The error is rustls' own text.
+    pub(super) fn new(parts: ServerParts<'_>) -> Result<Arc<Self>, String> {
+        let ServerParts { shown, verifier, audience, alpn, versions } = parts;
+        let builder =
+            ServerConfig::builder_with_details(provider(), shown.surroundings.clock.clone());
+        let (keys, handshake) = (Arc::clone(&shown.tickets), Arc::default());
+        Ok(Arc::new(Self {
+            builder: builder.with_protocol_versions(versions).map_err(|it| it.to_string())?,
+            resolver: shown.resolver(audience != Audience::Admin),
+            ticketer: Ticketer { keys, audience, verifier, handshake },
+            alpn: alpn.iter().map(|name| name.to_vec()).collect(),
+        }))
+    }
+
+    /// The configuration of one connection. Its ticket records that connection's client chain.
+    pub(super) fn for_connection(&self) -> Arc<ServerConfig> {
+        let (builder, handshake) = (self.builder.clone(), Arc::<Handshake>::default());
+        let builder = match self.ticketer.verifier.clone() {
+            None => builder.with_no_client_auth(),
+            Some(inner) => {
+                builder.with_client_cert_verifier(Arc::new(Recording(inner, handshake.clone())))
+            }
+        };
+        let mut config = builder.with_cert_resolver(Arc::clone(&self.resolver));
+        config.key_log = handshake.clone();
+        config.ticketer = Arc::new(Ticketer { handshake, ..self.ticketer.clone() });
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = TICKETS_PER_HANDSHAKE;
+        config.alpn_protocols.clone_from(&self.alpn);
+        Arc::new(config)
+    }
 }

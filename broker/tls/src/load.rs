@@ -15,7 +15,7 @@ use rustls::pki_types::CertificateDer;
 use super::ca_bundle::CaBundle;
 use super::chain_reload_check::ChainValidity;
 use super::client_auth::ClientTrust;
-use super::config::{ServerParts, server_config};
+use super::config::{ServerParts, ServerTemplate};
 use super::context::TlsContext;
 use super::crl;
 use super::error::TlsError;
@@ -30,7 +30,7 @@ use super::tickets::Audience;
 #[derive(Debug, Default)]
 pub struct ListenerTls {
     /// Absent where no listener has TLS.
-    none: Option<Arc<ServerConfig>>,
+    none: Option<Arc<ServerTemplate>>,
     /// Absent without trust anchors for clients.
     asking: Option<ClientAuthConfigs>,
 }
@@ -38,8 +38,8 @@ pub struct ListenerTls {
 struct ClientAuthConfigs {
     /// The listener's client CAs.
     trusted: ClientTrust,
-    optional: Arc<ServerConfig>,
-    required: Arc<ServerConfig>,
+    optional: Arc<ServerTemplate>,
+    required: Arc<ServerTemplate>,
 }
 
 impl std::fmt::Debug for ClientAuthConfigs {
@@ -54,15 +54,16 @@ impl ListenerTls {
         self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
     }
 
-    /// Returns a listener's configuration. `None` if there is no server certificate, or no trust
+    /// Returns the configuration for one connection. `None` if there is no server certificate, or no trust
     /// anchor for requested client certificates. Configuration validation prevents both.
     #[must_use]
-    pub fn for_listener(&self, asks: ClientCertificates) -> Option<&Arc<ServerConfig>> {
-        match asks {
+    pub fn for_listener(&self, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
+        let template = match asks {
             ClientCertificates::None => self.none.as_ref(),
             ClientCertificates::Optional => self.asking.as_ref().map(|asking| &asking.optional),
             ClientCertificates::Required => self.asking.as_ref().map(|asking| &asking.required),
-        }
+        };
+        template.map(|template| template.for_connection())
     }
 }
 
@@ -70,7 +71,7 @@ impl ListenerTls {
 pub(super) struct ServerSide {
     pub(super) listeners: ListenerTls,
     /// `None`: there is no admin API.
-    pub(super) admin: Option<Arc<ServerConfig>>,
+    pub(super) admin: Option<Arc<ServerTemplate>>,
     pub(super) trust: TrustDigests,
 }
 
@@ -145,7 +146,7 @@ pub(super) fn read_server(
             false => rustls::DEFAULT_VERSIONS,
         };
         let parts = ServerParts { shown, verifier, audience, alpn, versions };
-        server_config(parts).map_err(|reason| pair_error(files, reason))
+        ServerTemplate::new(parts).map_err(|reason| pair_error(files, reason))
     };
     let asking = match &clients {
         None if outside.is_empty() => None,

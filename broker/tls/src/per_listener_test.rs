@@ -98,13 +98,16 @@ fn a_listener_shows_and_trusts_what_its_own_files_say_and_reads_them_again_by_it
     assert!(store.pending().is_some());
     store.reload(false);
     assert!(store.pending().is_none());
-    assert!(Arc::ptr_eq(&store.listener(0, NONE).unwrap(), &first));
+    let is_same = |one: &rustls::ServerConfig, other: &rustls::ServerConfig| {
+        Arc::ptr_eq(&one.cert_resolver, &other.cert_resolver)
+    };
+    assert!(is_same(&store.listener(0, NONE).unwrap(), &first));
     let renewed = store.listener(1, NONE).unwrap();
-    assert!(!Arc::ptr_eq(&renewed, &second) && shakes(1, &of_own));
+    assert!(!is_same(&renewed, &second) && shakes(1, &of_own));
     std::fs::write(own.dir.join("tls.crt"), "broken").unwrap();
     store.reload(true);
     assert!(shakes(1, &own.client(1)), "its certificate stays in use");
-    assert!(!Arc::ptr_eq(&store.listener(0, NONE).unwrap(), &first), "all were read again");
+    assert!(!is_same(&store.listener(0, NONE).unwrap(), &first), "all were read again");
     let error = store.status().last_reload_error.unwrap();
     assert!(error.message.contains("own/tls.crt"), "{error:?}");
 }

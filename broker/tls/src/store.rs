@@ -11,6 +11,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::chain_reload_check::ChainValidity;
 use super::clock::{SystemClock, TlsClock};
+use super::config::ServerTemplate;
 use super::context::TlsContext;
 use super::error::TlsError;
 use super::files::{FilesMark, TlsFiles};
@@ -35,7 +36,7 @@ pub struct TlsStore {
     outside: Vec<Arc<ExternalCa>>,
     /// Revocation checks for enrolment's factory certificates.
     pub(super) factory: Arc<RevocationChecker>,
-    admin: ArcSwapOption<ServerConfig>,
+    admin: ArcSwapOption<ServerTemplate>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
     pub(super) surroundings: TlsContext,
     state: Mutex<State>,
@@ -178,7 +179,7 @@ impl TlsStore {
     /// required trust anchor is missing, which configuration validation prevents.
     #[must_use]
     pub fn listener(&self, number: u8, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
-        self.in_use(number).for_listener(asks).map(Arc::clone)
+        self.in_use(number).for_listener(asks)
     }
 
     fn in_use(&self, listener: u8) -> Arc<ListenerTls> {
@@ -224,7 +225,7 @@ impl TlsStore {
     /// optional, so that probes and scrapers can connect. `None` for a stand-alone broker.
     #[must_use]
     pub fn admin(&self) -> Option<Arc<ServerConfig>> {
-        self.admin.load_full()
+        self.admin.load_full().map(|template| template.for_connection())
     }
 
     /// The peer configurations, read for each new link. `None` for a stand-alone broker.

@@ -43,7 +43,7 @@ fn fingerprint(store: &TlsStore) -> String {
 }
 
 fn any(store: &TlsStore) -> std::sync::Arc<rustls::ServerConfig> {
-    std::sync::Arc::clone(store.listeners().for_listener(ClientCertificates::None).unwrap())
+    store.listeners().for_listener(ClientCertificates::None).unwrap()
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn replaced_files_are_used_after_a_reload() {
     assert!(store.pending().is_some());
     store.reload(false);
     assert_ne!(fingerprint(&store), before);
-    assert!(!std::sync::Arc::ptr_eq(&any(&store), &config));
+    assert!(!std::sync::Arc::ptr_eq(&any(&store).cert_resolver, &config.cert_resolver));
     assert!(store.pending().is_none());
 }
 

@@ -19,13 +19,4 @@ impl<'a> WireReader<'a> {
         let length = self.number(length_bytes)?;
         self.take(length)
     }
-
-    /// Reads a vector preceded by a presence flag; empty if absent.
-    pub(super) fn optional(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
-        match self.number(1)? {
-            0 => Some(&[]),
-            1 => self.counted(length_bytes),
-            _ => None,
-        }
-    }
 }

@@ -70,10 +70,6 @@ spec:
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 deadLetterTopic:
                   description: "The dead-letter topic; default: `dead-letter/NAME`."
                   maxLength: 512
@@ -511,6 +507,11 @@ spec:
             - "spec"
           title: "MqttBridge"
           type: "object"
+          x-kubernetes-validations:
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

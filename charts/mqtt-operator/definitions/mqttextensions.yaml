@@ -154,10 +154,6 @@ spec:
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 events:
                   description: "Event topics for the `event` hook, as in rules: `$events/client_connected`."
                   items:
@@ -484,6 +480,11 @@ spec:
             - "spec"
           title: "MqttExtension"
           type: "object"
+          x-kubernetes-validations:
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

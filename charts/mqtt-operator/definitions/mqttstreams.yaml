@@ -74,10 +74,6 @@ spec:
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 groups:
                   description: "Consumer groups to create in advance. Others are created on subscription."
                   items:
@@ -303,6 +299,11 @@ spec:
             - "spec"
           title: "MqttStream"
           type: "object"
+          x-kubernetes-validations:
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

@@ -171,7 +171,7 @@ spec:
                       message: "authentication requires exactly one of password and x509"
                       rule: "has(self.password) != has(self.x509)"
                 clientIDs:
-                  description: "Allowed client IDs, each literal or with one trailing `*`; default: any."
+                  description: "Allowed client IDs, each literal or with one trailing `*`; default: any. Outside the\ncluster's namespace they must start with `<namespace>.`."
                   items:
                     maxLength: 256
                     minLength: 1
@@ -193,15 +193,20 @@ spec:
                       maxLength: 253
                       minLength: 1
                       type: "string"
+                    namespace:
+                      description: "Its namespace; default: this object's. The cluster must list this object's namespace in\n`spec.allowedNamespaces`."
+                      maxLength: 63
+                      minLength: 1
+                      type: "string"
+                      x-kubernetes-validations:
+                        -
+                          message: "must be the name of one namespace: lower-case letters, digits and -"
+                          rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
                   required:
                     - "name"
                   type: "object"
-                  x-kubernetes-validations:
-                    -
-                      message: "clusterRef can't change: delete this object and create it for the other cluster"
-                      rule: "self == oldSelf"
                 groups:
-                  description: "The user's groups."
+                  description: "The user's groups. Each namespace has its own."
                   items:
                     maxLength: 63
                     minLength: 1
@@ -242,7 +247,7 @@ spec:
                   description: "Disconnects and rejects the user's clients, and deletes their durable sessions and queued\nmessages. Credentials and ACLs are kept."
                   type: "boolean"
                 username:
-                  description: "The MQTT username; default: the object's name."
+                  description: "The MQTT username; default: the object's name. Outside the cluster's namespace it gets the\nprefix `<namespace>.`."
                   maxLength: 128
                   minLength: 1
                   type: "string"
@@ -343,6 +348,10 @@ spec:
             -
               message: "metadata.name must have at most 63 characters: a Secret is named after it; set spec.username for a longer username"
               rule: "self.metadata.name.size() <= 63"
+            -
+              fieldPath: ".spec.clusterRef"
+              message: "clusterRef can't change: delete this object and create it for the other cluster"
+              rule: "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))"
       served: true
       storage: true
       subresources:

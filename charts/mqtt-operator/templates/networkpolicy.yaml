@@ -12,4 +12,6 @@ spec:
   ingress:
     - ports:
         - {port: http, protocol: TCP}
+        - {port: 15008, protocol: TCP} # Istio ambient mode
+        - {port: 4143, protocol: TCP} # Linkerd
 {{- end }}

@@ -26,6 +26,7 @@ mod rules;
 mod scale;
 mod schemas;
 mod streams;
+mod teams;
 mod traffic;
 mod upgrade;
 
@@ -131,6 +132,8 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     r.scenario(name, minutes(5), identity_providers::outlive_their_secret(version)).await;
     let name = "a broker keeps a message under an arbitrary user";
     r.scenario(name, minutes(5), arbitrary_uid::keeps_a_message(version)).await;
+    let name = "a team connects with a secret and a projected token, and a crash is explained";
+    r.scenario(name, minutes(6), teams::share_a_cluster(version)).await;
     // It needs add-ons that the others don't, so it runs only by name.
     if args.only.contains("cert-manager") {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";

@@ -1,71 +1,15 @@
-//! The `MqttAcl` resource: topic permissions for users and groups. Pure.
+//! Field types of an [`MqttAcl`](crate::latest::MqttAcl). Pure.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::reference::ClusterRef;
+pub use crate::released::{MqttAcl, MqttAclSpec};
 use crate::schema;
 
-/// Topic permissions for users and groups.
-#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[kube(
-    group = "mqtt.dunlin.io",
-    version = "v1alpha1",
-    kind = "MqttAcl",
-    plural = "mqttacls",
-    singular = "mqttacl",
-    shortname = "mqa",
-    category = "mqtt",
-    category = "dunlin",
-    namespaced,
-    status = "MqttAclStatus",
-    derive = "PartialEq",
-    doc = "Topic permissions for users and groups.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
-    printcolumn(
-        name = "Ready",
-        type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
-    ),
-    printcolumn(name = "Revision", type_ = "string", json_path = ".status.revision"),
-    printcolumn(name = "Subjects", type_ = "integer", json_path = ".status.subjects"),
-    printcolumn(
-        name = "Reason",
-        type_ = "string",
-        priority = 1,
-        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
-    ),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
-    validation = (
-        "self.metadata.name.size() <= 63",
-        "metadata.name must have at most 63 characters: a role is named after it"
-    )
-)]
-#[serde(rename_all = "camelCase")]
-pub struct MqttAclSpec {
-    /// The cluster that enforces this ACL.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
-    pub cluster_ref: ClusterRef,
-    /// The users and groups that the ACL applies to; any entry may match.
-    #[schemars(length(min = 1, max = 64))]
-    pub subjects: Vec<Subject>,
-    /// Precedence among MqttAcls; the highest wins.
-    #[serde(default)]
-    #[schemars(range(min = -1000, max = 1000))]
-    pub priority: i32,
-    /// The access rules.
-    #[schemars(length(min = 1, max = 64))]
-    pub rules: Vec<AclRule>,
-}
-
-/// A subject of an MqttAcl. Exactly one field must be set.
+/// A user or group in the cluster's namespace. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \

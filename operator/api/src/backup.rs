@@ -61,10 +61,6 @@ pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
 #[serde(rename_all = "camelCase")]
 pub struct MqttBackupSpec {
     /// The cluster that is backed up.
-    #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self == oldSelf",
-     "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-]))]
     pub cluster_ref: ClusterRef,
     /// A cron expression, such as `0 3 * * *`. The first backup starts immediately. If unset, only
     /// one backup is taken.

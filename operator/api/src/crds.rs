@@ -68,7 +68,23 @@ fn tidied(mut schema: Value) -> Value {
     // Flux and Helm treat an object without `observedGeneration` as ready.
     fields["status"]["default"] = json!({"observedGeneration": -1});
     fields["status"]["properties"]["observedGeneration"]["default"] = json!(-1);
+    if fields["spec"]["properties"].get("clusterRef").is_some() {
+        let rules = &mut schema["openAPIV3Schema"]["x-kubernetes-validations"];
+        let own = rules.as_array().cloned().unwrap_or_default();
+        *rules = own.into_iter().chain([cluster_ref_rule()]).collect();
+    }
     schema
+}
+
+/// `clusterRef` is immutable, except that a reference that no cluster accepts can be corrected.
+fn cluster_ref_rule() -> Value {
+    json!({
+        "rule": "self.spec.clusterRef == oldSelf.spec.clusterRef || (has(oldSelf.status) && \
+            has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, \
+            c.type == 'Ready' && c.reason in ['UnknownCluster', 'NamespaceNotAllowed']))",
+        "fieldPath": ".spec.clusterRef",
+        "message": "clusterRef can't change: delete this object and create it for the other cluster",
+    })
 }
 
 /// Moves defaults inside lists into the descriptions; deserialisation applies them instead.

@@ -427,3 +427,33 @@ pub(crate) fn topic_name(_: &mut SchemaGenerator) -> Schema {
 pub(crate) fn filter_after_prefix(_: &mut SchemaGenerator) -> Schema {
     string(0, TOPIC_LENGTH_MAX, &[WHOLE_LEVELS])
 }
+
+/// The name of a namespace.
+pub(crate) fn namespace(_: &mut SchemaGenerator) -> Schema {
+    let rule = "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')";
+    string(1, 63, &[(rule, "must be the name of one namespace: lower-case letters, digits and -")])
+}
+
+/// Topics without wildcards or placeholders, each of which stands for all levels below it.
+pub(crate) fn topic_prefixes(_: &mut SchemaGenerator) -> Schema {
+    let rule = r"self.matches('^[^$+#%\\x00-\\x1f][^+#%\\x00-\\x1f]*$')";
+    let message = "must be a topic without +, #, % or a leading $, as in factory/line-1: the levels below it are included";
+    list(string(1, 128, &[(rule, message)]), 16)
+}
+
+/// Addresses or CIDRs. The operator validates their syntax.
+pub(crate) fn networks(_: &mut SchemaGenerator) -> Schema {
+    let mut schema = list(string(1, 64, &[]), 256);
+    schema.insert("minItems".into(), json!(1));
+    schema
+}
+
+/// Host names of a Gateway API route.
+pub(crate) fn hostnames(_: &mut SchemaGenerator) -> Schema {
+    let rule =
+        r"self.matches('^(\\*\\.)?([a-z0-9]([-a-z0-9]*[a-z0-9])?\\.)*[a-z]([-a-z0-9]*[a-z0-9])?$')";
+    list(
+        string(1, 253, &[(rule, "must be a DNS name in lower case, with or without a leading *.")]),
+        16,
+    )
+}

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use operator_api::acl::{AclRule, Effect, MqttAclSpec, RuleAction, Subject, TopicMatch};
-use operator_api::{ClusterRef, MqttAcl};
+use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
+use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, Subject};
 
 use crate::Problem;
 use crate::pattern::{EVERYTHING, Form};
@@ -38,7 +38,7 @@ pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, 
         let steps = [permissions.denied.clone(), permissions.allowed.clone(), rest(permissions)];
         for key in steps.into_iter().enumerate().filter(|(_, permissions)| !permissions.is_empty())
         {
-            let subject = Subject { group: Some(group.clone()), ..Subject::default() };
+            let subject = Subject::group(group);
             let shared = open.get(&key).map(|at| &mut acls[*at].spec.subjects);
             if let Some(subjects) = shared.filter(|subjects| subjects.len() < SUBJECTS_MAX) {
                 subjects.push(subject);
@@ -51,8 +51,7 @@ pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, 
                 return Err(Problem::TooLarge);
             }
             open.insert(key, acls.len());
-            let cluster_ref = ClusterRef { name: cluster.to_owned() };
-            let spec = MqttAclSpec { cluster_ref, subjects: vec![subject], priority, rules };
+            let spec = MqttAclSpec::new(ClusterRef::new(cluster), vec![subject], priority, rules);
             acls.push(MqttAcl::new(&format!("{name}{end}"), spec));
         }
     }

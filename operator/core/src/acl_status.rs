@@ -1,7 +1,8 @@
 //! The status of an `MqttAcl`. [`crate::policy`] compiles its rules. Pure.
 
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttAclStatus};
+use operator_api::MqttAclStatus;
+use operator_api::latest::MqttAcl;
 
 use crate::condition::{Finding, set_conditions, stall};
 use crate::policy::{AclFacts, Enforcement, Problem};

@@ -42,6 +42,7 @@ same_variants! {
     cluster::PartitionPolicy => PartitionPolicy { Fence, Serve }
     cluster::Protocol => Protocol { Mqtt, Mqtts, Ws, Wss, Http, Https }
     cluster::WhenStale => WhenStale { Keep, Refuse }
+    latest::ForwardedHeader => ForwardedHeader { XForwardedFor, Forwarded, XRealIp }
     extension::OnFailure => OnHookFailure { Refuse, Continue }
     integration::WhenFull => WhenFull { DropOldest, DropNewest }
     latest::CertificateField => CertificateField { CommonName, LastCommonName, Dns, Uri, Email }

@@ -13,6 +13,7 @@ use operator_api::cluster::FoundedFrom;
 use operator_api::latest::MqttCluster;
 use operator_core::backup::{Failure, Identities, IdentityImport, Reason, status};
 use operator_core::cluster::ClusterNames;
+use operator_core::policy::Teams;
 use operator_core::user::SecretData;
 use tokio::time::{Instant, sleep};
 
@@ -89,10 +90,13 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
         let message = format!("cannot read the CA in Secret {secret}: see the cluster's status");
         return Err(Reason::ClusterNotReady.because(message));
     }
-    let users = match platform {
-        Platform::Kubernetes(client) => manual::users(client, &namespace, &name).await?,
-        Platform::Local(state) => local::users(state, &namespace, &name)?,
-    };
+    let (teams, home, mut users) = (Teams::of(cluster), (&*namespace, &*name), Vec::new());
+    for of in teams.namespaces().filter(|it| *it != namespace).chain([&*namespace]) {
+        users.extend(match platform {
+            Platform::Kubernetes(client) => manual::users(client, of, home).await?,
+            Platform::Local(state) => local::users(state, of, home)?,
+        });
+    }
     let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
     let users = users.iter().map(|(user, secret)| (user, secret.clone()));
     let all = Identities::collect(full_name(cluster), id.unwrap_or_default(), authority, users);

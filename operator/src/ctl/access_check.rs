@@ -5,8 +5,7 @@ use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdent
 use broker_policy::{Because, Explanation};
 use futures::future::join_all;
 use operator_api::acl::AclRule;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::status::short_revision;
 use operator_core::policy::{acl_of_role, rule_of_entry};
 use serde::Serialize;
@@ -28,6 +27,7 @@ struct Source {
 
 pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<CommandOutput> {
     let user = session.user(&args.user).await?;
+    let session = &session.at_cluster_of(user.as_ref());
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
     let request = request(args, user.as_ref());
     let decision = explain(session, &cluster, &request).await?;
@@ -121,10 +121,12 @@ async fn source(session: &Session, action: Action, explanation: &Explanation) ->
         );
     }
     if let Because::Acl { role, acl: entry } = &explanation.because
-        && let Some(name) = acl_of_role(role)
+        && let Some((namespace, name)) = acl_of_role(role)
     {
-        let acl = session.get::<MqttAcl>(name).await?;
-        source.acl = Some(name.to_owned());
+        let acl = session.within(Some(namespace)).get::<MqttAcl>(name).await?;
+        let is_here = namespace == session.namespace;
+        let name = if is_here { name.to_owned() } else { format!("{namespace}/{name}") };
+        source.acl = Some(name.clone());
         source.rule_index = acl.as_ref().and_then(|acl| rule_of_entry(acl, entry));
         source.rule =
             acl.zip(source.rule_index).and_then(|(acl, at)| acl.spec.rules.get(at).cloned());

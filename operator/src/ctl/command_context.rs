@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::ResourceExt as _;
+use kube::config::Kubeconfig;
 use kube::core::ApiResource;
-use kube::{Config, ResourceExt as _};
-use operator_api::MqttUser;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{AccessObject, MqttCluster, MqttUser};
 use serde_json::Value;
 
 use super::Program;
@@ -15,9 +14,11 @@ use super::args::{Format, GlobalArgs};
 use super::broker_connections::broker_names;
 use super::object_source::{Kind, Platform};
 use super::progress::Progress;
+use crate::kubernetes::kubeconfig;
 use crate::local::StateReader;
 
 /// The values that every command needs.
+#[derive(Clone)]
 pub(super) struct Session {
     pub(super) platform: Platform,
     pub(super) namespace: String,
@@ -37,7 +38,9 @@ impl Session {
         let (platform, namespace) = match args.state.clone().or(default_state) {
             Some(state) => (Platform::Local(StateReader::open(&state)?), "default".to_owned()),
             None => {
-                let config = config(args).await.context("cannot load the kubeconfig")?;
+                let config = kubeconfig::load(args.kubeconfig.as_deref(), args.context.as_deref())
+                    .await
+                    .context("cannot load the kubeconfig")?;
                 let namespace = config.default_namespace.clone();
                 (Platform::Kubernetes(config.try_into()?), namespace)
             }
@@ -50,6 +53,16 @@ impl Session {
             is_json: args.output == Format::Json,
             progress: Progress::start(),
         })
+    }
+
+    /// The same session in another namespace, if one is given.
+    pub(super) fn within(&self, namespace: Option<&str>) -> Self {
+        Self { namespace: namespace.unwrap_or(&self.namespace).to_owned(), ..self.clone() }
+    }
+
+    /// The same session in the namespace of a user's cluster.
+    pub(super) fn at_cluster_of(&self, user: Option<&MqttUser>) -> Self {
+        self.within(user.and_then(AccessObject::cluster_namespace))
     }
 
     /// The prefix for suggested commands.
@@ -136,15 +149,7 @@ impl Session {
 }
 
 pub(super) fn kubeconfig(args: &GlobalArgs) -> Result<Kubeconfig> {
-    Ok(args.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from)?)
-}
-
-async fn config(args: &GlobalArgs) -> Result<Config> {
-    if args.context.is_none() && args.kubeconfig.is_none() {
-        return Ok(Config::infer().await?);
-    }
-    let options = KubeConfigOptions { context: args.context.clone(), ..Default::default() };
-    Ok(Config::from_custom_kubeconfig(kubeconfig(args)?, &options).await?)
+    Ok(kubeconfig::read(args.kubeconfig.as_deref())?)
 }
 
 fn as_typed(args: &GlobalArgs, program: Program) -> String {

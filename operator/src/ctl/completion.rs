@@ -6,8 +6,10 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Arg, Command, CommandFactory as _};
 use k8s_openapi::api::core::v1::Namespace;
-use operator_api::latest::{MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttStream};
-use operator_api::{MqttBackup, MqttUser};
+use operator_api::MqttBackup;
+use operator_api::latest::{
+    MqttCluster, MqttExtension, MqttRule, MqttSchema, MqttStream, MqttUser,
+};
 use operator_core::diagnosis::Dependent;
 
 use super::Program;

@@ -59,7 +59,11 @@ pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidenc
     });
     for (kind, list) in kinds.into_iter().zip(lists) {
         let part = if kind.name() == "MqttAcl" { "MqttAcls".into() } else { kind.word() + "s" };
-        evidence.dependents.extend(gaps.all(&part, list).filter(|one| one.cluster == name));
+        // An object with a mistyped cluster would otherwise be listed nowhere.
+        let is_shown = |one: &Dependent| {
+            one.refers_to(&evidence.cluster.metadata) || one.lacks_cluster() && one.backup.is_none()
+        };
+        evidence.dependents.extend(gaps.all(&part, list).filter(is_shown));
     }
     if matches!(session.platform, Platform::Kubernetes(_)) {
         add_pods(session, &mut evidence, &mut gaps).await;

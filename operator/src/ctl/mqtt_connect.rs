@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker_admin_api::BrokerState;
+use broker_policy::service_account::prefix_of;
 use kube::ResourceExt as _;
 use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
-use operator_api::MqttUser;
 use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};
-use operator_api::latest::{Listener, MqttCluster};
+use operator_api::latest::{AccessObject as _, Listener, MqttCluster, MqttUser};
 use tokio_rustls::TlsConnector;
 
 use super::args::LoginArgs;
@@ -29,8 +29,9 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
     let user = user.with_context(|| {
         format!("namespace {} has no MqttUser {:?}", session.namespace, args.user)
     })?;
-    let cluster = session.cluster(Some(&user.spec.cluster_ref.name)).await?;
     let secret = session.platform.secret(&session.namespace, &user.secret_name()).await?;
+    let session = &session.at_cluster_of(Some(&user));
+    let cluster = session.cluster(Some(&user.spec.cluster_ref.name)).await?;
     let has_certificate = user.spec.authentication.x509.is_some();
     let listener = listener(&cluster.spec.listeners, has_certificate)?;
     let tls = listener.protocol.is_tls().then(|| tls_config(&secret, has_certificate)).transpose();
@@ -134,6 +135,7 @@ fn client_id(user: &MqttUser) -> Result<String> {
          that ID will lose its connection and queued messages"
     );
     let random = u32::from_le_bytes(crate::random::bytes());
+    let prefix = prefix.map(str::to_owned).or_else(|| user.team().map(prefix_of));
     Ok(format!("{}kubectl-mqtt-{random:08x}", prefix.unwrap_or_default()))
 }
 

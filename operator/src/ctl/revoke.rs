@@ -11,7 +11,7 @@ use broker_revocation::{
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgGroup, Args};
 use kube::ResourceExt as _;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_core::cluster::names::ClusterNames;
 use operator_pki::{InternalCertificates, Purpose};
 use rustls_pki_types::CertificateDer;
@@ -76,6 +76,11 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Comma
         let found = session.user(name).await?.with_context(|| {
             format!("there is no MqttUser {name}: revoke by --serial or --certificate")
         })?;
+        ensure!(
+            found.team().is_none(),
+            "{name} is outside the cluster's namespace, where its Secret could name any certificate: \
+             delete and recreate the MqttUser, or revoke by --serial or --certificate"
+        );
         let (all, key) = of_user(session, &found, reason).await;
         (certificates, keys) = (all, vec![key]);
         ensure!(

@@ -3,8 +3,8 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessRequest, LoginDiagnosis};
 use jiff::Timestamp;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttUser, kinds};
+use operator_api::kinds;
+use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::diagnosis::{Dependent, Evidence, Why};
 use serde_json::json;
 
@@ -85,7 +85,11 @@ pub(super) async fn why(session: &Session, args: &WhyArgs) -> Result<CommandOutp
             Ok(answer(&Why::broker(&seen, broker), details))
         }
         Object::Dependent(dependent) => {
-            let seen = match session.get(&dependent.cluster).await? {
+            let session = &session.within(dependent.cluster_namespace.as_deref());
+            // A team may not be allowed to read the cluster.
+            let cluster = session.get(&dependent.cluster).await;
+            let is_apart = dependent.metadata.namespace.as_ref() != Some(&session.namespace);
+            let seen = match if is_apart { cluster.unwrap_or_default() } else { cluster? } {
                 Some(cluster) => Some(look(session, cluster).await),
                 None => None,
             };

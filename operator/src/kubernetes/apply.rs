@@ -5,17 +5,21 @@
 //! operator writes nothing.
 
 use data_encoding::HEXLOWER;
-use kube::ResourceExt;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::{Api, Resource, ResourceExt};
 use operator_api::kinds::Namespaced;
+use operator_core::cluster::adoption::is_orphaned_copy;
 use operator_core::cluster::names::MANAGER;
 use operator_core::drift;
 use parking_lot::Mutex;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::HashMap;
+use std::fmt::Debug;
 
-use super::error::{Error, kubernetes};
+use super::error::{Error, kubernetes, of_kind};
 use super::scope::Scope;
 
 /// The annotation with the digest of the applied object.
@@ -43,8 +47,23 @@ pub(crate) async fn apply<K: Namespaced>(
     built: &K,
     live: Option<&K>,
 ) -> Result<Applied, Error> {
+    let api = scope.api::<K>(&built.namespace().unwrap_or_default());
+    apply_with(scope, (&api, &K::kind(&())), built, live).await
+}
+
+/// Like [`apply`], for a kind that may be known only at run time.
+pub(crate) async fn apply_with<K>(
+    scope: &Scope,
+    (api, kind): (&Api<K>, &str),
+    built: &K,
+    live: Option<&K>,
+) -> Result<Applied, Error>
+where
+    K: Resource + Clone + Debug + Serialize + DeserializeOwned,
+{
     let name = built.name_any();
     let namespace = built.namespace().unwrap_or_default();
+    let failed = |action| of_kind(action, kind, &namespace, &name);
     let mut body = serde_json::to_value(built).unwrap_or_default();
     let digest = digest(&body);
     body["metadata"]["annotations"][APPLIED_ANNOTATION] = digest.into();
@@ -52,16 +71,20 @@ pub(crate) async fn apply<K: Namespaced>(
     // forced apply would take it over.
     let unseen = match live {
         Some(_) => None,
-        None => scope
-            .api::<K>(&namespace)
-            .get_opt(&name)
-            .await
-            .map_err(kubernetes::<K>("read", &namespace, &name))?,
+        None => api.get_opt(&name).await.map_err(failed("read"))?,
+    };
+    let write = async || {
+        let params = PatchParams::apply(MANAGER).force();
+        let written =
+            api.patch(&name, &params, &Patch::Apply(&body)).await.map_err(failed("apply"))?;
+        scope.metrics.writes.with_label_values(&[kind]).inc();
+        Ok::<_, Error>(serde_json::to_value(written).unwrap_or_default())
     };
     if let Some(live) = live.or(unseen.as_ref()) {
-        if !is_ours(built, live) {
-            let kind = K::kind(&()).into_owned();
-            return Err(Error::NameTaken { kind, namespace, name });
+        // The content of these two is read back, so adopting them needs more evidence.
+        let may_adopt = !["Secret", "ConfigMap"].contains(&kind);
+        if !(is_ours(built, live) || may_adopt && is_orphaned_copy(live.meta(), built.meta())) {
+            return Err(Error::NameTaken { kind: kind.to_owned(), namespace, name });
         }
         let uid = live.uid().unwrap_or_default();
         let live = serde_json::to_value(live).unwrap_or_default();
@@ -73,7 +96,7 @@ pub(crate) async fn apply<K: Namespaced>(
             return Ok(Applied::Unchanged);
         }
         tracing::debug!(namespace, name, difference, "applying");
-        let after = write::<K>(scope, &namespace, &name, &body).await?;
+        let after = write().await?;
         if drift::compared(&after, &body) == before {
             tracing::debug!(namespace, name, difference, "applying the object has no effect");
             scope.unchangeable.note(uid, &before, &body);
@@ -81,23 +104,27 @@ pub(crate) async fn apply<K: Namespaced>(
         }
         return Ok(Applied::Written);
     }
-    write::<K>(scope, &namespace, &name, &body).await?;
+    write().await?;
     Ok(Applied::Written)
 }
 
-/// Applies an object and returns the result.
-async fn write<K: Namespaced>(
+/// Makes `owner` the controller of an orphan, unless it has changed since. Returns the result.
+///
+/// # Errors
+/// [`Error::Kubernetes`].
+pub(crate) async fn adopt<K: Namespaced>(
     scope: &Scope,
-    namespace: &str,
-    name: &str,
-    body: &Value,
-) -> Result<Value, Error> {
-    let params = PatchParams::apply(MANAGER).force();
-    let api = scope.api::<K>(namespace);
-    let written = api.patch(name, &params, &Patch::Apply(body)).await;
-    let written = written.map_err(kubernetes::<K>("apply", namespace, name))?;
+    orphan: &K,
+    owner: OwnerReference,
+) -> Result<K, Error> {
+    let (name, namespace) = (orphan.name_any(), orphan.namespace().unwrap_or_default());
+    let owners = [orphan.owner_references(), &[owner]].concat();
+    let metadata = json!({"ownerReferences": owners, "resourceVersion": orphan.resource_version()});
+    let patch = Patch::Merge(json!({"metadata": metadata}));
+    let adopted = scope.api::<K>(&namespace).patch(&name, &PatchParams::default(), &patch).await;
+    let adopted = adopted.map_err(kubernetes::<K>("adopt", &namespace, &name))?;
     scope.metrics.writes.with_label_values(&[K::kind(&()).as_ref()]).inc();
-    Ok(serde_json::to_value(written).unwrap_or_default())
+    Ok(adopted)
 }
 
 /// Objects that still differ from the desired state after an apply, because the API server
@@ -184,12 +211,12 @@ pub(crate) fn ensure_controlled_by<K: Namespaced>(live: &K, uid: &str) -> Result
 }
 
 /// Whether the live object has the desired object's owner.
-fn is_ours<K: Namespaced>(built: &K, live: &K) -> bool {
+fn is_ours<K: Resource>(built: &K, live: &K) -> bool {
     controller(built).is_none_or(|wanted| controller(live) == Some(wanted))
 }
 
 /// The UID of an object's controller.
-fn controller<K: Namespaced>(object: &K) -> Option<&str> {
+fn controller<K: Resource>(object: &K) -> Option<&str> {
     let owners = object.owner_references();
     owners.iter().find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.as_str())
 }

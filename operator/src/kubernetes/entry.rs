@@ -1,7 +1,6 @@
 //! The entry point of `mqtt-operator run`: sets up clients, signals and health endpoints. IO.
 
 use anyhow::Context as _;
-use kube::Config;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -31,7 +30,7 @@ pub fn main(args: &RunArgs) -> anyhow::Result<()> {
 }
 
 async fn serve(args: &RunArgs) -> anyhow::Result<()> {
-    let config = Config::infer().await.context(
+    let config = super::kubeconfig::load(None, None).await.context(
         "cannot find Kubernetes: run inside a cluster, set KUBECONFIG, or use `mqtt-operator local up`",
     )?;
     let clients = clients(&config).context("cannot create the Kubernetes clients")?;

@@ -210,14 +210,23 @@ pub(super) fn kubernetes<K: Resource>(
 where
     K::DynamicType: Default,
 {
-    let kind = K::kind(&K::DynamicType::default()).into_owned();
-    let (namespace, name) = (namespace.to_owned(), name.to_owned());
+    of_kind(action, &K::kind(&K::DynamicType::default()), namespace, name)
+}
+
+/// Like [`kubernetes`], for a kind that is known only at run time.
+pub(super) fn of_kind(
+    action: &'static str,
+    kind: &str,
+    namespace: &str,
+    name: &str,
+) -> impl FnOnce(kube::Error) -> Error + use<> {
+    let [kind, namespace, name] = [kind, namespace, name].map(str::to_owned);
     move |source| Error::Kubernetes { action, kind, namespace, name, source: Box::new(source) }
 }
 
 #[cfg(test)]
 mod tests {
-    use operator_api::MqttUser;
+    use operator_api::latest::MqttUser;
 
     use super::*;
 

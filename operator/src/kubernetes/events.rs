@@ -98,7 +98,7 @@ pub(super) async fn credentials_replaced(
     user: &str,
     note: &str,
 ) {
-    let related = reference::<operator_api::MqttUser>(&cluster.namespace, user);
+    let related = reference::<operator_api::latest::MqttUser>(&cluster.namespace, user);
     let event = event(EventType::Warning, Some(related), "CredentialsReplaced", note);
     publish(scope, &regarding(cluster), event).await;
 }

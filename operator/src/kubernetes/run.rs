@@ -13,7 +13,9 @@ use kube::runtime::reflector::{self, ObjectRef, Store};
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::kinds::Namespaced;
 use operator_api::latest::MqttCluster;
-use operator_core::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, WATCH_LABEL};
+use operator_core::cluster::names::{
+    INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, USER_APP, WATCH_LABEL,
+};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -189,11 +191,12 @@ async fn look_after(
         }
     }
     wake_all(&scope);
-    let triggered = Arc::clone(&scope);
+    let (triggered, watched) = (Arc::clone(&scope), namespace.clone());
     let triggers = clusters.into_stream(DEBOUNCE).map(move |key| {
         let at = ObjectRef::<MqttCluster>::new(&key.name).within(&key.namespace);
         // A deleted cluster is not reconciled again, so clean up here.
-        if triggered.caches.clusters.get(&at).is_none() {
+        let is_watched = watched.as_ref().is_none_or(|watched| *watched == key.namespace);
+        if is_watched && triggered.caches.clusters.get(&at).is_none() {
             triggered.forget(&key);
         }
         at
@@ -223,8 +226,8 @@ fn wake_all(scope: &Scope) {
     let acls = scope.caches.acls.state();
     let keys = users
         .iter()
-        .filter_map(|user| ClusterKey::of_user(user))
-        .chain(acls.iter().filter_map(|acl| ClusterKey::of_acl(acl)));
+        .filter_map(|user| ClusterKey::of_reference(&**user))
+        .chain(acls.iter().filter_map(|acl| ClusterKey::of_reference(&**acl)));
     for key in keys {
         scope.permissions.wake(&key);
     }
@@ -286,18 +289,19 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, permissions: &Arc<AccessCo
     let given = format!("{WATCH_LABEL}=true");
     Caches {
         clusters: watch_clusters(watches, clusters, permissions),
-        users: watch_dependents(watches, permissions, ClusterKey::of_user, drop),
-        acls: watch_dependents(watches, permissions, ClusterKey::of_acl, drop),
+        users: watch_dependents(watches, permissions, ClusterKey::of_reference, drop),
+        acls: watch_dependents(watches, permissions, ClusterKey::of_reference, drop),
         backups: Backups::watch(watches, own),
         integrations: KindCaches::watch(watches, permissions),
         own_secrets: {
             let (clusters, permissions) = (clusters.clone(), Arc::clone(permissions));
             Secrets::watch(watches, &label, move |change| {
-                if let Some(key) = instance_of(change) {
+                let Some(key) = instance_of(change) else { return };
+                if is_of_user(change) {
+                    permissions.wake_for_user_secret(&key.namespace, Some(&key.name));
+                } else {
                     permissions.wake(&key);
-                    if !is_of_user(change) {
-                        clusters.mark(key);
-                    }
+                    clusters.mark(key);
                 }
             })
         },
@@ -339,7 +343,7 @@ fn instance_of<K: Resource<DynamicType = ()>>(change: &Change<'_, K>) -> Option<
 /// Whether a Secret holds the credentials of a user: no cluster depends on it.
 fn is_of_user(change: &Change<'_, Secret>) -> bool {
     let (Change::Seen(secret) | Change::Gone(secret)) = change else { return false };
-    secret.owner_references().iter().any(|owner| owner.kind == "MqttUser")
+    secret.labels().get(NAME_LABEL).is_some_and(|name| name == USER_APP)
 }
 
 fn watch_clusters(
@@ -376,11 +380,10 @@ fn watch_given_secrets(
     let (clusters, permissions) = (clusters.clone(), Arc::clone(permissions));
     watches.cache(Some(label), move |change: &Change<'_, Secret>| {
         let (Change::Seen(secret) | Change::Gone(secret)) = change else { return };
-        for key in permissions.known() {
-            if Some(&key.namespace) == secret.metadata.namespace.as_ref() {
-                permissions.wake(&key);
-                clusters.mark(key);
-            }
+        let namespace = secret.namespace().unwrap_or_default();
+        permissions.wake_for_user_secret(&namespace, None);
+        for key in permissions.known().into_iter().filter(|key| key.namespace == namespace) {
+            clusters.mark(key);
         }
     })
 }

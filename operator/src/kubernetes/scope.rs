@@ -1,6 +1,6 @@
 //! A watch scope (one namespace or all): caches, client and shared controller state. IO.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,8 +17,7 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::runtime::events::{Recorder, Reporter};
 use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
 use operator_core::cluster::accepted_spec;
 use operator_core::cluster::names::MANAGER;
 use operator_core::lenient_decode::unreadable;
@@ -52,16 +51,11 @@ impl ClusterKey {
         Some(Self { namespace: cluster.namespace()?, name: cluster.name_any() })
     }
 
-    /// The key of the cluster that a user references.
+    /// The key of the cluster that a user or an ACL references.
     #[must_use]
-    pub(crate) fn of_user(user: &MqttUser) -> Option<Self> {
-        Some(Self { namespace: user.namespace()?, name: user.spec.cluster_ref.name.clone() })
-    }
-
-    /// The key of the cluster that an MqttAcl references.
-    #[must_use]
-    pub(crate) fn of_acl(acl: &MqttAcl) -> Option<Self> {
-        Some(Self { namespace: acl.namespace()?, name: acl.spec.cluster_ref.name.clone() })
+    pub(crate) fn of_reference(object: &impl AccessObject) -> Option<Self> {
+        let name = object.cluster_ref().name.clone();
+        Some(Self { namespace: object.cluster_namespace()?.to_owned(), name })
     }
 }
 
@@ -159,6 +153,12 @@ pub(crate) struct Scope {
     pub status_writer: super::StatusWriter,
     /// The console diagnosis last sent to each cluster.
     pub diagnosed: Mutex<HashMap<ClusterKey, Diagnosed>>,
+    /// The API server's CRD schemas and signing keys.
+    pub discovered: super::discovery::Discovered,
+    /// The clusters that may have Gateway API routes.
+    pub routed: Mutex<HashSet<ClusterKey>>,
+    /// The clusters whose status this process has computed.
+    pub reconciled: Mutex<HashSet<ClusterKey>>,
     counters_written: Mutex<HashMap<ClusterKey, Instant>>,
 }
 
@@ -190,6 +190,9 @@ impl Scope {
             orders: Default::default(),
             status_writer: super::StatusWriter::default(),
             diagnosed: Mutex::default(),
+            discovered: Default::default(),
+            routed: Mutex::default(),
+            reconciled: Mutex::default(),
             counters_written: Mutex::default(),
         }
     }
@@ -225,6 +228,8 @@ impl Scope {
         self.metrics.forget_certificates(&key.namespace, &key.name);
         self.backoff.succeeded(&key.to_string());
         self.diagnosed.lock().remove(key);
+        self.routed.lock().remove(key);
+        self.reconciled.lock().remove(key);
         self.counters_written.lock().remove(key);
     }
 

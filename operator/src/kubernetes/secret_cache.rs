@@ -10,8 +10,10 @@ use std::sync::Arc;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::Resource;
+use kube::{Resource, ResourceExt as _};
 use kube_runtime::reflector::{Lookup, ObjectRef, Store};
+use operator_core::cluster::adoption::is_orphan;
+use operator_core::cluster::names::INSTANCE_LABEL;
 
 use super::cache::{Change, Watches};
 
@@ -43,6 +45,14 @@ impl Secrets {
         self.packed(at).map(|packed| packed.version.clone().into())
     }
 
+    /// The Secrets without a controller that are labelled with a cluster's name, in some namespaces.
+    pub(crate) fn orphans(&self, cluster: &str, is_in: impl Fn(&str) -> bool) -> Vec<Secret> {
+        let found = self
+            .0
+            .state_filter(|it| it.orphan_of.as_deref() == Some(cluster) && is_in(&it.namespace));
+        found.iter().filter_map(|packed| packed.unpack()).collect()
+    }
+
     fn packed(&self, at: &ObjectRef<Secret>) -> Option<Arc<Packed>> {
         let namespace = at.namespace.as_deref().unwrap_or_default();
         self.0.get(&ObjectRef::new(&at.name).within(namespace))
@@ -59,6 +69,8 @@ pub(super) struct Packed {
     namespace: Box<str>,
     name: Box<str>,
     version: Box<str>,
+    /// The cluster in its label, if nothing controls it.
+    orphan_of: Option<Box<str>>,
     rest: Box<[u8]>,
     ca: Option<Arc<[u8]>>,
 }
@@ -125,6 +137,11 @@ impl Shared {
             namespace: part(&metadata.namespace),
             name: part(&metadata.name),
             version: part(&metadata.resource_version),
+            orphan_of: secret
+                .labels()
+                .get(INSTANCE_LABEL)
+                .filter(|_| is_orphan(metadata))
+                .map(|name| name.as_str().into()),
             rest: serde_json::to_vec(&rest).unwrap_or_default().into(),
             ca: ca.map(|ca| self.share(ca.0)),
         }

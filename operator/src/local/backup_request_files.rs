@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use kube::ResourceExt as _;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttBackup, MqttUser};
+use operator_api::MqttBackup;
+use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::user::SecretData;
 
@@ -60,19 +60,19 @@ pub(crate) fn backup(
     Ok(Store::new(&StateDir::new(state)?).read(&identity(Kind::Backup, namespace, name)))
 }
 
-/// The users of a cluster with their Secrets.
+/// A cluster's users in one namespace, with their Secrets.
 pub(crate) fn users(
     state: &Path,
     namespace: &str,
-    cluster: &str,
+    (home, cluster): (&str, &str),
 ) -> Result<Vec<(MqttUser, SecretData)>, Failure> {
     let store = Store::new(&StateDir::new(state)?);
     let mut objects = store.load_kind(Kind::User);
-    objects
-        .retain(|id, stored| id.namespace == namespace && stored.object.cluster() == Some(cluster));
+    objects.retain(|id, _| id.namespace == namespace);
     let users = objects.values().filter_map(|stored| {
         let ManifestObject::User(user) = &stored.object else { return None };
-        Some((MqttUser::clone(user), store.secret(namespace, &user.secret_name())?))
+        let secret = store.secret_of(user).filter(|_| user.refers_to(home, cluster))?;
+        Some((MqttUser::clone(user), secret))
     });
     Ok(users.collect())
 }

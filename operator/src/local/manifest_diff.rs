@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::cluster::desired_state::{Edit, Statuses};
-use super::manifest::{Identity, Kind, ManifestObject, Objects};
+use super::manifest::{Identity, ManifestObject, Objects};
 
 /// Returns each changed object with its cluster and a description of the edit.
-pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<String>, Edit)> {
+pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<Identity>, Edit)> {
     let mut edits = Vec::new();
     let edit = |verb, identity: &Identity, object: &ManifestObject, source: &str| {
         let edit = Edit {
@@ -15,7 +15,7 @@ pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<
             name: identity.name.clone(),
             source: source.to_owned(),
         };
-        (identity.clone(), object.cluster().map(str::to_owned), edit)
+        (identity.clone(), object.cluster(), edit)
     };
     for (identity, stored) in after {
         match before.get(identity) {
@@ -38,14 +38,9 @@ pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<
 pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
     let mut all: BTreeMap<Identity, Statuses> = BTreeMap::new();
     for (identity, stored) in objects {
-        let Some(cluster) = stored.object.cluster() else { continue };
-        let home = Identity {
-            kind: Kind::Cluster,
-            namespace: identity.namespace.clone(),
-            name: cluster.to_owned(),
-        };
+        let Some(home) = stored.object.cluster() else { continue };
+        let name = identity.key_in(&home);
         let statuses = all.entry(home).or_default();
-        let name = identity.name.clone();
         match &stored.object {
             ManifestObject::Cluster(object) => statuses.cluster.clone_from(&object.status),
             ManifestObject::User(object) => {

@@ -120,6 +120,11 @@ impl Store {
         read_secret(&self.secret_dir(namespace, name))
     }
 
+    /// A user's Secret, which is in the user's namespace.
+    pub(crate) fn secret_of(&self, user: &operator_api::latest::MqttUser) -> Option<SecretData> {
+        self.secret(user.metadata.namespace.as_deref()?, &user.secret_name())
+    }
+
     /// Writes a Secret as one owner-only file per entry. Returns whether it changed.
     ///
     /// # Errors
@@ -233,9 +238,10 @@ mod tests {
         Identity { kind: Kind::User, namespace: "default".into(), name: "a".into() }
     }
 
-    fn user() -> operator_api::MqttUser {
+    fn user() -> operator_api::latest::MqttUser {
         let spec = serde_json::json!({"clusterRef": {"name": "fleet"}, "authentication": {"password": {}}});
-        let mut user = operator_api::MqttUser::new("a", serde_json::from_value(spec).unwrap());
+        let mut user =
+            operator_api::latest::MqttUser::new("a", serde_json::from_value(spec).unwrap());
         user.metadata.namespace = Some("default".into());
         user
     }

@@ -1,15 +1,48 @@
-//! Statuses of objects whose cluster does not exist. IO: writes them.
+//! Statuses of objects whose cluster does not exist or does not admit them. IO: writes them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
 
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttBackup, MqttUser};
+use operator_api::MqttBackup;
+use operator_api::latest::{MqttAcl, MqttUser};
 use operator_core::acl_status;
 use operator_core::backup::{Reason, status as backup_status};
 use operator_core::kinds;
-use operator_core::policy::Problem;
+use operator_core::policy::{Problem, Teams};
 use operator_core::user::status as user_status;
 
-use super::manifest::{Identity, ManifestObject};
+use super::manifest::{Identity, ManifestObject, Objects};
 use super::store::Store;
+
+/// The objects that no cluster accepts, each with the reason.
+pub(super) fn rejected(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Problem)> {
+    // By the address of the object's metadata.
+    let mut problems = HashMap::new();
+    for (identity, stored) in objects {
+        let ManifestObject::Cluster(cluster) = &stored.object else { continue };
+        let (mut users, mut acls) = (Vec::new(), Vec::new());
+        for stored in objects.values().filter(|it| it.object.cluster().as_ref() == Some(identity)) {
+            match &stored.object {
+                ManifestObject::User(user) => users.push(Arc::clone(user)),
+                ManifestObject::Acl(acl) => acls.push(Arc::clone(acl)),
+                _ => {}
+            }
+        }
+        let rejected = Teams::of(cluster).admit(&mut users, &mut acls);
+        problems.extend(rejected.users.into_iter().map(|(it, why)| (&raw const it.metadata, why)));
+        problems.extend(rejected.acls.into_iter().map(|(it, why)| (&raw const it.metadata, why)));
+    }
+    let rejected = objects.iter().filter_map(|(identity, stored)| {
+        let cluster = stored.object.cluster()?;
+        let problem = match objects.contains_key(&cluster) {
+            true => problems.remove(&std::ptr::from_ref(stored.object.metadata()))?,
+            false => Problem::unknown_cluster(&cluster.namespace, &cluster.name),
+        };
+        Some((identity, &stored.object, problem))
+    });
+    rejected.collect()
+}
 
 /// Writes the status of an orphaned object. Returns whether it changed.
 pub(super) fn write(

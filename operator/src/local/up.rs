@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use jiff::Timestamp;
-use operator_core::policy::Problem;
+use operator_core::policy::Teams;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -193,7 +193,7 @@ impl Up {
     }
 
     /// Starts, updates and stops cluster tasks.
-    fn apply(&mut self, edits: Vec<(Identity, Option<String>, Edit)>, noticed: Instant) {
+    fn apply(&mut self, edits: Vec<(Identity, Option<Identity>, Edit)>, noticed: Instant) {
         // Any cluster may be restored from an MqttBackup, and brokers do not enforce MqttBackups.
         let (of_backups, edits): (Vec<_>, Vec<_>) =
             edits.into_iter().partition(|(identity, ..)| identity.kind == Kind::Backup);
@@ -216,12 +216,15 @@ impl Up {
             stays
         });
         for cluster in &wanted {
-            let concerns = |(identity, of, _): &&(Identity, Option<String>, Edit)| {
-                identity.namespace == cluster.namespace
-                    && of.as_ref().is_none_or(|of| *of == cluster.name)
-            };
-            let own: Vec<Edit> =
-                edits.iter().filter(concerns).map(|(_, _, edit)| edit.clone()).collect();
+            let teams = self.teams(cluster);
+            let is_near =
+                |id: &Identity| id.namespace == cluster.namespace || teams.admits(&id.namespace);
+            let own = edits
+                .iter()
+                .filter(|(id, of, _)| is_near(id) && of.as_ref().is_none_or(|of| of == cluster));
+            let own = Vec::from_iter(
+                own.map(|(id, _, edit)| Edit { name: id.key_in(cluster), ..edit.clone() }),
+            );
             let is_running = self.clusters.contains_key(cluster);
             if is_running && own.is_empty() && of_backups.is_empty() {
                 continue;
@@ -281,50 +284,42 @@ impl Up {
             noticed,
         };
         for (identity, stored) in &self.objects {
-            if identity.namespace != cluster.namespace {
-                continue;
-            }
-            let is_ours = stored.object.cluster() == Some(&cluster.name);
+            let is_ours = stored.object.cluster().as_ref() == Some(cluster);
+            let is_here = identity.namespace == cluster.namespace;
             match &stored.object {
                 ManifestObject::User(user) if is_ours => desired.users.push(user.clone()),
                 ManifestObject::Acl(acl) if is_ours => desired.acls.push(acl.clone()),
-                ManifestObject::Backup(backup) => desired.backups.push(backup.clone()),
+                ManifestObject::Backup(backup) if is_here => desired.backups.push(backup.clone()),
                 ManifestObject::Declared(object) if is_ours => {
                     desired.integrations.push(object.clone())
                 }
-                ManifestObject::ConfigMap(map) => {
+                ManifestObject::ConfigMap(map) if is_here => {
                     desired.config_maps.insert(identity.name.clone(), map.clone());
                 }
                 ManifestObject::Secret(secret) => {
-                    desired.secrets.insert(identity.name.clone(), secret.clone());
+                    desired.secrets.insert(identity.key_in(cluster), secret.clone());
                 }
                 _ => {}
             }
         }
+        self.teams(cluster).admit(&mut desired.users, &mut desired.acls);
         Some(desired)
     }
 
-    /// Rejects objects whose cluster does not exist.
-    fn refuse_orphans(&mut self) {
-        for (identity, stored) in &self.objects {
-            let Some(cluster) = stored.object.cluster() else { continue };
-            let home = Identity {
-                kind: Kind::Cluster,
-                namespace: identity.namespace.clone(),
-                name: cluster.to_owned(),
-            };
-            if self.objects.contains_key(&home) {
-                continue;
-            }
-            let problem = Problem::unknown_cluster(cluster);
-            let text = format!("{identity} is not applied: {problem}");
-            if super::unknown_cluster::write(
-                &self.platform.store,
-                identity,
-                &stored.object,
-                &problem,
-            ) {
-                self.platform.console.step("manifests", &text);
+    fn teams(&self, cluster: &Identity) -> Teams {
+        match self.objects.get(cluster).map(|stored| &stored.object) {
+            Some(ManifestObject::Cluster(object)) => Teams::of(object),
+            _ => Teams::default(),
+        }
+    }
+
+    /// Reports the objects that no cluster accepts.
+    fn refuse_orphans(&self) {
+        for (identity, object, problem) in super::unknown_cluster::rejected(&self.objects) {
+            if super::unknown_cluster::write(&self.platform.store, identity, object, &problem) {
+                self.platform
+                    .console
+                    .step("manifests", &format!("{identity} is not applied: {problem}"));
             }
         }
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use broker_revocation::{Reason, Revocation};
 use operator_api::cluster::AuthorityReport;
-use operator_api::{MqttUser, measure};
+use operator_api::latest::MqttUser;
+use operator_api::measure;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{

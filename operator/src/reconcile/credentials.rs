@@ -6,8 +6,9 @@ use std::time::Duration;
 use broker_revocation::{KeyId, List};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::latest::MqttUser;
+use operator_api::measure;
 use operator_api::user::CertificateReport;
-use operator_api::{MqttUser, measure};
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::credentials::{

@@ -19,14 +19,13 @@ use operator::kubernetes::Settings;
 use operator::test_support::{
     FakeBrokers, Running, create_namespace, install_crds, read_kubeconfig, settings,
 };
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
 use serde::Deserialize as _;
 use serde_json::json;
 use test_kit::{Wait, within};
 use tokio::task::JoinHandle;
 
-use super::api_server_waits::until;
+use super::api_server_waits::{until, until_object};
 
 /// The operator's ServiceAccount, with only the permissions that the chart grants.
 const OPERATOR: (&str, &str) = ("dunlin-system", "mqtt-operator");
@@ -187,6 +186,42 @@ impl World {
         Running::start(self.operator.clone(), Some(&self.namespace), &self.brokers, settings)
     }
 
+    /// Starts an operator whose responses from `path` are changed by `edit`.
+    pub(super) fn start_with_edited(
+        &self,
+        path: &'static str,
+        edit: impl Fn(&mut serde_json::Value) + Send + Sync + 'static,
+    ) -> Running {
+        let (client, edit) = (self.operator.clone(), Arc::new(edit));
+        let service = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+            let (client, edit) = (client.clone(), Arc::clone(&edit));
+            async move {
+                if request.uri().path() != path {
+                    return client.send(request).await;
+                }
+                let mut body =
+                    client.request(http::Request::get(path).body(Vec::new()).unwrap()).await?;
+                edit(&mut body);
+                Ok(http::Response::new(body.to_string().into_bytes().into()))
+            }
+        });
+        Running::start(
+            Client::new(service, "default"),
+            Some(&self.namespace),
+            &self.brokers,
+            settings(),
+        )
+    }
+
+    /// Waits until a condition of the cluster has this reason, and returns its message.
+    pub(super) async fn until_condition(&self, type_: &str, reason: &str) -> String {
+        let has_it = |it: &serde_json::Value| super::World::reason(it, type_) == reason;
+        super::World::message(
+            &until_object(reason, self.api::<MqttCluster>(), "fleet", has_it).await,
+            type_,
+        )
+    }
+
     /// Applies the default manifests, starts an operator, and waits until everything is Ready.
     pub(super) async fn start_with_defaults(&self) -> Running {
         self.apply(json!({})).await;
@@ -251,7 +286,7 @@ impl World {
     }
 
     /// The cluster's ID and CA.
-    async fn identity(&self) -> (Option<String>, Option<BTreeMap<String, ByteString>>) {
+    pub(super) async fn identity(&self) -> (Option<String>, Option<BTreeMap<String, ByteString>>) {
         let cluster = self.api::<MqttCluster>().get("fleet").await.expect("cluster");
         let authority = self.api::<Secret>().get("fleet-ca").await.expect("authority");
         (cluster.status.and_then(|status| status.cluster_id), authority.data)

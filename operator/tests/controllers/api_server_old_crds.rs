@@ -1,10 +1,15 @@
-//! A status with fields that the installed CRD lacks, on a real API server.
+//! CRDs that are older than the operator, on a real API server.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use k8s_openapi::api::apps::v1::StatefulSet;
 use operator::kubernetes::StatusWriter;
 use operator_api::latest::MqttCluster;
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
+use super::api_server_waits::{edit, until_object};
 
 /// The status of a future operator, for which the current CRD is outdated.
 fn newer_status(replicas: Value, weather: &str) -> Value {
@@ -42,4 +47,35 @@ async fn on_a_real_api_server_fields_that_the_crd_lacks_are_left_out_and_cause_n
     assert_eq!(live().await.status.unwrap().replicas, Some(3));
     let error = write(newer_status(json!("many"), "foul")).await.unwrap_err();
     assert!(error.to_string().contains("replicas"), "{error}");
+}
+
+#[tokio::test]
+async fn on_a_real_api_server_old_crds_are_reported_and_delay_an_upgrade_that_may_have_lost_its_hold()
+ {
+    let Some(clients) = clients().await else { return };
+    let world = World::new(clients, "crds-outdated").await;
+    world.start_with_defaults().await.stop().await;
+    // All tests share the real CRDs.
+    let is_old = Arc::new(AtomicBool::new(true));
+    let flag = Arc::clone(&is_old);
+    let running =
+        world.start_with_edited("/openapi/v3/apis/mqtt.dunlin.io/v1alpha1", move |document| {
+            let cluster =
+                &mut document["components"]["schemas"]["io.dunlin.mqtt.v1alpha1.MqttCluster"];
+            let rollout = cluster.pointer_mut("/properties/spec/properties/rollout/properties");
+            if flag.load(Ordering::Relaxed) {
+                rollout.unwrap().as_object_mut().unwrap().remove("holdFeatureLevel");
+            }
+        });
+    let message = world.until_condition("Ready", "CrdsOutdated").await;
+    assert!(message.contains("lack MqttCluster spec.rollout.holdFeatureLevel: run"), "{message}");
+
+    edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"version": "0.2.0"}})).await;
+    let waits = |it: &Value| it["status"].to_string().contains("the upgrade to 0.2.0 waits");
+    until_object("the upgrade waits", world.api::<MqttCluster>(), "fleet", waits).await;
+    let is_upgraded = |set: &Value| set["spec"].to_string().contains("mqtt-broker:0.2.0");
+    assert!(!is_upgraded(&json!(world.api::<StatefulSet>().get("fleet").await.unwrap())));
+    is_old.store(false, Ordering::Relaxed);
+    until_object("it proceeds", world.api::<StatefulSet>(), "fleet", is_upgraded).await;
+    running.stop().await;
 }

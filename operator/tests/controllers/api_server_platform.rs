@@ -7,7 +7,7 @@ use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::LimitRange;
 use kube::api::{Patch, PatchParams};
 use operator_api::kinds::KINDS;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{MqttCluster, MqttUser};
 use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
@@ -119,5 +119,23 @@ async fn the_memory_limit_of_a_limit_range_counts_and_a_refused_spec_stalls_unti
         edit(world.api::<MqttCluster>(), "fleet", json!({"spec": {"podTemplate": template}})).await;
         until("Stalled", reason).await;
     }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_mistyped_cluster_ref_can_be_corrected_and_an_accepted_one_cannot_change() {
+    let Some(accounts) = clients().await else { return };
+    let world = World::new(accounts, "platform-typo").await;
+    let running = world.start_with_defaults().await;
+    let users = || world.api::<MqttUser>();
+    let naming =
+        |cluster| json!({"metadata": {"name": "u"}, "spec": {"clusterRef": {"name": cluster}}});
+    let has = |reason| move |it: &Value| super::World::reason(it, "Ready") == reason;
+    create(users(), naming("flet")).await;
+    until_object("it is told", users(), "u", has("UnknownCluster")).await;
+    edit(users(), "u", naming("fleet")).await;
+    until_object("it is enforced", users(), "u", has("Enforced")).await;
+    let moved = users().patch("u", &PatchParams::default(), &Patch::Merge(naming("other"))).await;
+    assert!(moved.unwrap_err().to_string().contains("clusterRef can't change"));
     running.stop().await;
 }

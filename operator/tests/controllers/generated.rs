@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use kube::core::cel::{compile_schema, validate_compiled};
 use operator_api::kinds::{KINDS, Kind, Namespaced};
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttBackup, MqttUser, each_declared_latest};
+use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttBackup, each_declared_latest};
 use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::kinds::{self, DesiredRecords, Find, Module};

@@ -1,7 +1,7 @@
 //! End-to-end tests of `mqtt-operator local`, with real brokers if they are built, and scripts as
 //! faulty brokers.
 
-mod support;
+pub(crate) mod support;
 
 mod aws_iot;
 mod capacity;
@@ -24,3 +24,4 @@ mod read_back;
 mod rollout;
 mod rotation;
 mod schemas;
+mod teams;

@@ -114,10 +114,10 @@ async fn log_in(
     headers: HeaderMap,
     body: Body<LoginRequest>,
 ) -> Result<(HeaderMap, Json<WhoAmI>), ApiError> {
-    let deny = |name: &str, denial| refuse(name, peer.address, path::LOGIN, denial);
+    let deny = |name: &str, denial| refuse(name, peer.address(), path::LOGIN, denial);
     cookies_and_origin::check_login(&headers).map_err(|denial| deny("", denial))?;
     let Json(LoginRequest { link, token, username, password }) = body?;
-    let party = LoginSource::of(peer.address, &headers);
+    let party = LoginSource::of(peer.address(), &headers);
     // Links and tokens are unguessable, so valid ones bypass the failure limit.
     let counted = |mut claim: AuthResult| {
         claim.role = claim
@@ -138,7 +138,7 @@ async fn log_in(
     };
     let AuthResult { name, role, basis } = claim;
     let role = role.map_err(|denial| deny(&name, denial))?;
-    let caller = Caller { name, role, address: peer.address, basis };
+    let caller = Caller { name, role, address: peer.address(), basis };
     let cookie = session::begin(&context, &caller, &cookies_and_origin::Page::of(&headers)).await?;
     context.login_state.shares.audit(&caller, format!("logged in with {way} as {role}"));
     Ok((cookie, Json(WhoAmI { name: caller.name, role })))
@@ -149,9 +149,9 @@ async fn log_out(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
 ) -> Result<(HeaderMap, Json<LoggedOut>), ApiError> {
-    let deny = |denial| refuse("", peer.address, path::LOGOUT, denial);
+    let deny = |denial| refuse("", peer.address(), path::LOGOUT, denial);
     cookies_and_origin::check_login(&headers).map_err(deny)?;
-    let ended = session::end(&context, &headers, peer.address).await;
+    let ended = session::end(&context, &headers, peer.address()).await;
     let cookie = cookies_and_origin::Page::of(&headers).set(&context.login_state.cookie, "", 0);
     Ok((cookie, Json(LoggedOut { ended })))
 }

@@ -135,10 +135,10 @@ async fn callback(
     query: Result<Query<Callback>, QueryRejection>,
 ) -> Result<(HeaderMap, Redirect), ApiError> {
     let (provider, query) = (provider(&context)?, query.map(|it| it.0).unwrap_or_default());
-    let caller = match finish(&context, provider, peer.address, &headers, query).await {
+    let caller = match finish(&context, provider, peer.address(), &headers, query).await {
         Ok(caller) => caller,
         Err(Failed { name, why }) => {
-            audit_failure(&name, peer.address, &format!("GET {}", path::OIDC_CALLBACK), &why);
+            audit_failure(&name, peer.address(), &format!("GET {}", path::OIDC_CALLBACK), &why);
             return Ok((HeaderMap::new(), provider.back_with(&why)));
         }
     };

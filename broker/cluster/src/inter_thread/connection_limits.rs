@@ -293,10 +293,9 @@ impl ConnectionPermit {
         }
     }
 
-    /// Records the client address from a PROXY protocol header.
-    pub fn is_of_proxy(&mut self, client: SocketAddr) {
+    /// Records the client address that a proxy reports.
+    pub fn set_proxied(&mut self, client: SocketAddr) {
         self.counted.get_mut().get_or_insert_default().proxied = Some(client);
-        self.came_from(client.ip());
     }
 
     /// The client address reported by a proxy, if any.
@@ -403,7 +402,8 @@ mod tests {
         let mut proxied = admission.enter(None, false).unwrap();
         assert_eq!(proxied.refusal(), None);
         let client = "[::ffff:10.0.0.1]:7".parse().unwrap();
-        proxied.is_of_proxy(client);
+        proxied.set_proxied(client);
+        proxied.came_from(client.ip());
         assert_eq!(proxied.refusal(), Some(ReasonCode::QuotaExceeded));
         assert_eq!(proxied.proxied(), Some(client));
     }

@@ -8,8 +8,16 @@ use crate::types::ClientId;
 
 impl Engine {
     /// Generates a unique, unpredictable client ID.
-    pub(super) fn assign_client_id(&mut self, slot: ConnectionSlot) -> ClientId {
+    pub(super) fn assign_client_id(
+        &mut self,
+        slot: ConnectionSlot,
+        username: Option<&str>,
+    ) -> ClientId {
         let prefix = self.listeners().options_of(slot).assigned_client_id_prefix.clone();
+        let of_certificate = self.connections.at(slot).and_then(|it| it.certificate_name.clone());
+        let mut names = of_certificate.as_deref().into_iter().chain(username);
+        let required =
+            names.find_map(|name| self.policy.client_id_prefix(name)).unwrap_or_default();
         loop {
             self.assigned_ids += 1;
             let id = match (self.config.mqtt.profile, prefix.as_deref()) {
@@ -23,6 +31,7 @@ impl Engine {
                     format!("{}{uuid}", prefix.unwrap_or("auto-"))
                 }
             };
+            let id = if id.starts_with(&required) { id } else { format!("{required}{id}") };
             if self.sessions.slot_of(&id).is_none() {
                 return ClientId::new(&id);
             }

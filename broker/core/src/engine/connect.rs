@@ -101,7 +101,7 @@ impl Engine {
             return Err(ReasonCode::ClientIdentifierNotValid.into());
         }
         let client_id = match is_client_id_assigned {
-            true => self.assign_client_id(slot_of(id)),
+            true => self.assign_client_id(slot_of(id), connect.user_name),
             false if self.callers.contains_key(&id) => ClientId::http(),
             false => ClientId::new(connect.client_id),
         };
@@ -160,6 +160,14 @@ impl Engine {
             pending.client_id = ClientId::new(name);
         }
         let client_id = pending.client_id.clone();
+        // Users whose client IDs have a prefix share this one, which must then carry no session.
+        let name = realm::name_of(identity.username.as_deref());
+        if client_id.as_str() == ClientId::HTTP
+            && !client_id.is_http()
+            && name.and_then(|name| self.policy.client_id_prefix(name)).is_some()
+        {
+            return self.refuse_user(now, connection, identity.username, ReasonCode::NotAuthorized);
+        }
         let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
         if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
             return self.refuse_user(now, connection, identity.username, fault);

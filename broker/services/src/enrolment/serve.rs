@@ -20,6 +20,7 @@ use super::files::{EnrolmentFileError, Files};
 use super::handler::{Handler, Peer};
 use super::http::answer;
 use crate::http::{ConnectionError, RequestPermit, serve};
+use crate::proxy_protocol::client_address;
 use crate::server_thread;
 use broker_cluster::inter_thread::Gate;
 use broker_cluster::records::Records;
@@ -80,9 +81,11 @@ impl Endpoint {
         records: Option<Records>,
     ) -> io::Result<SocketAddr> {
         let connections_max = self.config.limits.connections as usize;
+        let config = self.config.clone();
         let handler = Handler::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
         let handler = Mutex::new(handler);
-        let shared = Shared { handler, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
+        let (tls, is_tls13_only) = (Arc::clone(tls), self.is_tls13_only);
+        let shared = Shared { handler, tls, is_tls13_only, config };
         let shared = Arc::new(shared);
         let serve = move |listener| async move {
             tokio::select! {
@@ -101,6 +104,7 @@ struct Shared {
     handler: Mutex<Handler>,
     tls: Arc<TlsStore>,
     is_tls13_only: bool,
+    config: Enrolment,
 }
 
 async fn watch(handler: &Mutex<Handler>) {
@@ -125,7 +129,8 @@ async fn accept(listener: TcpListener, shared: &Arc<Shared>, connections_max: us
     serve("enrolment", listener, connections_max, grace, handle).await;
 }
 
-async fn connection(socket: TcpStream, address: IpAddr, shared: Arc<Shared>) -> io::Result<()> {
+async fn connection(mut socket: TcpStream, peer: IpAddr, shared: Arc<Shared>) -> io::Result<()> {
+    let address = client_address(&mut socket, peer, shared.config.proxy()).await?;
     let config = server_config(&shared.tls, shared.is_tls13_only);
     let config = config.ok_or_else(|| io::Error::other("there is no server certificate"))?;
     let stream = TlsAcceptor::from(config).accept(socket).await?;

@@ -35,6 +35,16 @@ pub struct Console {
     /// Whether the admin API rejects changes to users, groups and roles.
     #[serde(skip_serializing_if = "is_default")]
     pub read_only: bool,
+    /// Whether `trusted_proxies` must send a PROXY protocol header, version 1 or 2.
+    #[serde(skip_serializing_if = "is_default")]
+    pub proxy_protocol: bool,
+    /// The header in which `trusted_proxies` report the client's address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub forwarded_header: Option<crate::ForwardedHeader>,
+    /// Addresses or CIDRs of the proxies that may report a client's address. Other peers are direct
+    /// clients. If empty, every peer must send a PROXY protocol header, and is trusted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub trusted_proxies: crate::TrustedProxies,
     /// OpenID Connect login.
     #[serde(skip_serializing_if = "is_default")]
     pub oidc: Option<crate::ConsoleOidc>,
@@ -65,6 +75,13 @@ impl Console {
             || known.any(|name| name.eq_ignore_ascii_case(&host))
     }
 
+    /// The proxy settings.
+    #[must_use]
+    pub const fn proxy(&self) -> crate::Proxy<'_> {
+        let (protocol, trusted) = (self.proxy_protocol, &self.trusted_proxies);
+        crate::Proxy { protocol, forwarded_header: self.forwarded_header, trusted }
+    }
+
     fn is_on_loopback(&self) -> bool {
         self.listen.is_some_and(|listen| listen.ip().to_canonical().is_loopback())
     }
@@ -88,6 +105,7 @@ impl Console {
                 fragment, such as https://example.com/mqtt/";
             well_formed(holds, "console.external_url", url, advice)?;
         }
+        self.proxy().validate("console.trusted_proxies")?;
         if let Some(oidc) = &self.oidc {
             oidc.validate(self.external_url.is_some())?;
         }

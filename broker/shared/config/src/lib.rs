@@ -34,6 +34,7 @@ mod named_certificate;
 mod outbound_connection;
 mod parse;
 mod payload_schema;
+mod proxy;
 mod raw;
 mod raw_discovery;
 mod raw_listener;
@@ -66,7 +67,7 @@ mod validate_test;
 pub use authentication::{
     CertificateSource, FileSource, GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource,
     LdapFlavor, LdapSource, ProviderConfig, ProviderKind, RawProvider, RedisLayout, RedisSource,
-    SOURCES_MAX, SaltEncoding, SqlSource, TokenFrom,
+    SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX, SaltEncoding, SqlSource, TokenFrom,
 };
 pub use certificate_identity::{CertificateField, CertificateIdentity};
 pub use config::{
@@ -113,6 +114,7 @@ pub use payload_schema::{
     Behaviour, Compatibility, FailureAction, JsonOptions, OnFailure, PayloadEncoding,
     ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema,
 };
+pub use proxy::{ForwardedHeader, Proxy, TrustedProxies};
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
 pub use raw_discovery::{
     RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, SrvPeers, StaticPeer,

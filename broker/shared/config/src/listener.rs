@@ -23,6 +23,10 @@ pub struct Listener {
     pub proxy_protocol: bool,
     /// Whether the proxy terminates TLS and reports the client certificate in its header.
     pub proxy_tls: bool,
+    /// The header in which trusted proxies report the client's address.
+    pub forwarded_header: Option<crate::ForwardedHeader>,
+    /// The proxies that may report a client's address.
+    pub trusted_proxies: crate::TrustedProxies,
     /// Allowed authentication methods; at least one, without duplicates.
     pub authentication: Vec<Authentication>,
     /// Whether anonymous clients may connect, if the policy has an anonymous group.
@@ -101,6 +105,13 @@ impl Listener {
     #[must_use]
     pub fn asks(&self, source: &crate::ProviderConfig) -> bool {
         source.listeners.is_empty() || source.listeners.contains(&self.name)
+    }
+
+    /// The proxy settings.
+    #[must_use]
+    pub const fn proxy(&self) -> crate::Proxy<'_> {
+        let (protocol, trusted) = (self.proxy_protocol, &self.trusted_proxies);
+        crate::Proxy { protocol, forwarded_header: self.forwarded_header, trusted }
     }
 
     /// Whether a handshake or header precedes MQTT on a connection.

@@ -63,6 +63,12 @@ pub enum ListenerError {
          certificate_username, because a proxy reports only the common name"
     )]
     ProxyTls,
+    /// The proxy settings contradict each other.
+    #[error("has invalid proxy settings: {advice}")]
+    Proxy {
+        /// How to fix the error.
+        advice: &'static str,
+    },
     /// No protocol version is allowed.
     #[error("has mqtt.protocol_versions = []: allow \"3.1\", \"3.1.1\" or \"5.0\"")]
     NoVersion,

@@ -32,14 +32,21 @@ pub struct RawListener {
     /// `acknowledge_plaintext`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unix_socket: Option<PathBuf>,
-    /// Whether to require a PROXY protocol header, version 1 or 2. Connections without one are
-    /// closed.
+    /// Whether `trusted_proxies` must send a PROXY protocol header, version 1 or 2. Their connections
+    /// without one are closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proxy_protocol: bool,
     /// Whether the proxy terminates TLS. Its version 2 header must report TLS, and the client
     /// certificate details in it are trusted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proxy_tls: bool,
+    /// The header in which `trusted_proxies` report the client's address, for WebSocket and HTTP publishing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forwarded_header: Option<crate::ForwardedHeader>,
+    /// Addresses or CIDRs of the proxies that may report a client's address. Other peers are direct
+    /// clients. If empty, every peer must send a PROXY protocol header, and is trusted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trusted_proxies: crate::TrustedProxies,
     /// Allowed authentication methods.
     #[serde(default = "default_authentication")]
     pub authentication: Vec<Authentication>,

@@ -56,13 +56,15 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     if let Some(bytes) = raw.tls_record_bytes_max {
         range(at.join("tls_record_bytes_max"), bytes, 512, 16_384)?;
     }
-    Ok(Listener {
+    let listener = Listener {
         name: name.clone(),
         protocol: raw.protocol,
         bind,
         more_addresses: raw.more_addresses.clone(),
         proxy_protocol: raw.proxy_protocol,
         proxy_tls: raw.proxy_tls,
+        forwarded_header: raw.forwarded_header,
+        trusted_proxies: raw.trusted_proxies.clone(),
         authentication,
         anonymous: raw.anonymous.unwrap_or(!is_alone),
         client_certificates,
@@ -78,7 +80,9 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
         policy: raw.policy.clone().map(|paths| ListenerPolicy { realm: name[..].into(), paths }),
         mqtt: raw.mqtt.clone(),
         limits: raw.limits,
-    })
+    };
+    let advice = listener.proxy().advice(raw.protocol.is_websocket() || raw.http_publish);
+    advice.map_or(Ok(listener), |advice| Err(fault(ListenerError::Proxy { advice })))
 }
 
 /// Returns the authentication methods, without duplicates.

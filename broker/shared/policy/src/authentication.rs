@@ -2,7 +2,9 @@
 //! Pure.
 
 use crate::password::PasswordHash;
-use crate::realm;
+use crate::realm::{self, RealmUser};
+use crate::record::ClientIdPattern;
+use crate::service_account;
 use crate::snapshot::Policy;
 
 /// The credential that a client presents.
@@ -165,9 +167,14 @@ impl Policy {
             let is_open = self.strangers(username).anonymous_group.is_some();
             return if is_open { Ok(()) } else { Err(RefusalReason::AnonymousRefused) };
         };
-        if realm::split(Some(username)).source.is_some() {
-            let is_taken = self.client(realm::record_name(username)).is_some();
-            return if is_taken { Err(RefusalReason::NameTaken) } else { Ok(()) };
+        if let RealmUser { source: Some(source), name, .. } = realm::split(Some(username)) {
+            return match self.client(realm::record_name(username)) {
+                Some(_) => Err(RefusalReason::NameTaken),
+                None if source == service_account::PROVIDER => {
+                    self.admits_account(name.unwrap_or_default(), client_id)
+                }
+                None => Ok(()),
+            };
         }
         let Some(client) = self.client(username) else {
             let is_open = self.strangers(Some(username)).guest_group.is_some();
@@ -180,6 +187,26 @@ impl Policy {
         } else {
             Err(RefusalReason::ClientIdNotAllowed)
         }
+    }
+
+    fn admits_account(&self, subject: &str, client_id: &str) -> Result<(), RefusalReason> {
+        let (namespace, name) =
+            service_account::parse(subject).ok_or(RefusalReason::UnknownUser)?;
+        self.group(&service_account::group(namespace, name)).ok_or(RefusalReason::UnknownUser)?;
+        let is_own = client_id.starts_with(&service_account::prefix_of(namespace))
+            || client_id == mqtt_protocol::types::ClientId::HTTP;
+        is_own.then_some(()).ok_or(RefusalReason::ClientIdNotAllowed)
+    }
+
+    /// The prefix that a server-assigned client ID needs for this user to be admitted, if any.
+    pub fn client_id_prefix(&self, username: &str) -> Option<String> {
+        let Some(client) = self.client(username) else {
+            return Some(service_account::prefix_of(service_account::parse(username)?.0));
+        };
+        client.client_ids.iter().find_map(|pattern| match pattern {
+            ClientIdPattern::Prefix(prefix) => Some(prefix.clone()),
+            ClientIdPattern::Literal(_) => None,
+        })
     }
 }
 

@@ -24,6 +24,7 @@ pub mod reauthorization;
 pub mod record;
 pub mod record_set;
 pub mod scram;
+pub mod service_account;
 pub mod snapshot;
 
 #[cfg(test)]

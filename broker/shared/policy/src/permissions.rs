@@ -11,6 +11,7 @@ use crate::login_acl::{self, LoginAcl};
 use crate::realm::{self, RealmUser};
 use crate::record::{Client, DefaultAccess, Group, Quotas, Record, RecordKey, Role};
 use crate::record_set::Entry;
+use crate::service_account;
 use crate::snapshot::Policy;
 
 impl Policy {
@@ -125,6 +126,11 @@ impl Policy {
         user: RealmUser<'_>,
         said: &ExternalUser,
     ) -> Vec<Arc<Entry>> {
+        if user.source == Some(service_account::PROVIDER) {
+            let account = user.name.and_then(service_account::parse);
+            let group = account.map(|(namespace, name)| service_account::group(namespace, name));
+            return self.ordered_roles_of_groups(group.as_deref());
+        }
         let personal = external_user::group_of_user(user.name.unwrap_or_default());
         let names =
             said.groups.iter().map(String::as_str).chain([&*personal, external_user::EVERYONE]);

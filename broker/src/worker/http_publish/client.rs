@@ -93,10 +93,10 @@ impl MemoryClient {
         let origin = ConnectionOrigin { listener: peer.listener.0, refusal, ..origin };
         let mut engine = worker.engine.borrow_mut();
         let id = engine.connection_opened(worker.now(), origin);
-        engine.note_address(id, peer.address);
+        engine.note_address(id, from.client.get());
         engine.set_caller(id, Vec::new());
         drop(engine);
-        open(worker, id, peer.listener, transport, None, peer.place.for_login(peer.address));
+        open(worker, id, peer.listener, transport, None, peer.place.for_login(from.client.get()));
         if let Some(socket) = worker.socket(id) {
             socket.certificate.set(certificate);
         }

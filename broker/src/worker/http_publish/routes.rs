@@ -60,7 +60,7 @@ pub(super) async fn carry_out(
 ) -> Result<Response, HttpOutcome> {
     let (shared, listener) = (&from.worker.shared, from.peer.listener.0);
     let (mqtt, HttpCaller { user, limit: quotas }) = (&shared.engine.mqtt, link.caller()?);
-    let address = from.peer.address.filter(|_| name_of(user.as_deref()).is_none());
+    let address = from.client.get().filter(|_| name_of(user.as_deref()).is_none());
     let account = Account { listener, user, address: address.map(|it| it.ip()) };
     let by_quota = quotas.as_ref().map_or(u32::MAX, |quotas| quotas.packet_bytes_max());
     let limits = DecodeLimits {

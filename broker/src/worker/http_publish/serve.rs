@@ -30,11 +30,13 @@ use crate::worker::linger::LINGER;
 use crate::worker::state::Worker;
 use crate::worker::transport::{TlsStream, Transport};
 use broker_cluster::inter_thread::{ConnectionPermit, ConnectionSlot, ListenerId};
+use broker_services::proxy_protocol::forwarded_client;
 use broker_tls::ExternalCertificate;
 
 /// The request line with all headers.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
+const TOO_MANY_OF_ADDRESS: &str = "this address has too many requests in progress: slow down";
 const HEAD_TOO_SLOW: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
@@ -51,6 +53,8 @@ pub(in crate::worker) struct Peer {
 pub(super) struct Connection {
     pub(super) worker: Rc<Worker>,
     pub(super) peer: Peer,
+    /// The client of the current request. A trusted proxy may report another for each.
+    pub(super) client: Cell<Option<SocketAddr>>,
     pub(super) chain: Arc<[CertificateDer<'static>]>,
     /// Notified when the engine ends the login because of a drain, ban or user change.
     pub(super) closing: Arc<Notify>,
@@ -70,6 +74,7 @@ pub(in crate::worker) fn start(
 ) {
     let connection = Connection {
         worker: Rc::clone(worker),
+        client: Cell::new(peer.address),
         peer,
         chain: transport.client_chain().into(),
         closing: Arc::default(),
@@ -156,7 +161,12 @@ impl Connection {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
         self.due.set(None);
         let (head, body) = request.into_parts();
-        let (response, login) = match self.log_in(&head).await {
+        let permit = self.note_client(&head);
+        let logged_in = match permit.as_ref().and_then(ConnectionPermit::refusal) {
+            Some(_) => Err(HttpOutcome::new(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_OF_ADDRESS)),
+            None => self.log_in(&head).await,
+        };
+        let (response, login) = match logged_in {
             Ok((proof, mut link)) => {
                 let response = routes::carry_out(self, &mut link, &head, body).await;
                 let link = link.end_request().filter(|_| !self.has_unread_body.get());
@@ -172,6 +182,21 @@ impl Connection {
         self.due.set(Some(Instant::now() + self.idle_timeout()));
         self.worker.shared.http.count_request(response.status());
         Ok((INERT, close, method.map(|method| [(ALLOW, method)]), response).into_response())
+    }
+
+    /// Reads the forwarded header of a trusted proxy. Each of its requests counts as a connection
+    /// of the client.
+    fn note_client(&self, head: &Parts) -> Option<ConnectionPermit> {
+        let proxy = self.worker.shared.listeners[usize::from(self.peer.listener.0)].proxy();
+        let peer = self.peer.address.filter(|peer| proxy.header_of(peer.ip()).is_some())?;
+        let client = forwarded_client(proxy, peer, &head.headers);
+        if self.client.replace(Some(client)).map(|last| last.ip()) != Some(client.ip()) {
+            // Bans are checked at login.
+            self.login.set(None);
+        }
+        let mut permit = self.peer.place.for_login(None);
+        permit.came_from(client.ip());
+        Some(permit)
     }
 
     /// Reuses the previous login if the credentials match, or logs in again. A proxy sends many

@@ -8,6 +8,7 @@ use rustls::pki_types::pem::PemObject as _;
 use test_kit::Openssl;
 
 use super::{Directory, Site, TOKEN, WITH_TOKEN, showing};
+use crate::mqtt::haproxy::{Haproxy, trusted};
 use crate::support::client::DISCONNECT;
 use crate::support::eventually;
 
@@ -252,4 +253,22 @@ fn the_setting_decides_on_line_breaks_for_every_client() {
         answer.is(200, "MII");
         assert_eq!(answer.body.contains('\n'), line_breaks);
     }
+}
+
+#[test]
+fn behind_haproxy_wrong_tokens_lock_out_only_their_own_address() {
+    let Some(dir) = test_kit::program("haproxy").and_then(|_| Directory::new()) else { return };
+    let mut site = Site::with(dir, |raw| {
+        let enrolment = raw.enrolment.as_mut().unwrap();
+        (enrolment.proxy_protocol, enrolment.trusted_proxies) = (true, trusted());
+        enrolment.limits.failures_per_address_per_minute = 1;
+    });
+    let proxy = Haproxy::start("tcp", &site.address);
+    site.address = proxy.address.to_string();
+    site.dir.run("request one d-1");
+    let status = |host: u8| {
+        site.enrol("one", &format!("--interface 127.0.0.{host} -u :a-mistyped-token")).status
+    };
+    eventually("the address is limited", || status(7) == 429);
+    assert_eq!(status(8), 401);
 }

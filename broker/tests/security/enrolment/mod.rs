@@ -75,6 +75,8 @@ impl Directory {
             names: Vec::new(),
             lifetime_seconds: 86_400,
             line_breaks: None,
+            proxy_protocol: false,
+            trusted_proxies: Default::default(),
             limits: EnrolmentLimits { per_name_per_hour: 100_000, ..EnrolmentLimits::default() },
         });
         let ca = CertificateSource { ca_file: self.path("enrolment.crt"), ..Default::default() };

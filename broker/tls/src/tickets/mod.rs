@@ -4,6 +4,7 @@
 //! reverified against the current trust settings. An invalid ticket is ignored, so the client falls
 //! back to a full handshake and can present a newer certificate.
 
+mod handshake;
 mod seal;
 mod session;
 
@@ -12,19 +13,22 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ring::rand::SystemRandom;
-use rustls::ProtocolVersion;
 use rustls::server::ProducesTickets;
 use rustls::server::danger::ClientCertVerifier;
 use zeroize::Zeroizing;
 
+pub(super) use self::handshake::{Handshake, Recording};
 pub(super) use self::seal::KeyShare;
 use self::seal::{LIFETIME, SHARED, open, seal};
-use self::session::Session;
+use self::session::Chain;
 use super::context::TlsContext;
 use super::error::TlsError;
 
 /// The first byte of a ticket that only this process can decrypt.
 const LOCAL: u8 = 0;
+
+/// Maximum chains in a ticket. A second one comes from a ticket that rustls did not resume.
+const CHAINS_MAX: usize = 2;
 
 /// How long tickets outlive the server's key, in seconds.
 const REPLACED_KEY_LIFETIME: i64 = 24 * 3_600;
@@ -95,12 +99,14 @@ pub(super) enum Audience {
     Admin = 3,
 }
 
-/// Issues and validates the tickets of one configuration.
+/// Issues and validates the tickets of one connection.
+#[derive(Clone)]
 pub(super) struct Ticketer {
     pub(super) keys: Arc<TicketKeys>,
     pub(super) audience: Audience,
     /// The verifier used for full handshakes.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
+    pub(super) handshake: Arc<Handshake>,
 }
 
 impl fmt::Debug for Ticketer {
@@ -110,15 +116,17 @@ impl fmt::Debug for Ticketer {
 }
 
 impl Ticketer {
-    /// Whether a full handshake would now accept the session's certificate, or its absence.
-    fn admits(&self, session: &Session<'_>) -> bool {
-        let Some(verifier) = &self.verifier else { return session.chain.is_empty() };
-        let Some((leaf, sent)) = session.chain.split_first() else {
-            return !verifier.client_auth_mandatory();
-        };
+    /// Whether a full handshake would now accept each of a ticket's chains, or their absence.
+    fn admits(&self, chains: &[Chain]) -> bool {
+        let Some(verifier) = &self.verifier else { return chains.is_empty() };
         let now = self.keys.surroundings.clock.current_time();
-        !self.keys.surroundings.revoked.listed().refuses(&session.chain)
-            && now.is_some_and(|now| verifier.verify_client_cert(leaf, sent, now).is_ok())
+        let is_valid = |chain: &Chain| {
+            !self.keys.surroundings.revoked.listed().refuses(chain)
+                && chain.split_first().zip(now).is_some_and(|((leaf, sent), now)| {
+                    verifier.verify_client_cert(leaf, sent, now).is_ok()
+                })
+        };
+        chains.iter().all(is_valid) && !(chains.is_empty() && verifier.client_auth_mandatory())
     }
 }
 
@@ -134,9 +142,13 @@ impl ProducesTickets for Ticketer {
     fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
         // A TLS 1.2 ticket can decrypt its whole recorded session. A stand-alone broker keeps its
         // data and key on one disk, often for years, so such tickets use the in-memory key.
-        let is_tls13 = Session::read(session)?.version == ProtocolVersion::TLSv1_3;
-        let may_share = is_tls13 || !self.keys.surroundings.is_alone;
-        let plain = Zeroizing::new([&[self.audience as u8][..], session].concat());
+        let may_share = self.handshake.is_tls13() || !self.keys.surroundings.is_alone;
+        let chains = Some(self.handshake.chains()).filter(|all| all.len() <= CHAINS_MAX)?;
+        // With spare capacity, so that no reallocation leaves a copy of the secret behind.
+        let copies: usize = chains.iter().flatten().map(|der| der.len() + 16).sum();
+        let mut plain = Zeroizing::new(Vec::with_capacity(session.len() + copies + 16));
+        plain.push(self.audience as u8);
+        session::write(session, &chains, &mut plain);
         self.keys.seal(&plain, may_share && self.audience != Audience::Admin)
     }
 
@@ -145,8 +157,11 @@ impl ProducesTickets for Ticketer {
             return None;
         }
         let plain = Zeroizing::new(self.keys.open(ticket)?);
-        let session = plain.strip_prefix(&[self.audience as u8])?;
-        self.admits(&Session::read(session)?).then(|| session.to_vec())
+        let (session, chains) = session::read(plain.strip_prefix(&[self.audience as u8])?)?;
+        self.admits(&chains).then(|| {
+            chains.into_iter().for_each(|chain| self.handshake.note(chain));
+            session.to_vec()
+        })
     }
 }
 

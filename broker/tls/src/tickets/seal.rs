@@ -28,8 +28,8 @@ const PERIOD: i64 = 3_600;
 /// How many periods the clock of the broker that issued a ticket may be ahead.
 const PERIODS_AHEAD_MAX: i64 = 2;
 
-/// Changes with the layout of a session, so that brokers of two versions never misread each other.
-const LABEL: &[u8] = b"dunlin session ticket 1";
+/// Changes with the layout of a ticket, so that brokers of two versions never misread each other.
+const LABEL: &[u8] = b"dunlin session ticket 2";
 
 const HEADER_BYTES: usize = 1 + size_of::<i64>() + SALT_BYTES;
 

@@ -1,37 +1,72 @@
-//! Parses the session state that rustls stores in a ticket. Pure.
+//! The content of a ticket: rustls's session state, and the client chains that it may contain. Pure.
 //!
-//! rustls has no API for this and does not guarantee the layout, so the parser accounts for every
-//! byte. If the layout changes, no tickets are issued and the resumption tests fail. Cargo.toml
-//! pins the rustls version for this reason.
+//! The session state is opaque. A certificate that it contains verbatim is stored as a range of it,
+//! which keeps tickets small enough for embedded clients.
+//!
+//! Layout: `[session] ([certificate]*)*`, where a certificate is `[start][length][copy]`.
 
-use rustls::ProtocolVersion;
 use rustls::pki_types::CertificateDer;
 
 use crate::wire_reader::WireReader;
 
-/// The client details stored in a ticket.
-pub(super) struct Session<'a> {
-    pub(super) version: ProtocolVersion,
-    /// Empty if the client presented no certificate.
-    pub(super) chain: Vec<CertificateDer<'a>>,
+/// The size of each length and offset.
+const NUMBER_BYTES: usize = 3;
+
+/// A client's certificates, leaf first.
+pub(super) type Chain = Vec<CertificateDer<'static>>;
+
+pub(super) fn write(session: &[u8], chains: &[Chain], into: &mut Vec<u8>) {
+    put_counted(session, into);
+    for chain in chains {
+        let mut list = Vec::new();
+        for der in chain {
+            let start = (0..session.len()).find(|start| session[*start..].starts_with(der));
+            put_number(start.unwrap_or(0), &mut list);
+            put_number(start.map_or(0, |_| der.len()), &mut list);
+            put_counted(if start.is_some() { &[] } else { der }, &mut list);
+        }
+        put_counted(&list, into);
+    }
 }
 
-impl<'a> Session<'a> {
-    pub(super) fn read(encoded: &'a [u8]) -> Option<Self> {
-        let mut rest = WireReader(encoded);
-        let _server_name = rest.optional(1)?;
-        let version = ProtocolVersion::from(u16::try_from(rest.number(2)?).ok()?);
-        let _suite = rest.take(2)?;
-        let _secret = rest.counted(1)?;
-        let _is_secret_extended = rest.take(1)?;
-        let mut certificates = WireReader(rest.optional(3)?);
-        let _protocol = rest.optional(1)?;
-        let _application_data = rest.counted(2)?;
-        let _time_and_age_offset = rest.take(8 + 4)?;
-        let mut chain = Vec::new();
-        while !certificates.0.is_empty() {
-            chain.push(CertificateDer::from(certificates.counted(3)?));
+pub(super) fn read(content: &[u8]) -> Option<(&[u8], Vec<Chain>)> {
+    let mut rest = WireReader(content);
+    let (session, mut chains) = (rest.counted(NUMBER_BYTES)?, Vec::new());
+    while !rest.0.is_empty() {
+        let (mut list, mut chain) = (WireReader(rest.counted(NUMBER_BYTES)?), Chain::new());
+        while !list.0.is_empty() {
+            let (start, length) = (list.number(NUMBER_BYTES)?, list.number(NUMBER_BYTES)?);
+            let parts = [session.get(start..start + length)?, list.counted(NUMBER_BYTES)?];
+            chain.push(parts.concat().into());
         }
-        rest.0.is_empty().then_some(Self { version, chain })
+        chains.push(chain);
+    }
+    Some((session, chains))
+}
+
+fn put_number(number: usize, into: &mut Vec<u8>) {
+    into.extend(&number.to_be_bytes()[size_of::<usize>() - NUMBER_BYTES..]);
+}
+
+fn put_counted(bytes: &[u8], into: &mut Vec<u8>) {
+    put_number(bytes.len(), into);
+    into.extend(bytes);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chains_survive_any_session_encoding_and_are_not_stored_twice() {
+        let (leaf, issuer) = (vec![1; 500], vec![2; 500]);
+        let chains = [vec![leaf.clone().into(), issuer.clone().into()]];
+        let verbatim = [&[7][..], &issuer, &[7], &leaf].concat();
+        for (session, bytes_max) in [(verbatim, 1_030), (b"compressed".to_vec(), 1_040)] {
+            let mut content = Vec::new();
+            write(&session, &chains, &mut content);
+            assert_eq!(read(&content), Some((&session[..], chains.to_vec())));
+            assert!(content.len() <= bytes_max, "{}", content.len());
+        }
     }
 }

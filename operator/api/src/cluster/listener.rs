@@ -1,11 +1,7 @@
 //! Protocol, authentication, Service and limit types for `spec.listeners`. Pure.
 
-use std::collections::BTreeMap;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::schema::annotations;
 
 /// A listener's protocol.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,27 +93,6 @@ impl ServiceType {
             Self::LoadBalancer => "LoadBalancer",
         }
     }
-}
-
-/// The Service that exposes a listener.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
-#[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')",
-     "message": "nodePort needs service.type NodePort or LoadBalancer"},
-]))]
-#[serde(rename_all = "camelCase")]
-pub struct ListenerService {
-    /// The Service's type.
-    #[serde(default, rename = "type")]
-    pub type_: ServiceType,
-    /// The node port; default: allocated by Kubernetes.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 1, max = 65535))]
-    pub node_port: Option<i32>,
-    /// Service annotations, such as for a load balancer controller.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "annotations")]
-    pub annotations: BTreeMap<String, String>,
 }
 
 /// A listener's limits, per broker.

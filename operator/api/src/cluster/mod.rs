@@ -23,11 +23,10 @@ pub use bootstrap::{BackupSource, FoundedFrom};
 pub use console::{ConsoleProtocol, ConsoleRoles};
 pub use discovery::Discovery;
 pub use durability::{Durability, DurabilityRule};
-pub use enrolment::{Enrolment, EnrolmentLimits};
+pub use enrolment::EnrolmentLimits;
 pub use limits::{PartitionPolicy, Retained, Sessions};
 pub use listener::{
-    AuthenticationMethod, ClientCertificates, ListenerLimits, ListenerService, Protocol,
-    ServiceType,
+    AuthenticationMethod, ClientCertificates, ListenerLimits, Protocol, ServiceType,
 };
 pub use monitoring::{Monitoring, Presence};
 pub use policy::{Access, DefaultAccess, PolicySettings};
@@ -42,7 +41,9 @@ pub use status::{
 pub use tls::{Authority, Tls};
 pub use workload::{DEFAULT_IMAGE_REPOSITORY, Image, PullPolicy, Resources, Storage, WhenDeleted};
 
-pub use crate::released::{Console, ConsoleOidc, Listener, MqttCluster, MqttClusterSpec};
+pub use crate::released::{
+    Console, ConsoleOidc, Enrolment, Listener, ListenerService, MqttCluster, MqttClusterSpec,
+};
 
 /// The default number of voters, given enough replicas.
 pub const VOTERS_DEFAULT: i32 = 3;

@@ -20,8 +20,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::admit::Admission;
-use crate::latest::MqttCluster;
-use crate::{MqttAcl, MqttBackup, MqttUser, crd};
+use crate::latest::{MqttAcl, MqttCluster, MqttUser};
+use crate::{MqttBackup, crd};
 
 /// Evaluates an expression for each declared kind and returns an array.
 ///

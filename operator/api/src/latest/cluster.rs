@@ -1,15 +1,18 @@
 //! `MqttCluster` and its spec. Pure.
 
+use std::collections::BTreeMap;
+
 use kube::CustomResource;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Console, IdentitySource, Listener, Sessions};
+use super::{
+    AllowedNamespace, Console, Enrolment, IdentitySource, Listener, ServiceAccounts, Sessions,
+};
 use crate::cluster::{
-    Discovery, Durability, DurabilityRule, Enrolment, FoundedFrom, Image, Monitoring,
-    MqttClusterStatus, PartitionPolicy, PolicySettings, Resources, Retained, Rollout, Storage, Tls,
-    VOTERS_DEFAULT,
+    Discovery, Durability, DurabilityRule, FoundedFrom, Image, Monitoring, MqttClusterStatus,
+    PartitionPolicy, PolicySettings, Resources, Retained, Rollout, Storage, Tls, VOTERS_DEFAULT,
 };
 use crate::schema;
 
@@ -73,6 +76,9 @@ use crate::schema;
     {"rule": "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || \
      s.listeners.all(n, self.listeners.exists(l, l.name == n)))",
      "message": "an identity provider refers to a listener that doesn't exist: use the names in spec.listeners"},
+    {"rule": "!has(self.allowedNamespaces) || self.allowedNamespaces.size() == 0 || \
+         (self.policy.defaultAccess.publish == 'Deny' && self.policy.defaultAccess.subscribe == 'Deny')",
+     "message": "allowedNamespaces needs policy.defaultAccess.publish and subscribe to be Deny: otherwise every namespace could use every topic"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -126,6 +132,16 @@ pub struct MqttClusterSpec {
      "message": "each identity provider needs a unique name"},
 ]))]
     pub authentication: Vec<IdentitySource>,
+    /// Lets pods log in with a projected ServiceAccount token. Only ServiceAccounts that an MqttAcl
+    /// names can connect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_accounts: Option<ServiceAccounts>,
+    /// Other namespaces whose MqttUsers and MqttAcls may refer to this cluster; default: none.
+    /// Removing one disconnects its clients and deletes their sessions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub allowed_namespaces: Vec<AllowedNamespace>,
     /// Device certificate enrolment over EST (RFC 7030). Its Secrets need the label
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -177,12 +193,30 @@ pub struct MqttClusterSpec {
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "schema::open_object")]
     pub pod_template: Map<String, Value>,
+    /// Labels and annotations for backup and restore Jobs and their pods, such as a service mesh's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jobs: Option<JobMetadata>,
     /// Additional `broker.toml` settings: `workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`,
     /// `delayed`, `rewrites`, `auto_subscriptions`, `durability_rules`,
     /// `cluster.feature_level_max`, and the `sessions` and `retained` keys that have no field here.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "schema::open_object")]
     pub broker_config: Map<String, Value>,
+}
+
+/// Additional metadata of Jobs and their pods.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct JobMetadata {
+    /// Labels. The operator's own take precedence.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::labels")]
+    pub labels: BTreeMap<String, String>,
+    /// Annotations.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "schema::annotations")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl MqttClusterSpec {

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{ConsoleProtocol, ConsoleRoles, ListenerService};
+use super::{GatewayRef, ListenerService, Proxy};
+use crate::cluster::{ConsoleProtocol, ConsoleRoles};
 use crate::reference::SecretKeyRef;
 use crate::remote::RemoteTls;
 use crate::schema;
@@ -34,6 +35,12 @@ pub struct Console {
     /// Settings of the `<cluster>-console` Service.
     #[serde(default)]
     pub service: ListenerService,
+    /// The proxies that report a client's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<Proxy>,
+    /// A Gateway that routes to the Service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<GatewayRef>,
     /// The public URL for links and OIDC, including any sub-path: `https://ops.example/mqtt`.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "externalURL")]
     #[schemars(schema_with = "schema::url")]

@@ -30,10 +30,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttExtensionSpec {
         /// The cluster that this resource belongs to.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// The module source: exactly one of `configMapRef`, `url`, `image` and `file`.
         pub module: Module,

@@ -30,10 +30,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttRuleSpec {
         /// The cluster that this resource belongs to.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// The query in EMQX's dialect, such as `SELECT payload.t AS t FROM "devices/+/telemetry"`.
         #[schemars(schema_with = "schema::text::<65_536>")]
@@ -83,10 +79,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttBridgeSpec {
         /// The cluster that this resource belongs to.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// The remote broker.
         pub remote: Remote,

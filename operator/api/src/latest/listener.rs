@@ -3,9 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{
-    AuthenticationMethod, ClientCertificates, ListenerLimits, ListenerService, Protocol,
-};
+use super::{GatewayRef, ListenerService, Proxy};
+use crate::cluster::{AuthenticationMethod, ClientCertificates, ListenerLimits, Protocol};
 use crate::schema::bounded;
 
 /// A client listener.
@@ -30,6 +29,12 @@ use crate::schema::bounded;
      "message": "a listener's name must not end with brokers, which is reserved for the headless Service"},
     {"rule": "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])",
      "message": "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"},
+    {"rule": "!has(self.proxy) || !has(self.proxy.forwardedHeader) || \
+         (has(self.protocol) && !(self.protocol in ['mqtt', 'mqtts']))",
+     "message": "forwardedHeader needs WebSocket or HTTP: use proxy.protocol"},
+    {"rule": "!has(self.gateway) || (has(self.protocol) && self.protocol in ['mqtt', 'ws', 'http']) || \
+         (has(self.gateway.hostnames) && self.gateway.hostnames.size() > 0)",
+     "message": "a Gateway routes TLS by server name: set gateway.hostnames"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -71,6 +76,12 @@ pub struct Listener {
     /// The Service that exposes the listener.
     #[serde(default)]
     pub service: ListenerService,
+    /// The proxies that report a client's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<Proxy>,
+    /// A Gateway that routes to the Service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<GatewayRef>,
     /// Per-broker connection limits.
     #[serde(default)]
     pub limits: ListenerLimits,
@@ -98,6 +109,8 @@ impl Listener {
             http_always_200: false,
             acknowledge_plaintext: false,
             service,
+            proxy: None,
+            gateway: None,
             limits: ListenerLimits::default(),
         }
     }

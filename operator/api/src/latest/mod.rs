@@ -4,9 +4,12 @@
 //! `Default` or constructor, or deserialize it. The types with the same names outside this module
 //! keep their released fields and ignore newer ones.
 
+mod acl;
 mod authentication;
 mod cluster;
 mod console;
+mod enrolment;
+mod exposure;
 mod extension;
 mod integration;
 mod listener;
@@ -14,12 +17,19 @@ mod schema;
 mod sessions;
 mod sink;
 mod stream;
+mod teams;
+mod user;
 
+pub use acl::{MqttAcl, MqttAclSpec, Subject};
 pub use authentication::{
     CertificateField, CertificateIdentity, CertificateSource, IdentitySource,
 };
-pub use cluster::{MqttCluster, MqttClusterSpec};
+pub use cluster::{JobMetadata, MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use enrolment::Enrolment;
+pub use exposure::{
+    ForwardedHeader, GatewayRef, IpFamily, IpFamilyPolicy, ListenerService, Proxy, TrafficPolicy,
+};
 pub use extension::{MqttExtension, MqttExtensionSpec};
 pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, WhenFull};
 pub use listener::Listener;
@@ -27,3 +37,5 @@ pub use schema::{JsonOptions, MqttSchema, MqttSchemaSpec, PayloadEncoding};
 pub use sessions::{SessionWhenFull, Sessions};
 pub use sink::{HttpSink, LineFormat, MqttSink, MqttSinkSpec};
 pub use stream::{Group, MqttStream, MqttStreamSpec};
+pub use teams::{AccessObject, AllowedNamespace, ClusterRef, ServiceAccounts};
+pub use user::{MqttUser, MqttUserSpec};

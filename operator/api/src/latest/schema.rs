@@ -35,10 +35,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttSchemaSpec {
         /// The cluster that enforces this schema.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// The topic filters to validate. If empty, only rules use the schema.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -32,10 +32,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttSinkSpec {
         /// The cluster whose rules use this sink.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// PostgreSQL.
         #[serde(default, skip_serializing_if = "Option::is_none")]

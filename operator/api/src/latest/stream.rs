@@ -27,10 +27,6 @@ crate::crds::cluster_resource! {
     #[non_exhaustive]
     pub struct MqttStreamSpec {
         /// The cluster that stores this stream.
-        #[schemars(extend("x-kubernetes-validations" = [
-        {"rule": "self == oldSelf",
-         "message": "clusterRef can't change: delete this object and create it for the other cluster"},
-    ]))]
         pub cluster_ref: ClusterRef,
         /// Topic filters whose messages are stored, at any QoS.
         #[schemars(schema_with = "filters")]

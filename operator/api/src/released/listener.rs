@@ -1,10 +1,12 @@
 //! `spec.listeners`, as released in 0.2.0. Pure.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{
-    AuthenticationMethod, ClientCertificates, ListenerLimits, ListenerService, Protocol,
+    AuthenticationMethod, ClientCertificates, ListenerLimits, Protocol, ServiceType,
 };
 
 /// Superseded by [`crate::latest::Listener`], which documents the fields.
@@ -66,4 +68,17 @@ impl Listener {
             None => ClientCertificates::None,
         }
     }
+}
+
+/// Superseded by [`crate::latest::ListenerService`], which documents the fields.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+#[schemars(with = "crate::latest::ListenerService")]
+pub struct ListenerService {
+    #[serde(default, rename = "type")]
+    pub type_: ServiceType,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_port: Option<i32>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }

@@ -5,9 +5,11 @@
 //! from a frozen type prunes no newer field.
 #![allow(missing_docs, reason = "the successors document the fields")]
 
+mod acl;
 mod authentication;
 mod cluster;
 mod console;
+mod enrolment;
 mod extension;
 mod integration;
 mod listener;
@@ -15,17 +17,21 @@ mod schema;
 mod sessions;
 mod sink;
 mod stream;
+mod user;
 
+pub use acl::{MqttAcl, MqttAclSpec};
 pub use authentication::{CertificateSource, IdentitySource};
 pub use cluster::{MqttCluster, MqttClusterSpec};
 pub use console::{Console, ConsoleOidc};
+pub use enrolment::Enrolment;
 pub use extension::{MqttExtension, MqttExtensionSpec};
 pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec};
-pub use listener::Listener;
+pub use listener::{Listener, ListenerService};
 pub use schema::{MqttSchema, MqttSchemaSpec};
 pub use sessions::Sessions;
 pub use sink::{HttpSink, MqttSink, MqttSinkSpec};
 pub use stream::{Group, MqttStream, MqttStreamSpec};
+pub use user::{MqttUser, MqttUserSpec};
 
 /// Superseded by [`crate::each_declared_latest`].
 #[macro_export]

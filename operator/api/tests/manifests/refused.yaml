@@ -125,9 +125,9 @@
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: ["$CONTROL/dynamic-security/v1"]}]}}
 - says: "without $share/<group>/"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Subscribe], topics: ["$share/g/a"]}]}}
-- says: "exactly one of users, user, group and anonymous"
+- says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u, group: g}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
-- says: "exactly one of users, user, group and anonymous"
+- says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
 - says: "anonymous must be true"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{anonymous: false}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
@@ -304,3 +304,29 @@
   manifest: {kind: MqttRule, metadata: {name: past}, spec: {clusterRef: {name: fleet}, sql: s, actions: [{republish: {topic: b}}], stream: {name: a, start: yesterday}}}
 - says: "or set acknowledgePlaintext"
   manifest: {kind: MqttCluster, metadata: {name: web}, spec: {version: 0.2.0, listeners: [{name: web, port: 8080, protocol: http}]}}
+- says: "every namespace could use every topic"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, allowedNamespaces: [{name: b}], policy: {defaultAccess: {subscribe: Allow}}}}
+- says: "must be the name of one namespace"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, allowedNamespaces: [{name: "team-*"}]}}
+- says: "the levels below it are included"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, allowedNamespaces: [{name: b, topicPrefixes: ["b/#"]}]}}
+- says: "the levels below it are included"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, allowedNamespaces: [{name: b, topicPrefixes: [$SYS]}]}}
+- says: "proxy has no effect"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, proxy: {trusted: [10.0.0.0/8]}}]}}
+- says: "trusted"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, proxy: {protocol: true, trusted: []}}]}}
+- says: "forwardedHeader needs WebSocket or HTTP"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, proxy: {forwardedHeader: Forwarded, trusted: [10.0.0.1]}}]}}
+- says: "enrolment needs TLS passthrough"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, enrolment: {proxy: {forwardedHeader: Forwarded, trusted: [10.0.0.1]}}}}
+- says: "set gateway.hostnames"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, gateway: {name: g}}]}}
+- says: "set gateway.hostnames"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, enrolment: {gateway: {name: g}}}}
+- says: "must be a DNS name in lower case"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, console: {gateway: {name: g, hostnames: [10.0.0.1]}}}}
+- says: "externalTrafficPolicy needs service.type"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883, service: {externalTrafficPolicy: Local}}]}}
+- says: "loadBalancerClass needs service.type"
+  manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, console: {service: {type: NodePort, loadBalancerClass: a/b}}}}

@@ -1,8 +1,9 @@
 //! Builds the current statuses of a cluster's users, ACLs and declared objects. Pure.
 
 use jiff::Timestamp;
+use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
 use operator_api::user::CertificateReport;
-use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus};
+use operator_api::{MqttAclStatus, MqttUserStatus};
 
 use crate::acl_status::{self, AclStatusInput};
 use crate::kinds::{Object, Reports, Status};
@@ -34,7 +35,7 @@ impl Report<'_> {
         credentials: Option<&Problem>,
         certificate: Option<&CertificateReport>,
     ) -> Option<MqttUserStatus> {
-        let facts = self.compiled.users.get(user.metadata.name.as_ref()?);
+        let facts = self.compiled.users.get(&*user.key());
         let enforcement = &self.progress.of_user(before, user.metadata.generation, facts);
         let now = self.now;
         let input =
@@ -48,7 +49,7 @@ impl Report<'_> {
     /// An MqttAcl's new status; `None` if unchanged.
     #[must_use]
     pub fn acl(&self, acl: &MqttAcl, before: Option<&MqttAclStatus>) -> Option<MqttAclStatus> {
-        let facts = self.compiled.acls.get(acl.metadata.name.as_ref()?);
+        let facts = self.compiled.acls.get(&*acl.key());
         let enforcement = &self.progress.of_acl(before, acl.metadata.generation, facts);
         let input = AclStatusInput { acl, before, facts, enforcement, now: self.now };
         if self.skips_waiting && acl_status::waits_for_brokers(&input) {

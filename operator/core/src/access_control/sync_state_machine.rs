@@ -7,9 +7,8 @@ use broker_admin_api::RightsRecord;
 use broker_policy::records::{Owner, Ownership};
 use broker_policy::{Record, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
-use operator_api::MqttAcl;
 use operator_api::acl::RuleAction;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
 use super::{BrokerStatuses, Coverage, FailureKind, PushFailure, Report, RetrySchedule};
@@ -18,8 +17,8 @@ use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
 use crate::policy::{
     CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, OWNED_RECORDS_LEVEL,
-    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserCredential,
-    UserInput,
+    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams,
+    UserCredential, UserInput,
 };
 
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
@@ -64,6 +63,8 @@ enum LastRecords {
 pub struct Driver {
     schedule: RetrySchedule,
     compiler: Compiler,
+    /// The namespaces to admit at the next compilation.
+    teams: Teams,
     last_records: LastRecords,
     integrations: kinds::Compiler,
     reports: Reports,
@@ -104,6 +105,7 @@ impl Driver {
         Self {
             schedule,
             compiler: Compiler::default(),
+            teams: Teams::default(),
             last_records: LastRecords::Unknown,
             integrations: kinds::Compiler::default(),
             reports: Reports::default(),
@@ -164,6 +166,8 @@ impl Driver {
             editor: cluster.editor.clone(),
         };
         self.compiler.has_sources = !cluster.authentication.is_empty();
+        self.compiler.has_service_accounts = cluster.token_audience.is_some();
+        self.compiler.teams.clone_from(&self.teams);
         self.names_replay = acls
             .iter()
             .flat_map(|acl| &acl.spec.rules)
@@ -187,9 +191,10 @@ impl Driver {
         }
     }
 
-    /// Loads the serial numbers in `spec.tls.revocation`, which apply even if the rest of the spec
-    /// is invalid. Call this before the first compilation, which would otherwise unrevoke them.
-    pub fn declare_revoked(&mut self, cluster: &MqttCluster) {
+    /// Loads `spec.tls.revocation` and `spec.allowedNamespaces`, which apply even if the rest of the
+    /// spec is invalid. Call this before the first compilation, which would otherwise undo them.
+    pub fn declare(&mut self, cluster: &MqttCluster) {
+        self.teams = Teams::of(cluster);
         let spec = cluster.spec.tls.revocation.as_ref();
         if self.revoked.want(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
             self.want_again();
@@ -295,6 +300,8 @@ impl Driver {
             || self.last_records == LastRecords::Recalled
             || self.is_dated != self.wants_dates(cluster)
             || self.compiler.has_sources == cluster.authentication.is_empty()
+            || self.compiler.has_service_accounts != cluster.token_audience.is_some()
+            || self.compiler.teams != self.teams
             || self.is_held_back_differently()
     }
 

@@ -8,7 +8,7 @@ use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Role};
 use broker_policy::{Action, Policy, RecordKey, Revision};
 use jiff::Timestamp;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{MqttAcl, MqttUser};
 
 use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
 use crate::cluster::ValidatedCluster;
@@ -160,7 +160,11 @@ fn a_report_that_skips_waiting_users_still_has_problems_and_enforced_users() {
     let mut report = world.report();
     report.skip_waiting();
     assert_eq!(report.user(&user("new"), None, None, None), None);
-    assert!(report.user(&user("new"), None, Some(&Problem::unknown_cluster("x")), None).is_some());
+    assert!(
+        report
+            .user(&user("new"), None, Some(&Problem::unknown_cluster("iot", "x")), None)
+            .is_some()
+    );
     let written = report.user(&user("old"), None, None, None).unwrap();
     assert_eq!(report.user(&user("old"), Some(&written), None, None), None);
 }

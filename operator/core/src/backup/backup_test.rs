@@ -4,7 +4,8 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::{ArchiveReport, RUN_ANNOTATION};
 use operator_api::cluster::FoundedFrom;
-use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
+use operator_api::latest::MqttUser;
+use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::job::{JobKind, JobRequest, Progress, build, progress};
 use super::restore::{Step, next_step};
@@ -219,15 +220,15 @@ fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_pass
     let (restored, new) =
         (validated("{version: 0.1.0, foundedFrom: Backup}"), validated("version: 0.1.0"));
     let open = fetched.settled(&restored, users[..1].iter(), at("01T00:00")).unwrap();
-    let stand_ins = open.stand_ins(&restored, [].iter());
+    let stand_ins = super::stand_ins(&restored, open.usernames(), [].iter());
     assert_eq!(stand_ins.iter().map(MqttUser::username).collect::<Vec<_>>(), ["b"]);
-    assert!(open.stand_ins(&restored, users.iter()).is_empty());
+    assert!(super::stand_ins(&restored, open.usernames(), users.iter()).is_empty());
     assert_eq!(open.settled(&restored, [].iter(), at("01T23:59")), None);
     for (cluster, claimed, time) in
         [(&restored, 2, "01T00:01"), (&new, 0, "01T00:01"), (&restored, 0, "02T00:00")]
     {
         let receipt = open.settled(cluster, users[..claimed].iter(), at(time)).unwrap();
-        assert!(!receipt.is_open() && receipt.stand_ins(cluster, [].iter()).is_empty());
+        assert!(!receipt.is_open() && receipt.usernames().next().is_none());
     }
 }
 
@@ -288,4 +289,25 @@ fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() 
     };
     assert_eq!(args(""), ["backup-job"]);
     assert_eq!(args(", encryption: {recipients: [age1a]}"), ["backup-job", "--encrypted"]);
+}
+
+#[test]
+fn a_job_and_its_pod_get_the_clusters_labels_and_annotations_below_the_operators_own() {
+    let jobs = "{labels: {sidecar.istio.io/inject: 'false', app.kubernetes.io/name: other}, \
+        annotations: {linkerd.io/inject: disabled}}";
+    let job = build(&JobRequest {
+        cluster: &validated(&format!("{{version: 0.1.0, jobs: {jobs}}}")),
+        owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
+        name: "daily-1".into(),
+        work: JobKind::Fetch,
+        spec: &backup("").spec,
+        image: "operator",
+        order: String::new(),
+    });
+    for metadata in [job.metadata, job.spec.unwrap().template.metadata.unwrap()] {
+        let (labels, annotations) = (metadata.labels.unwrap(), metadata.annotations.unwrap());
+        assert_eq!(labels["sidecar.istio.io/inject"], "false");
+        assert_eq!(labels["app.kubernetes.io/name"], "mqtt-backup");
+        assert_eq!(annotations["linkerd.io/inject"], "disabled");
+    }
 }

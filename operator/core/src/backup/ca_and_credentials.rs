@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use serde::{Deserialize, Serialize};
 
 use crate::policy::UserCredential;
@@ -15,6 +15,9 @@ use crate::user::credentials::{
 
 /// A private key in the CA Secret that survives renewals.
 const AUTHORITY_KEY: &str = "client.key";
+
+/// The largest Secret of another namespace that is archived.
+const TEAM_SECRET_BYTES_MAX: usize = 64 << 10;
 
 /// The entries of a Secret, which JSON holds as base64.
 type Entries = BTreeMap<String, ByteString>;
@@ -59,7 +62,9 @@ impl Identities {
         let mut users: Vec<_> =
             users.filter(|(user, _)| user.metadata.deletion_timestamp.is_none()).collect();
         // Of two MqttUsers with one username the older is active, and a map keeps the last.
-        users.sort_by_key(|&(user, _)| (&user.metadata.creation_timestamp, &user.metadata.name));
+        users.sort_by_key(|&(user, _)| {
+            (user.team().is_some(), &user.metadata.creation_timestamp, &user.metadata.name)
+        });
         let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
         let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
         Self { cluster, cluster_id, authority, enrolment: Entries::new(), users: users.collect() }
@@ -114,6 +119,11 @@ impl Identities {
 /// A user's Secret without the entries that the new cluster derives.
 fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
     data.remove(URI);
+    // A team can add to its Secrets, which must not make the cluster's backup too large.
+    let bytes: usize = data.iter().map(|(key, value)| key.len() + value.len()).sum();
+    if user.team().is_some() && bytes > TEAM_SECRET_BYTES_MAX {
+        data.clear();
+    }
     if !data.contains_key(CERTIFICATE) {
         data.remove(CA);
         return entries(data);

@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
-use operator_api::MqttUser;
 use operator_api::cluster::BackupSource;
+use operator_api::latest::{ClusterRef, MqttUser, MqttUserSpec};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::Identities;
 use crate::cluster::ValidatedCluster;
@@ -18,6 +17,27 @@ use crate::cluster::ValidatedCluster;
 const NAMED_MAX: usize = 5;
 /// The time in which an MqttUser can still claim its archived credentials and sessions.
 pub(crate) const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
+
+/// Placeholders for the `expected` usernames that are not `present`. Compile them without credentials.
+pub fn stand_ins<'a>(
+    cluster: &ValidatedCluster,
+    expected: impl Iterator<Item = &'a String>,
+    present: impl Iterator<Item = &'a MqttUser>,
+) -> Vec<MqttUser> {
+    let mut missing: BTreeSet<&String> = expected.collect();
+    if !missing.is_empty() {
+        for user in present {
+            missing.remove(&user.username());
+        }
+    }
+    let stand_in = |username: &String| {
+        let mut spec = MqttUserSpec::new(ClusterRef::new(&cluster.name));
+        spec.username = Some(username.clone());
+        // No object has a colon in its name.
+        MqttUser::new(&format!("archived:{username}"), spec)
+    };
+    missing.into_iter().map(stand_in).collect()
+}
 
 /// The identities of a verified archive. A user is removed once its MqttUser claims it. In the end
 /// only the archive's origin remains, without secrets.
@@ -64,20 +84,9 @@ impl IdentityImport {
         !self.identities.authority.is_empty()
     }
 
-    /// Placeholders for archived users that are not `present`. Compile them without credentials.
-    pub fn stand_ins<'a>(
-        &self,
-        cluster: &ValidatedCluster,
-        present: impl Iterator<Item = &'a MqttUser>,
-    ) -> Vec<MqttUser> {
-        let present: BTreeSet<String> = present.map(MqttUser::username).collect();
-        let missing = self.identities.users.keys().filter(|name| !present.contains(*name));
-        let stand_in = |username: &String| {
-            let spec = json!({"clusterRef": {"name": cluster.name}, "username": username});
-            // No object has a colon in its name.
-            Some(MqttUser::new(&format!("archived:{username}"), serde_json::from_value(spec).ok()?))
-        };
-        missing.filter_map(stand_in).collect()
+    /// The archived usernames that no MqttUser has claimed yet.
+    pub fn usernames(&self) -> impl Iterator<Item = &String> {
+        self.identities.users.keys()
     }
 
     /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are

@@ -184,13 +184,19 @@ pub fn build(request: &JobRequest<'_>) -> Job {
         "containers": [container],
         "volumes": volumes,
     });
+    let mut metadata = owned(&cluster.namespace, &request.name, &cluster.name, &request.owner);
+    let mut labels = cluster.jobs.labels.clone();
+    labels.extend(metadata.labels.take().unwrap_or_default());
+    metadata.labels = Some(labels);
+    metadata.annotations = Some(cluster.jobs.annotations.clone()).filter(|all| !all.is_empty());
+    let of_pod = json!({"labels": metadata.labels, "annotations": metadata.annotations});
     typed(json!({
-        "metadata": owned(&cluster.namespace, &request.name, &cluster.name, &request.owner),
+        "metadata": metadata,
         "spec": {
             "backoffLimit": 0,
             "activeDeadlineSeconds": DEADLINE_SECONDS,
             "ttlSecondsAfterFinished": (!is_backup).then_some(RESTORE_RETRY_SECONDS),
-            "template": {"metadata": {"labels": labels(&cluster.name)}, "spec": pod},
+            "template": {"metadata": of_pod, "spec": pod},
         },
     }))
 }

@@ -33,7 +33,10 @@ pub fn obstacle(
 ) -> Option<Failure> {
     let name = &backup.spec.cluster_ref.name;
     let Some(cluster) = cluster else {
-        return Some(Reason::UnknownCluster.because(Problem::unknown_cluster(name).message));
+        let namespace = backup.metadata.namespace.as_deref().unwrap_or_default();
+        return Some(
+            Reason::UnknownCluster.because(Problem::unknown_cluster(namespace, name).message),
+        );
     };
     let serves = cluster.conditions.iter().any(|c| c.type_ == "Available" && c.status == "True");
     let until = match handover {

@@ -37,7 +37,7 @@ pub fn recall(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClust
 }
 
 /// An unreadable cluster with the last accepted spec in place of its incomplete one. Certificates
-/// that either spec revokes are revoked. `None` as for [`recall`].
+/// that either spec revokes are revoked, and readable `allowedNamespaces` apply. `None` as for [`recall`].
 #[must_use]
 pub fn complete(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttCluster> {
     let mut spec = read(cluster, config_map)?.spec;
@@ -46,6 +46,9 @@ pub fn complete(cluster: &MqttCluster, config_map: &ConfigMap) -> Option<MqttClu
         if all.iter().all(|it| it.serial_number != revoked.serial_number) {
             all.push(revoked.clone());
         }
+    }
+    if !crate::lenient_decode::is_dropped(&cluster.metadata, "spec.allowedNamespaces") {
+        spec.allowed_namespaces.clone_from(&cluster.spec.allowed_namespaces);
     }
     let mut cluster = cluster.clone();
     cluster.spec = spec;

@@ -70,7 +70,12 @@ pub(super) fn sources(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
 ) -> Vec<config::RawProvider> {
-    cluster.authentication.iter().map(|spec| source(spec, files)).collect()
+    // First, so that no other provider receives a valid token.
+    let accounts = super::service_accounts::provider(cluster, files);
+    accounts
+        .into_iter()
+        .chain(cluster.authentication.iter().map(|spec| source(spec, files)))
+        .collect()
 }
 
 fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {

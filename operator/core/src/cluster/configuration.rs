@@ -193,6 +193,8 @@ fn raw_tls(cluster: &ValidatedCluster, placement: &Placement) -> RawTls {
 
 fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListener {
     let port = placement.listener_ports.get(&listener.name).copied();
+    let (proxy_protocol, forwarded_header, trusted_proxies) =
+        super::proxies::keys(listener.proxy.as_ref());
     RawListener {
         name: listener.name.clone(),
         protocol: listener.protocol.to_config(),
@@ -200,7 +202,9 @@ fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListen
         more_addresses: Vec::new(),
         port: Some(port.unwrap_or_else(|| u16::try_from(listener.port).unwrap_or(0))),
         unix_socket: None,
-        proxy_protocol: false,
+        proxy_protocol,
+        forwarded_header,
+        trusted_proxies,
         proxy_tls: false,
         http_dir: None,
         http_publish: listener.protocol.is_http(),

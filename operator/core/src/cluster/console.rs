@@ -36,7 +36,9 @@ impl ValidatedCluster {
     /// The console's port on Kubernetes, in the form of a listener.
     pub(super) fn console_port(&self) -> Option<Listener> {
         let spec = self.console.as_ref()?;
-        Some(Listener::new(CONSOLE, spec.port.unwrap_or(PORT), spec.service.clone()))
+        let mut port = Listener::new(CONSOLE, spec.port.unwrap_or(PORT), spec.service.clone());
+        (port.proxy, port.gateway) = (spec.proxy.clone(), spec.gateway.clone());
+        Some(port)
     }
 
     /// The pod ports that accept connections from anywhere.
@@ -87,12 +89,19 @@ pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config
     // With an external URL, the broker refuses other names that look public.
     let service = format!("{}.{}", cluster.names.listener_service(CONSOLE), cluster.namespace);
     let is_host_checked = is_open && !tls && spec.external_url.is_some();
+    let (proxy_protocol, forwarded_header, trusted_proxies) =
+        super::proxies::keys(spec.proxy.as_ref());
+    let routed = spec.gateway.iter().flat_map(|gateway| &gateway.hostnames);
+    let hosts = routed.filter(|name| !name.starts_with('*')).cloned().chain([service]);
     config::Console {
         listen,
+        proxy_protocol,
+        forwarded_header,
+        trusted_proxies,
         tls,
         acknowledge_plaintext: is_open && !tls && spec.acknowledge_plaintext,
         external_url: spec.external_url.clone(),
-        hosts: is_host_checked.then_some(service).into_iter().collect(),
+        hosts: hosts.filter(|_| is_host_checked).collect(),
         read_only: spec.read_only,
         oidc: spec.oidc.as_ref().map(|spec| oidc(spec, &mut files)),
     }

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use broker_config as config;
-use operator_api::cluster::{AuthenticationMethod, Enrolment};
-use operator_api::latest::Listener;
+use operator_api::cluster::AuthenticationMethod;
+use operator_api::latest::{Enrolment, Listener};
 
 use super::authentication::{CERTIFICATE, seconds};
 use super::configuration::Placement;
@@ -32,10 +32,11 @@ impl ValidatedCluster {
     /// The device-facing ports: the listeners, and the enrolment port as a listener.
     #[must_use]
     pub fn public_ports(&self) -> Vec<Listener> {
-        let enrolment = self
-            .enrolment
-            .iter()
-            .map(|spec| Listener::new(ENROLMENT, spec.port, spec.service.clone()));
+        let enrolment = self.enrolment.iter().map(|spec| {
+            let mut port = Listener::new(ENROLMENT, spec.port, spec.service.clone());
+            (port.proxy, port.gateway) = (spec.proxy.clone(), spec.gateway.clone());
+            port
+        });
         self.listeners.iter().cloned().chain(enrolment).collect()
     }
 
@@ -100,7 +101,10 @@ pub(super) fn configure(
         certificates: Some(certificates),
         ..Default::default()
     });
+    let (proxy_protocol, _, trusted_proxies) = super::proxies::keys(spec.proxy.as_ref());
     raw.enrolment = Some(config::Enrolment {
+        proxy_protocol,
+        trusted_proxies,
         listen: SocketAddr::new(placement.listener_address, port),
         ca_certificate: paths.certificate,
         ca_key: paths.key,

@@ -4,6 +4,7 @@
 //! reads the raw spec.
 
 pub mod accepted_spec;
+pub mod adoption;
 pub(crate) mod authentication;
 pub mod build;
 pub mod ca_retention;
@@ -17,11 +18,15 @@ mod enrolment;
 pub mod failure_status;
 #[cfg(test)]
 mod http_test;
+pub mod installed_crds;
 pub mod names;
+mod proxies;
 pub mod pvc_ownership;
 mod revocation_checks;
+pub mod routes;
 pub(crate) mod secret_files;
 mod server_certificates;
+pub mod service_accounts;
 mod spec_error;
 pub mod status;
 pub mod transient_conditions;
@@ -34,6 +39,8 @@ mod authentication_test;
 #[cfg(test)]
 mod device_tls_test;
 #[cfg(test)]
+mod exposure_test;
+#[cfg(test)]
 pub(crate) mod fixture;
 #[cfg(test)]
 mod pvc_ownership_test;
@@ -41,6 +48,8 @@ mod pvc_ownership_test;
 mod revocation_checks_test;
 #[cfg(test)]
 mod status_test;
+#[cfg(test)]
+mod validate_test;
 
 pub use cluster_id::new_cluster_id;
 pub(crate) use conditions::BROKER_CANNOT_START;

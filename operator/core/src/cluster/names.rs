@@ -12,6 +12,8 @@ pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 pub const NAME_LABEL: &str = "app.kubernetes.io/name";
 /// The value of [`NAME_LABEL`] on a broker's pod.
 pub const BROKER_APP: &str = "mqtt-broker";
+/// The value of [`NAME_LABEL`] on a user's Secret.
+pub const USER_APP: &str = "mqtt-user";
 /// The label that a Secret needs for the operator to see it.
 pub const WATCH_LABEL: &str = "mqtt.dunlin.io/watch";
 /// The annotation of a pod template that changes when the brokers must be restarted.

@@ -11,6 +11,10 @@ pub enum ProblemReason {
     SecretMissing,
     /// A Secret lacks an entry that the spec needs.
     SecretIncomplete,
+    /// The API server's ServiceAccount signing keys cannot be read.
+    SigningKeysUnavailable,
+    /// The installed CRDs lack fields of this operator.
+    CrdsOutdated,
     /// A Secret contains a certificate that brokers cannot serve.
     CertificateUnusable,
     /// cert-manager can't issue a certificate.
@@ -55,6 +59,8 @@ impl ProblemReason {
             Self::Unreadable => "Unreadable",
             Self::SecretMissing => "SecretMissing",
             Self::SecretIncomplete => "SecretIncomplete",
+            Self::SigningKeysUnavailable => "SigningKeysUnavailable",
+            Self::CrdsOutdated => "CrdsOutdated",
             Self::CertificateUnusable => "CertificateUnusable",
             Self::CertificateNotIssued => "CertificateNotIssued",
             Self::CertificatePending => "CertificatePending",

@@ -95,8 +95,10 @@ pub struct ValidatedCluster {
     pub listeners: Vec<Listener>,
     /// The identity providers, in order.
     pub authentication: Vec<IdentitySource>,
+    /// The audience of ServiceAccount tokens; `None` if pods cannot log in with them.
+    pub token_audience: Option<String>,
     /// The endpoint at which devices get their certificates.
-    pub enrolment: Option<operator_api::cluster::Enrolment>,
+    pub enrolment: Option<operator_api::latest::Enrolment>,
     /// The console's own port, and its logins.
     pub console: Option<operator_api::latest::Console>,
     /// The bearer token for Prometheus; `None` if metrics need no authentication.
@@ -131,6 +133,8 @@ pub struct ValidatedCluster {
     pub rollout: ValidatedRollout,
     /// The pod template overlay; may be empty.
     pub pod_template: serde_json::Map<String, serde_json::Value>,
+    /// Additional metadata of backup and restore Jobs.
+    pub jobs: operator_api::latest::JobMetadata,
     /// The broker configuration overlay; may be empty.
     pub broker_config: serde_json::Map<String, serde_json::Value>,
 }
@@ -202,6 +206,8 @@ pub fn validate(
     problems.extend(authentication::check(&validated));
     problems.extend(super::enrolment::check(&validated));
     problems.extend(super::console::check(&validated));
+    problems.extend(super::proxies::check(&validated));
+    problems.extend(check_resources(&validated));
     if let Err(problem) = configuration::render(&validated, &Placement::kubernetes(&validated)) {
         problems.push(problem);
     }
@@ -216,7 +222,7 @@ pub fn validate(
 /// `None` if a default in place of an unreadable field could widen access.
 #[must_use]
 pub fn for_access_control(cluster: &MqttCluster, facts: &ClusterFacts) -> Option<ValidatedCluster> {
-    let required = ["spec.policy", "spec.tls.revocation"];
+    let required = ["spec.policy", "spec.tls.revocation", "spec.allowedNamespaces"];
     let is_complete = !required.iter().any(|field| is_dropped(&cluster.metadata, field));
     is_complete.then(|| typed(cluster, facts, &mut Vec::new()))
 }
@@ -253,6 +259,7 @@ fn typed(
         },
         listeners: spec.listeners.clone(),
         authentication: spec.authentication.clone(),
+        token_audience: super::service_accounts::audience(cluster, &facts.platform),
         enrolment: spec.enrolment.clone(),
         console: spec.console.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),
@@ -272,6 +279,7 @@ fn typed(
         policy: spec.policy.clone(),
         rollout: ValidatedRollout::read(spec, facts.is_bootstrapped, &mut read),
         pod_template: spec.pod_template.clone(),
+        jobs: spec.jobs.clone().unwrap_or_default(),
         broker_config: spec.broker_config.clone(),
         names,
         name,
@@ -292,6 +300,22 @@ fn check_account(cluster: &MqttCluster) -> Option<Problem> {
          only the operator-managed ServiceAccount read EndpointSlices: remove it, or use \
          discovery dns",
     ))
+}
+
+/// The CRD accepts any string as a quantity. Local mode ignores the field.
+fn check_resources(cluster: &ValidatedCluster) -> impl Iterator<Item = Problem> {
+    let Resources { requests, limits } = &cluster.resources;
+    let all = [("requests", requests), ("limits", limits)].into_iter();
+    all.filter(|_| cluster.platform != Platform::Local).flat_map(|(field, amounts)| {
+        let invalid = amounts.iter().filter(|(_, amount)| measure::quantity(&amount.0).is_none());
+        invalid.map(move |(name, amount)| {
+            let message = format!(
+                "resources.{field}.{name} {:?} is not a quantity: use a value such as 4Gi, 4G or 500m",
+                amount.0
+            );
+            Problem::new(ProblemReason::InvalidValue, message)
+        })
+    })
 }
 
 fn sessions(spec: &Sessions, read: &mut Reader) -> broker_config::Sessions {
@@ -323,6 +347,7 @@ fn server_names(
 ) -> Vec<String> {
     let listeners = cluster.spec.listeners.iter().map(|l| names.listener_service(&l.name));
     let mut all = cluster.spec.tls.subject_alt_names.clone();
+    all.extend(super::routes::hostnames(&cluster.spec).cloned());
     // For `kubectl port-forward`.
     all.push("localhost".to_owned());
     let enrolment = cluster.spec.enrolment.iter().map(|_| names.listener_service(super::ENROLMENT));
@@ -389,91 +414,5 @@ impl Reader<'_> {
                 1
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cluster::fixture::{cluster, facts};
-
-    #[test]
-    fn the_shortest_manifest_is_complete() {
-        let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();
-        assert_eq!((validated.replicas, validated.voters), (3, 3));
-        assert_eq!(validated.image, "ghcr.io/dunlin/mqtt-broker:0.1.0");
-        assert_eq!(validated.durability, Durability::Quorum);
-        assert!(validated.server_names.contains(&"fleet-tls.iot.svc".to_owned()));
-        assert!(validated.server_names.contains(&"*.fleet-brokers.iot.svc".to_owned()));
-        assert_eq!(validated.broker_host(2), "fleet-2.fleet-brokers.iot.svc");
-    }
-
-    /// The CRD repeats the defaults in order to display them.
-    #[test]
-    fn the_defaults_of_the_resource_are_those_of_the_broker() {
-        let validated = validate(&cluster("{version: 0.1.0}"), &facts()).unwrap();
-        let config = configuration::effective(&validated).unwrap();
-        assert_eq!((config.sessions, config.retained), Default::default());
-        assert_eq!(config.listeners[0].limits, Default::default());
-    }
-
-    #[test]
-    fn three_brokers_vote_unless_more_or_fewer_are_asked_for() {
-        let read = |spec: &str| {
-            let found = validate(&cluster(&format!("{{version: 0.1.0, {spec}}}")), &facts());
-            found.map(|valid| (valid.replicas, valid.voters, valid.durability))
-        };
-        assert_eq!(read("replicas: 1").unwrap(), (1, 1, Durability::Local));
-        assert_eq!(read("replicas: 4").unwrap(), (4, 3, Durability::Quorum));
-        assert_eq!(read("replicas: 15").unwrap(), (15, 3, Durability::Quorum));
-        assert_eq!(read("replicas: 5, voters: 5").unwrap(), (5, 5, Durability::Quorum));
-        assert_eq!(read("replicas: 3, voters: 1").unwrap(), (3, 1, Durability::Local));
-        for wrong in ["replicas: 2", "replicas: 16", "voters: 2", "replicas: 3, voters: 5"] {
-            let problems = read(wrong).unwrap_err();
-            assert!(problems[0].message.contains("is invalid: use 1, "), "{wrong}: {problems:?}");
-        }
-    }
-
-    #[test]
-    fn a_digest_stands_instead_of_the_tag() {
-        let digest = format!("sha256:{}", "a".repeat(64));
-        let spec = format!("{{version: 0.1.0, image: {{digest: '{digest}'}}}}");
-        let validated = validate(&cluster(&spec), &facts()).unwrap();
-        assert_eq!(validated.image, format!("ghcr.io/dunlin/mqtt-broker@{digest}"));
-    }
-
-    #[test]
-    fn brokers_that_ask_the_api_server_run_as_the_account_that_may() {
-        let read = |discovery: &str| {
-            let spec = format!(
-                "{{version: 0.1.0, discovery: {discovery}, podTemplate: {{spec: \
-                 {{serviceAccountName: mine}}}}}}"
-            );
-            validate(&cluster(&spec), &facts())
-        };
-        assert!(read("dns").is_ok());
-        let problems = read("kubernetes").unwrap_err();
-        assert_eq!(problems[0].reason, ProblemReason::InvalidPodTemplate);
-        assert!(problems[0].message.contains("remove it, or use discovery dns"), "{problems:?}");
-    }
-
-    #[test]
-    fn every_problem_is_named_at_once() {
-        let spec = "{version: 0.1.0, tls: {authority: {secretName: root}},
-            brokerConfig: {mqtt: {receive_maximum: 0}},
-            podTemplate: {spec: {tolerationz: []}}}";
-        let problems = validate(&cluster(spec), &facts()).unwrap_err();
-        let reasons: Vec<_> = problems.iter().map(|problem| problem.reason).collect();
-        assert_eq!(
-            reasons,
-            [
-                ProblemReason::SecretMissing,
-                ProblemReason::InvalidPodTemplate,
-                ProblemReason::InvalidConfiguration
-            ],
-            "{problems:?}"
-        );
-        assert!(problems[1].message.contains("spec.tolerationz"), "{}", problems[1]);
-        assert!(problems[2].message.contains("receive_maximum"), "{}", problems[2]);
     }
 }

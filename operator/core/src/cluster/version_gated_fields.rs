@@ -55,6 +55,8 @@ impl ValidatedCluster {
         let http = self.hold_back_http(history);
         let orphans = self.hold_back_orphan_retention(history);
         let devices = self.hold_back_devices(history);
+        let proxies = self.hold_back_proxies(history);
+        let accounts = self.hold_back_service_accounts(history);
         level_4
             .or(enrolment)
             .or(certificates)
@@ -64,6 +66,8 @@ impl ValidatedCluster {
             .or(device_tls)
             .or(orphans)
             .or(devices)
+            .or(proxies)
+            .or(accounts)
     }
 
     fn hold_back_devices(&mut self, history: &History) -> Option<Problem> {

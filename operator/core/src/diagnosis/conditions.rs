@@ -7,6 +7,7 @@ use super::{Area, Evidence, Symptom};
 use crate::backup;
 use crate::cluster::BROKER_CANNOT_START;
 use crate::cluster::disk_clock_conditions::{CLOCKS_IN_SYNC, DATA_INTACT, DISK_SPACE_AVAILABLE};
+use crate::cluster::routes::ROUTES_ACCEPTED;
 use crate::cluster::workload_faults::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
@@ -118,6 +119,7 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
         (DATA_INTACT, _, "Repaired") => (Area::Host, false),
         ("LinksStable", "False", _) => (Area::Membership, true),
         ("CertificatesRenewed", "False", _) => (Area::Certificate, false),
+        (ROUTES_ACCEPTED, "False", _) => (Area::Spec, false),
         ("QueuesFit", "False", _) => (Area::Capacity, false),
         _ => return None,
     })
@@ -128,6 +130,7 @@ pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> S
     // A restore uses the backup reasons. Users and ACLs also use `UnknownCluster`.
     let is_of_restore = area == Area::Spec
         && reason != "Unreadable"
+        && type_ != ROUTES_ACCEPTED
         && serde_json::from_value::<backup::Reason>(reason.as_str().into()).is_ok();
     let advice = match area == Area::Backup || is_of_restore {
         true => format!("see {reason} under Conditions in docs/reference/backups.md"),

@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::kinds::{KINDS, Kind};
-use operator_api::{Condition, MqttBackup, MqttUser, MqttUserStatus, measure};
+use operator_api::latest::MqttUser;
+use operator_api::{Condition, MqttBackup, MqttUserStatus, measure};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -20,6 +21,8 @@ pub struct Dependent {
     pub metadata: ObjectMeta,
     /// The name of its cluster.
     pub cluster: String,
+    /// The namespace of its cluster, if it names one.
+    pub cluster_namespace: Option<String>,
     /// Its conditions.
     pub conditions: Vec<Condition>,
     /// The object, if it is a user.
@@ -51,10 +54,26 @@ impl Dependent {
             kind,
             metadata: decode::<Head>(json)?.metadata,
             cluster: json["spec"]["clusterRef"]["name"].as_str().unwrap_or_default().to_owned(),
+            cluster_namespace: json["spec"]["clusterRef"]["namespace"].as_str().map(str::to_owned),
             conditions: conditions.filter_map(|one| Condition::deserialize(one).ok()).collect(),
             user: (kind.name() == "MqttUser").then(|| decode(json)).transpose()?,
             backup: (kind.name() == "MqttBackup").then(|| decode(json)).transpose()?,
         })
+    }
+
+    /// Whether it refers to this cluster.
+    #[must_use]
+    pub fn refers_to(&self, cluster: &ObjectMeta) -> bool {
+        let namespace = self.cluster_namespace.as_ref().or(self.metadata.namespace.as_ref());
+        cluster.name.as_ref() == Some(&self.cluster) && namespace == cluster.namespace.as_ref()
+    }
+
+    /// Whether the operator cannot find its cluster, so that it has no effect.
+    #[must_use]
+    pub fn lacks_cluster(&self) -> bool {
+        let mut conditions = self.conditions.iter();
+        conditions
+            .any(|it| it.reason == "UnknownCluster" && it.message.starts_with("spec.clusterRef"))
     }
 
     /// Its kind and name, as `mqttuser/pump-17`.

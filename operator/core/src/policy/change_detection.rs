@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::cluster::PolicySettings;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{MqttAcl, MqttUser};
 
 /// A change to the objects that a policy is compiled from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl InputFingerprints {
 /// Hashes the parts of an object that a policy depends on, which excludes its status.
 fn fingerprint(metadata: &ObjectMeta) -> u64 {
     let mut hasher = DefaultHasher::new();
-    metadata.name.hash(&mut hasher);
+    (&metadata.namespace, &metadata.name).hash(&mut hasher);
     metadata.uid.hash(&mut hasher);
     metadata.generation.hash(&mut hasher);
     metadata.labels.hash(&mut hasher);

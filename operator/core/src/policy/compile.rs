@@ -6,14 +6,15 @@ use std::collections::{BTreeMap, HashSet};
 use broker_policy::{
     DefaultAccess, Group, Record, RecordKey, RecordKind, RecordSet, Role, RoleAssignment, Settings,
 };
-use operator_api::MqttAcl;
 use operator_api::cluster::{Access, PolicySettings};
+use operator_api::latest::{AccessObject as _, MqttAcl};
 
 use super::acl_entries::acl_entries;
 use super::problem::{Problem, ProblemReason};
 use super::rule::{check_rules, hold_back_replay, prefix_notes};
 use super::shadowed_rules::{Contribution, find_conflicts};
 use super::subjects::{Directory, Subjects};
+use super::teams::{self, Teams};
 use super::users::{CompiledUser, compile_users};
 use super::validate_names_topics::check_group;
 use super::{
@@ -29,6 +30,10 @@ pub struct Compiler {
     pub(super) records: RecordSet,
     /// Whether the cluster has identity providers, which add members to groups.
     pub(crate) has_sources: bool,
+    /// Whether pods can log in with their ServiceAccount's token.
+    pub(crate) has_service_accounts: bool,
+    /// The other namespaces whose objects are compiled.
+    pub(crate) teams: Teams,
     /// Why the brokers do not support the `Replay` action, if they do not.
     pub(crate) holds_back_replay: Option<ProblemReason>,
 }
@@ -53,16 +58,15 @@ pub fn compile(input: &PolicyInput<'_>) -> CompiledPolicy {
 fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     let mut problems = Vec::new();
     let anonymous_group = anonymous_group(input.settings, &mut problems);
-    let mut users = compile_users(input);
+    let mut users = compile_users(input, &before.teams);
     undecodable_objects::keep_users(&before.records, &mut users);
-    let has_external_users = before.has_sources || input.settings.has_dynamic_security();
-    let directory = Directory::new(&users.users, anonymous_group, has_external_users);
-    let (contributions, mut acl_facts) = contributions(input, &directory, before.holds_back_replay);
+    let directory = Directory::new(&users.users, anonymous_group, input, before);
+    let (contributions, mut acl_facts) = contributions(input, &directory, before);
     let administrators = dynsec_admin_role::subjects(input.settings, &directory, &mut problems);
     let mut groups: Groups =
         directory.groups().into_keys().map(|name| (name.to_owned(), Vec::new())).collect();
     for (contribution, conflicts) in contributions.iter().zip(find_conflicts(&contributions)) {
-        if let Some(facts) = acl_facts.get_mut(contribution.name) {
+        if let Some(facts) = acl_facts.get_mut(&contribution.name) {
             facts.conflicts = conflicts;
         }
     }
@@ -71,13 +75,14 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
     }
     let mut records = vec![settings_record(input.settings, anonymous_group.is_some())];
     for (contribution, acl) in contributions.iter().zip(input_order(input)) {
-        let role = role_name(input.namespace, contribution.name);
+        let role = role_of(input, acl);
         if let Some(last) = undecodable_objects::LastRole::of(acl, &role, &before.records) {
             records.extend(last.keep(&contribution.subjects, &mut users.users, &mut groups));
             continue;
         }
-        assign(&role, &contribution.subjects, acl.spec.priority, &mut users.users, &mut groups);
-        records.push(role_record(input.namespace, contribution));
+        assign(&role, &contribution.subjects, teams::priority(acl), &mut users.users, &mut groups);
+        records
+            .push(Record::Role(Role { acls: acl_entries(&contribution.rules), ..Role::new(role) }));
     }
     if let Some(subjects) = &administrators {
         let (role, priority) = (dynsec_admin_role::ROLE, dynsec_admin_role::PRIORITY);
@@ -110,11 +115,15 @@ pub(super) type Groups = BTreeMap<String, Vec<RoleAssignment>>;
 /// The cluster's MqttAcls in evaluation order.
 fn input_order<'a>(input: &PolicyInput<'a>) -> Vec<&'a MqttAcl> {
     let is_ours = |acl: &&&MqttAcl| {
-        acl.spec.cluster_ref.name == input.cluster && acl.metadata.deletion_timestamp.is_none()
+        acl.refers_to(input.namespace, input.cluster) && acl.metadata.deletion_timestamp.is_none()
     };
     let mut acls: Vec<&MqttAcl> = input.acls.iter().filter(is_ours).copied().collect();
-    acls.sort_by_key(|acl| (Reverse(acl.spec.priority), object_name(acl)));
+    acls.sort_by_key(|acl| (Reverse(teams::priority(acl)), acl.team(), object_name(acl)));
     acls
+}
+
+fn role_of(input: &PolicyInput<'_>, acl: &MqttAcl) -> String {
+    role_name(acl.team().unwrap_or(input.namespace), object_name(acl))
 }
 
 fn object_name(acl: &MqttAcl) -> &str {
@@ -125,19 +134,21 @@ fn object_name(acl: &MqttAcl) -> &str {
 fn contributions<'a>(
     input: &PolicyInput<'a>,
     directory: &Directory<'_>,
-    holds_back_replay: Option<ProblemReason>,
+    compiler: &Compiler,
 ) -> (Vec<Contribution<'a>>, BTreeMap<String, AclFacts>) {
     let mut contributions = Vec::new();
     let mut all_facts = BTreeMap::new();
     for acl in input_order(input) {
-        let name = object_name(acl);
+        let name = acl.key().into_owned();
         let mut facts = AclFacts {
-            role: role_name(input.namespace, name),
+            role: role_of(input, acl),
             editor: Editor::of(&acl.metadata),
             problems: Vec::from_iter(Problem::unreadable(&acl.metadata)),
             ..AclFacts::default()
         };
+        facts.problems.extend(compiler.teams.rejects(acl));
         let subjects = directory.resolve(
+            acl.team(),
             "spec.subjects",
             &acl.spec.subjects,
             &mut facts.problems,
@@ -148,14 +159,17 @@ fn contributions<'a>(
             // Fail closed: a partly invalid ACL grants nothing, but still denies.
             rules.retain(|rule| !rule.allows());
         }
-        if let Some(reason) = holds_back_replay {
+        if let Some(namespace) = acl.team() {
+            compiler.teams.confine(namespace, &mut rules);
+        }
+        if let Some(reason) = compiler.holds_back_replay {
             facts.problems.extend(hold_back_replay(&mut rules, reason));
         }
         facts.problems.extend(rules.iter().flat_map(|rule| rule.skipped.clone()));
         facts.notes.extend(prefix_notes(&rules));
         facts.subjects = subjects.users.len();
-        contributions.push(Contribution { name, rules, subjects });
-        all_facts.insert(name.to_owned(), facts);
+        contributions.push(Contribution { name: name.clone(), rules, subjects });
+        all_facts.insert(name, facts);
     }
     (contributions, all_facts)
 }
@@ -175,11 +189,6 @@ fn assign(
         let roles = groups.entry(group.to_owned()).or_default();
         roles.push(RoleAssignment::with_priority(role, priority));
     }
-}
-
-fn role_record(namespace: &str, contribution: &Contribution<'_>) -> Record {
-    let name = role_name(namespace, contribution.name);
-    Record::Role(Role { acls: acl_entries(&contribution.rules), ..Role::new(name) })
 }
 
 fn settings_record(settings: &PolicySettings, has_anonymous: bool) -> Record {
@@ -268,24 +277,29 @@ fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordK
     (before.derive(upserts, removals).unwrap_or_default(), left_out)
 }
 
-/// Reports an omitted record on the cluster and on the record's object.
+/// Reports an omitted record on its object, and on the cluster unless it is a team's.
 fn tell_left_out(compiled: &mut CompiledPolicy, key: &RecordKey, what: &str) {
     let message = format!("{key} {what}");
     let problem = Problem::new(ProblemReason::InvalidRule, message);
-    match key.kind() {
+    let object = match key.kind() {
         RecordKind::Client => {
-            let mut users = compiled.users.values_mut();
-            if let Some(facts) = users.find(|f| f.has_record && f.username == key.name()) {
+            let mut users = compiled.users.iter_mut();
+            users.find(|(_, f)| f.has_record && f.username == key.name()).map(|(name, facts)| {
                 facts.has_record = false;
-                facts.problems.push(problem.clone());
-            }
+                (name, &mut facts.problems)
+            })
         }
         RecordKind::Role => {
-            if let Some(facts) = compiled.acls.values_mut().find(|f| f.role == key.name()) {
-                facts.problems.push(problem.clone());
-            }
+            let mut acls = compiled.acls.iter_mut();
+            acls.find(|(_, f)| f.role == key.name()).map(|(name, f)| (name, &mut f.problems))
         }
-        RecordKind::Group | RecordKind::Settings | RecordKind::Other => {}
+        RecordKind::Group | RecordKind::Settings | RecordKind::Other => None,
+    };
+    if let Some((name, problems)) = object {
+        problems.push(problem.clone());
+        if name.contains('/') {
+            return;
+        }
     }
     compiled.problems.push(problem);
 }

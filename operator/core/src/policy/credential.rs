@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use broker_policy::password::{Argon2Cost, GENERATED_ITERATIONS};
 use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
-use operator_api::MqttUser;
+use operator_api::latest::MqttUser;
 
 use super::{Problem, ProblemReason, UserCredential};
 

@@ -23,7 +23,8 @@ pub(super) fn subjects(
     if !settings.dynamic_security_api || written.is_empty() {
         return None;
     }
-    let mut subjects = directory.resolve(FIELD, written, problems, &mut Vec::new());
+    let written = Vec::from_iter(written.iter().cloned().map(Into::into));
+    let mut subjects = directory.resolve(None, FIELD, &written, problems, &mut Vec::new());
     // This holds also if the anonymous group is among the administrators.
     subjects.anonymous = false;
     Some(subjects)

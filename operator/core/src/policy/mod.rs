@@ -18,7 +18,8 @@
 //!   has no record;
 //! - if several MqttUsers share a username, only the oldest has a record.
 //!
-//! An [unreadable](crate::lenient_decode) object is the exception: it keeps its last records.
+//! An [unreadable](crate::lenient_decode) object is the exception: it keeps its last records,
+//! unless it is in [another namespace](Teams) than the cluster.
 
 mod acl_entries;
 mod change_detection;
@@ -37,6 +38,7 @@ mod rule;
 mod rule_lookup;
 mod shadowed_rules;
 mod subjects;
+mod teams;
 mod undecodable_objects;
 mod users;
 mod validate_names_topics;
@@ -48,6 +50,8 @@ mod external_users_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
+mod teams_test;
+#[cfg(test)]
 mod test_support;
 
 use std::collections::BTreeMap;
@@ -55,7 +59,7 @@ use std::num::NonZeroU32;
 
 use broker_policy::{PasswordHash, RecordKey, RecordSet, Revision, ScramCredential};
 use operator_api::cluster::PolicySettings;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{MqttAcl, MqttUser};
 
 pub use change_detection::{InputFingerprints, SourceChange};
 pub use compile::{Compiler, compile};
@@ -69,6 +73,7 @@ pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
 pub use rule_lookup::{acl_of_role, rule_of_entry};
 pub use shadowed_rules::{Conflict, RuleRef};
+pub use teams::{Rejected, Teams};
 pub use undecodable_objects::ACL_ACTIONS;
 pub(crate) use users::seniority;
 pub(crate) use validate_names_topics::check_outside_group;
@@ -95,15 +100,15 @@ pub fn role_name(namespace: &str, acl: &str) -> String {
 /// The inputs for compiling a cluster's policy.
 #[derive(Debug, Clone)]
 pub struct PolicyInput<'a> {
-    /// The namespace of the cluster and of its users and rules.
+    /// The namespace of the cluster.
     pub namespace: &'a str,
     /// The cluster's name. Users and ACLs of other clusters are ignored.
     pub cluster: &'a str,
     /// `spec.policy` of the cluster.
     pub settings: &'a PolicySettings,
-    /// The namespace's users. Those being deleted are ignored.
+    /// The users. Those being deleted are ignored.
     pub users: Vec<UserInput<'a>>,
-    /// The namespace's ACLs. Those being deleted are ignored.
+    /// The ACLs. Those being deleted are ignored.
     pub acls: Vec<&'a MqttAcl>,
 }
 
@@ -142,9 +147,9 @@ pub struct CompiledPolicy {
     pub records: RecordSet,
     /// Errors in the cluster's own settings.
     pub problems: Vec<Problem>,
-    /// By object name: the users of this cluster.
+    /// The cluster's users, by [key](operator_api::latest::AccessObject::key).
     pub users: BTreeMap<String, UserFacts>,
-    /// The cluster's ACLs, by object name.
+    /// The cluster's ACLs, by key.
     pub acls: BTreeMap<String, AclFacts>,
     /// By the record's key: the sinks, MqttRules and bridges of this cluster.
     pub integrations: BTreeMap<RecordKey, crate::kinds::Facts>,

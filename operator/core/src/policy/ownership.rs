@@ -6,7 +6,7 @@ use broker_policy::records::Owner;
 use broker_policy::{RecordKey, RecordKind};
 
 use super::enforcement_progress::assignments;
-use super::{CompiledPolicy, Problem, ProblemReason, acl_of_role, dynsec_admin_role};
+use super::{CompiledPolicy, Problem, ProblemReason, dynsec_admin_role};
 
 impl CompiledPolicy {
     /// The policy without the records that others own. The affected objects report a problem.
@@ -42,7 +42,7 @@ impl CompiledPolicy {
                 }
             };
             for role in roles {
-                match acl_of_role(role).and_then(|name| rest.acls.get_mut(name)) {
+                match self.key_of_role(role).and_then(|key| rest.acls.get_mut(&key)) {
                     Some(facts) => facts.problems.push(taken(field, key, *owner)),
                     None => rest.problems.push(taken(dynsec_admin_role::FIELD, key, *owner)),
                 }

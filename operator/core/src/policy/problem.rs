@@ -30,10 +30,10 @@ impl Problem {
     }
 
     /// The object refers to a cluster that does not exist.
-    pub fn unknown_cluster(cluster: &str) -> Self {
+    pub fn unknown_cluster(namespace: &str, cluster: &str) -> Self {
         let message = format!(
-            "spec.clusterRef: there is no MqttCluster {cluster:?} in this namespace; create it or \
-             correct the name"
+            "spec.clusterRef: the operator finds no MqttCluster {cluster:?} in namespace \
+             {namespace}; create it or correct the reference"
         );
         Self::new(ProblemReason::UnknownCluster, message)
     }
@@ -52,6 +52,10 @@ pub enum ProblemReason {
     Unreadable,
     /// The cluster does not exist.
     UnknownCluster,
+    /// The cluster does not admit the object's namespace.
+    NamespaceNotAllowed,
+    /// A topic is outside the prefixes of the object's namespace.
+    TopicNotAllowed,
     /// Another, older MqttUser has the username.
     UsernameTaken,
     /// Another writer, such as dynamic security, has a record of the name.
@@ -135,6 +139,8 @@ impl ProblemReason {
         match self {
             Self::Unreadable => "Unreadable",
             Self::UnknownCluster => "UnknownCluster",
+            Self::NamespaceNotAllowed => "NamespaceNotAllowed",
+            Self::TopicNotAllowed => "TopicNotAllowed",
             Self::UsernameTaken => "UsernameTaken",
             Self::OwnedByAnother => "OwnedByAnother",
             Self::InvalidUsername => "InvalidUsername",

@@ -2,10 +2,8 @@
 
 use broker_policy::{Action, Policy, Record};
 use mqtt_protocol::topic::{covers, matches};
-use operator_api::acl::{
-    AclRule, Effect, MqttAclSpec, RuleAction, Subject, TopicMatch, UserSelector,
-};
-use operator_api::{ClusterRef, MqttAcl, MqttUser, MqttUserSpec};
+use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch, UserSelector};
+use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, MqttUserSpec, Subject};
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 
@@ -17,23 +15,15 @@ const GROUPS: [&str; 2] = ["g1", "g2"];
 const KINDS: [&str; 2] = ["x", "y"];
 
 fn fleet() -> ClusterRef {
-    ClusterRef { name: "fleet".into() }
+    ClusterRef::new("fleet")
 }
 
 fn users() -> impl Strategy<Value = Vec<MqttUser>> {
     let one = |username: &'static str| {
         (subsequence(&GROUPS[..], 0..3), select(&KINDS[..])).prop_map(move |(groups, kind)| {
-            let groups = groups.into_iter().map(str::to_owned).collect();
-            let username = Some(username.to_owned());
-            let spec = MqttUserSpec {
-                cluster_ref: fleet(),
-                username,
-                groups,
-                authentication: Default::default(),
-                client_ids: Vec::new(),
-                quotas: Default::default(),
-                suspended: false,
-            };
+            let mut spec = MqttUserSpec::new(fleet());
+            spec.groups = groups.into_iter().map(str::to_owned).collect();
+            spec.username = Some(username.to_owned());
             let name = spec.username.clone().unwrap_or_default().replace('/', "-");
             let mut user = MqttUser::new(&name, spec);
             user.metadata.labels = Some([("kind".to_owned(), kind.to_owned())].into());
@@ -86,13 +76,10 @@ fn subject() -> impl Strategy<Value = Subject> {
         match_expressions: Vec::new(),
     };
     prop_oneof![
-        select(&KINDS[..])
-            .prop_map(move |kind| Subject { users: Some(by_kind(kind)), ..Subject::default() }),
-        select(&["a", "b-c", "ghost"][..])
-            .prop_map(|name| Subject { user: Some(name.into()), ..Subject::default() }),
-        select(&GROUPS[..])
-            .prop_map(|name| Subject { group: Some(name.into()), ..Subject::default() }),
-        Just(Subject { anonymous: Some(true), ..Subject::default() }),
+        select(&KINDS[..]).prop_map(move |kind| Subject::users(by_kind(kind))),
+        select(&["a", "b-c", "ghost"][..]).prop_map(Subject::user),
+        select(&GROUPS[..]).prop_map(Subject::group),
+        Just(Subject::anonymous()),
     ]
 }
 
@@ -103,7 +90,7 @@ fn acls(with_names: bool) -> impl Strategy<Value = Vec<MqttAcl>> {
     prop::collection::vec(spec, 0..5).prop_map(|specs| {
         let named = specs.into_iter().zip(["d", "a", "c", "e", "b"]);
         let acl = |((subjects, priority, rules), name)| {
-            MqttAcl::new(name, MqttAclSpec { cluster_ref: fleet(), subjects, priority, rules })
+            MqttAcl::new(name, MqttAclSpec::new(fleet(), subjects, priority, rules))
         };
         named.map(acl).collect()
     })

@@ -23,7 +23,7 @@ pub(crate) struct OwningCluster {
 pub struct Provenances<'a> {
     home: &'a OwningCluster,
     compiled: &'a CompiledPolicy,
-    /// MqttUser names by username, where the two differ.
+    /// MqttUser keys by username, where the two differ.
     renamed: HashMap<&'a str, &'a str>,
 }
 
@@ -49,7 +49,9 @@ impl<'a> Provenances<'a> {
             (RecordKind::Client, _) => {
                 let name = self.renamed.get(key.name()).copied().unwrap_or(key.name());
                 let editor = self.compiled.users.get(name).map(|facts| &facts.editor);
-                (format!("MqttUser {namespace}/{name}"), editor)
+                let scope =
+                    if name.contains('/') { String::new() } else { format!("{namespace}/") };
+                (format!("MqttUser {scope}{name}"), editor)
             }
             (RecordKind::Role, _) => self.of_role(key.name()),
             (RecordKind::Group, _) if key.name() == ANONYMOUS_GROUP => self.of_cluster(),
@@ -77,9 +79,9 @@ impl<'a> Provenances<'a> {
     }
 
     fn of_role(&self, role: &str) -> (String, Option<&'a Editor>) {
-        let Some(name) = acl_of_role(role) else { return self.of_cluster() };
-        let editor = self.compiled.acls.get(name).map(|facts| &facts.editor);
-        (format!("MqttAcl {}/{name}", self.home.namespace), editor)
+        let Some((namespace, name)) = acl_of_role(role) else { return self.of_cluster() };
+        let facts = self.compiled.key_of_role(role).and_then(|key| self.compiled.acls.get(&key));
+        (format!("MqttAcl {namespace}/{name}"), facts.map(|facts| &facts.editor))
     }
 
     fn of_cluster(&self) -> (String, Option<&'a Editor>) {

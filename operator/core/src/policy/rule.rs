@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 
 use broker_policy::bad_placeholders::{self, PlaceholderError};
-use operator_api::MqttAcl;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
+use operator_api::latest::MqttAcl;
 
 use super::REPLAY_LEVEL;
 use super::problem::{Problem, ProblemReason};

@@ -54,7 +54,8 @@ impl fmt::Display for Conflict {
 
 /// The parts of an MqttAcl that conflict detection needs.
 pub(super) struct Contribution<'a> {
-    pub(super) name: &'a str,
+    /// The MqttAcl's key.
+    pub(super) name: String,
     pub(super) rules: Vec<ValidRule<'a>>,
     pub(super) subjects: Subjects,
 }
@@ -191,7 +192,7 @@ fn conflict(
         topic: loser.topic.to_owned(),
         allows: rule.allows(),
         winner: RuleRef {
-            acl: (acl != loser.at.0).then(|| contributions[acl].name.to_owned()),
+            acl: (acl != loser.at.0).then(|| contributions[acl].name.clone()),
             rule: winner.index,
             topic: winner.topic.to_owned(),
         },

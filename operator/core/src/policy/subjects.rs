@@ -1,17 +1,28 @@
-//! Resolves an MqttAcl's subjects: users by label, name or group, and anonymous clients. Pure.
+//! Resolves an MqttAcl's subjects: users by label, name or group, ServiceAccounts and
+//! anonymous clients. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use operator_api::acl::{Subject, UserSelector};
+use broker_policy::service_account;
+use operator_api::acl::UserSelector;
+use operator_api::admit::is_object_name;
+use operator_api::latest::{AccessObject as _, Subject};
 
 use super::problem::{Problem, ProblemReason};
+use super::teams::{self, group_name};
 use super::users::CompiledUser;
 use super::validate_names_topics::check_outside_group;
+use super::{Compiler, PolicyInput};
+
+/// A team's namespace; `None` for the cluster's.
+type Team<'a> = Option<&'a str>;
 
 /// Look-up tables of user indices.
 pub(super) struct Directory<'a> {
     users: &'a [CompiledUser<'a>],
-    by_object: HashMap<&'a str, u32>,
+    input: &'a PolicyInput<'a>,
+    compiler: &'a Compiler,
+    by_object: HashMap<(Team<'a>, &'a str), u32>,
     by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
     by_group: HashMap<&'a str, Vec<u32>>,
     /// The group of anonymous clients; `None` if they are rejected.
@@ -51,18 +62,21 @@ impl<'a> Directory<'a> {
     pub(super) fn new(
         users: &'a [CompiledUser<'a>],
         anonymous_group: Option<&'a str>,
-        has_external_users: bool,
+        input: &'a PolicyInput<'a>,
+        compiler: &'a Compiler,
     ) -> Self {
         let mut directory = Self {
             users,
+            input,
+            compiler,
             by_object: HashMap::new(),
             by_label: HashMap::new(),
             by_group: HashMap::new(),
             anonymous_group,
-            has_external_users,
+            has_external_users: compiler.has_sources || input.settings.has_dynamic_security(),
         };
         for (index, user) in (0..).zip(users) {
-            directory.by_object.insert(user.object_name(), index);
+            directory.by_object.insert((user.user.team(), user.object_name()), index);
             for (key, value) in user.labels() {
                 let values = directory.by_label.entry(key).or_default();
                 values.entry(value).or_default().push(index);
@@ -74,10 +88,11 @@ impl<'a> Directory<'a> {
         directory
     }
 
-    /// Resolves the subjects in `field`. Invalid subjects are skipped and reported as problems.
+    /// Resolves the subjects in `field` of an `author`'s object. Invalid subjects are skipped and reported as problems.
     /// Subjects without a match are reported as notes.
     pub(super) fn resolve(
         &self,
+        author: Team<'_>,
         field: &str,
         written: &[Subject],
         problems: &mut Vec<Problem>,
@@ -90,7 +105,7 @@ impl<'a> Directory<'a> {
         }
         for (index, subject) in written.iter().enumerate() {
             let field = format!("{field}[{index}]");
-            match self.add(subject, &mut subjects) {
+            match self.add(author, subject, &mut subjects) {
                 Ok(None) => {}
                 Ok(Some(note)) => notes.push(format!("{field}: {note}")),
                 Err(message) => {
@@ -104,30 +119,75 @@ impl<'a> Directory<'a> {
         subjects
     }
 
-    fn add(&self, subject: &Subject, subjects: &mut Subjects) -> Result<Option<String>, String> {
-        match (&subject.users, &subject.user, &subject.group, subject.anonymous) {
-            (Some(selector), None, None, None) => Ok(self.add_selected(selector, subjects)),
-            (None, Some(name), None, None) => Ok(self.add_named(name, subjects)),
-            (None, None, Some(group), None) => {
+    fn add(
+        &self,
+        author: Team<'_>,
+        subject: &Subject,
+        subjects: &mut Subjects,
+    ) -> Result<Option<String>, String> {
+        let named = subject.namespace.as_deref();
+        let team = named.map_or(author, |it| Some(it).filter(|it| *it != self.input.namespace));
+        if author.is_some() && team != author {
+            return Err("only an MqttAcl in the cluster's namespace can name another namespace; remove namespace".to_owned());
+        }
+        if let Some(namespace) = team.filter(|it| !self.compiler.teams.admits(it)) {
+            return Ok(Some(format!("the cluster's spec.allowedNamespaces lacks {namespace:?}")));
+        }
+        let Subject { users, user, group, service_account, anonymous, .. } = subject;
+        match (users, user, group, service_account, anonymous) {
+            (Some(selector), None, None, None, None) => Ok(self.add_selected(team, selector, subjects)),
+            (None, Some(name), None, None, None) => Ok(self.add_named(team, name, subjects)),
+            (None, None, Some(group), None, None) => {
                 check_outside_group(group)?;
-                Ok(self.add_group(group, subjects))
+                Ok(self.add_group(team, group, subjects))
             }
-            (None, None, None, Some(true)) => {
+            (None, None, None, Some(name), None) => self.add_account(team, name, subjects),
+            (None, None, None, None, Some(true)) if team.is_some() => {
+                Err("anonymous clients belong to the cluster's namespace; remove this subject".to_owned())
+            }
+            (None, None, None, None, Some(true)) => {
                 subjects.anonymous |= self.anonymous_group.is_some();
                 Ok(self.anonymous_group.is_none().then(|| {
                     "the cluster refuses anonymous clients (its spec.policy.anonymous is Deny)"
                         .to_owned()
                 }))
             }
-            _ => Err("set exactly one of users, user, group and anonymous: true; use a separate \
-                entry for each"
-                .to_owned()),
+            _ => Err("set exactly one of users, user, group, serviceAccount and anonymous: true; use a separate entry for each".to_owned()),
         }
     }
 
-    fn add_selected(&self, selector: &UserSelector, subjects: &mut Subjects) -> Option<String> {
+    /// The group's record is what lets the ServiceAccount log in.
+    fn add_account(
+        &self,
+        team: Team<'_>,
+        name: &str,
+        subjects: &mut Subjects,
+    ) -> Result<Option<String>, String> {
+        if !is_object_name(name) {
+            return Err(format!(
+                "{name:?} is not a ServiceAccount's name; put its namespace into the field namespace"
+            ));
+        }
+        if let Some(problem) = team.and_then(|_| teams::open_by_default(self.input.settings)) {
+            return Ok(Some(problem.message));
+        }
+        subjects.groups.insert(service_account::group(team.unwrap_or(self.input.namespace), name));
+        subjects.external_users = true;
+        let note = "ServiceAccounts can't log in until the cluster sets spec.serviceAccounts";
+        Ok((!self.compiler.has_service_accounts).then(|| note.to_owned()))
+    }
+
+    fn add_selected(
+        &self,
+        team: Team<'_>,
+        selector: &UserSelector,
+        subjects: &mut Subjects,
+    ) -> Option<String> {
         let before = subjects.users.len();
-        let matches = |index: &u32| selector.matches(self.users[*index as usize].labels());
+        let matches = |index: &u32| {
+            let candidate = &self.users[*index as usize];
+            candidate.user.team() == team && selector.matches(candidate.labels())
+        };
         // The rarest label leaves the fewest users to look at.
         let rarest = selector.match_labels.iter().map(|(key, value)| self.labelled(key, value));
         match rarest.min_by_key(|users| users.len()) {
@@ -146,10 +206,10 @@ impl<'a> Directory<'a> {
         values.and_then(|values| values.get(value)).map_or(&[], Vec::as_slice)
     }
 
-    fn add_named(&self, name: &str, subjects: &mut Subjects) -> Option<String> {
-        let found = self.by_object.get(name);
+    fn add_named(&self, team: Team<'_>, name: &str, subjects: &mut Subjects) -> Option<String> {
+        let found = self.by_object.get(&(team, name)).copied();
         subjects.users.extend(found);
-        found.is_none().then(|| match self.has_external_users {
+        found.is_none().then(|| match self.has_external_users && team.is_none() {
             true => format!(
                 "the cluster has no MqttUser {name:?}; other users get rules by group, such as \
                  {:?} for an external user",
@@ -159,14 +219,16 @@ impl<'a> Directory<'a> {
         })
     }
 
-    fn add_group(&self, group: &str, subjects: &mut Subjects) -> Option<String> {
-        let members = self.by_group.get(group).map_or(&[][..], Vec::as_slice);
+    fn add_group(&self, team: Team<'_>, group: &str, subjects: &mut Subjects) -> Option<String> {
+        let name = group_name(team, group);
+        let members = self.by_group.get(&*name).map_or(&[][..], Vec::as_slice);
         subjects.users.extend(members);
-        subjects.groups.insert(group.to_owned());
-        let is_anonymous = self.anonymous_group == Some(group);
+        let is_anonymous = self.anonymous_group == Some(&name);
+        let is_open = self.has_external_users && team.is_none();
+        subjects.groups.insert(name.into_owned());
         subjects.anonymous |= is_anonymous;
-        subjects.external_users = self.has_external_users;
-        let is_empty = members.is_empty() && !is_anonymous && !self.has_external_users;
+        subjects.external_users |= is_open;
+        let is_empty = members.is_empty() && !is_anonymous && !is_open;
         is_empty.then(|| format!("no MqttUser of the cluster is in group {group:?}"))
     }
 

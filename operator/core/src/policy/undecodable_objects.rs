@@ -6,9 +6,9 @@ use broker_admin_api::{AclAction, AclSpec, RankedName, RecordOwner, RightsRecord
 use broker_policy::record::PRIORITY_UNSET;
 use broker_policy::{
     Acl, AclType, ClientIdPattern, Group, GroupMembership, Quotas, Record, RecordKey, RecordKind,
-    RecordSet, Role, RoleAssignment,
+    RecordSet, Role, RoleAssignment, service_account,
 };
-use operator_api::MqttAcl;
+use operator_api::latest::{AccessObject as _, MqttAcl};
 
 use super::compile::Groups;
 use super::enforcement_progress::assignments;
@@ -35,6 +35,7 @@ pub const ACL_ACTIONS: [(AclAction, AclType); 7] = [
 pub(super) fn keep_users(last: &RecordSet, users: &mut CompiledUsers<'_>) {
     for CompiledUser { user, client } in &mut users.users {
         if unreadable(&user.metadata).is_some()
+            && user.team().is_none()
             && let Some(record) = last.get(&RecordKey::client(&client.username))
             && let Record::Client(last) = &**record
         {
@@ -56,7 +57,8 @@ pub(super) struct LastRole<'a> {
 
 impl<'a> LastRole<'a> {
     pub(super) fn of(acl: &MqttAcl, name: &str, records: &'a RecordSet) -> Option<Self> {
-        unreadable(&acl.metadata)?;
+        // A team's last role may exceed its current prefixes.
+        unreadable(&acl.metadata).filter(|_| acl.team().is_none())?;
         let Record::Role(role) = &**records.get(&RecordKey::role(name))? else { return None };
         Some(Self { role, records, priority: acl.spec.priority })
     }
@@ -93,7 +95,13 @@ impl<'a> LastRole<'a> {
         let mut named = subjects.groups.clone();
         named.extend(subjects.anonymous.then(|| ANONYMOUS_GROUP.to_owned()));
         let last = keys().filter(|key| key.kind() == RecordKind::Group);
-        let last = last.map(|key| key.name().to_owned()).collect();
+        // A ServiceAccount can log in while its group exists, even if its namespace was removed.
+        let last = last.map(|key| key.name().to_owned());
+        let last = last
+            .filter(|name| {
+                !name.starts_with(service_account::GROUP_PREFIX) || groups.contains_key(name)
+            })
+            .collect();
         for name in named.union(&last) {
             if let Some(role) = assignment(RecordKey::group(name), named.contains(name)) {
                 groups.entry(name.clone()).or_default().push(role);

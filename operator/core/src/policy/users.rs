@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use broker_policy::service_account::prefix_of;
 use broker_policy::{Client, ClientIdPattern, GroupMembership, Quotas, RoleAssignment};
 use jiff::Timestamp;
-use operator_api::{MqttUser, measure};
+use mqtt_protocol::types::ClientId;
+use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::measure;
 
 use super::problem::{Problem, ProblemReason};
+use super::teams::{self, Teams};
 use super::validate_names_topics::{check_client_id, check_group, check_username};
 use super::{Editor, PolicyInput, UserCredential, UserFacts, UserInput};
 
@@ -20,7 +24,7 @@ pub(super) struct CompiledUser<'a> {
 pub(super) struct CompiledUsers<'a> {
     /// The users that have a record.
     pub(super) users: Vec<CompiledUser<'a>>,
-    /// The results for all users, by object name.
+    /// The results for all users, by key.
     pub(super) facts: BTreeMap<String, UserFacts>,
 }
 
@@ -39,10 +43,10 @@ impl CompiledUser<'_> {
     }
 }
 
-pub(super) fn compile_users<'a>(input: &PolicyInput<'a>) -> CompiledUsers<'a> {
+pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> CompiledUsers<'a> {
     let mut candidates: Vec<&UserInput<'a>> =
         input.users.iter().filter(|user| is_of_cluster(user.user, input)).collect();
-    candidates.sort_by_key(|candidate| seniority(candidate.user));
+    candidates.sort_by_key(|it| (it.user.team().is_some(), seniority(it.user)));
     let mut compiled = CompiledUsers { users: Vec::new(), facts: BTreeMap::new() };
     let mut holders: HashMap<String, &str> = HashMap::new();
     for candidate in candidates {
@@ -54,7 +58,12 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>) -> CompiledUsers<'a> {
             problems: Vec::from_iter(Problem::unreadable(&candidate.user.metadata)),
             ..UserFacts::default()
         };
-        if let Err(message) = check_username(&username) {
+        facts
+            .problems
+            .extend(candidate.user.team().and_then(|_| teams::open_by_default(input.settings)));
+        if let Some(problem) = teams.rejects(candidate.user) {
+            facts.problems = vec![problem];
+        } else if let Err(message) = check_username(&username) {
             let is_given = candidate.user.spec.username.is_some();
             let field = if is_given { "spec.username" } else { "metadata.name" };
             let message = format!("{field}: {message}");
@@ -67,13 +76,13 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>) -> CompiledUsers<'a> {
             facts.has_record = true;
             holders.insert(username, name);
         }
-        compiled.facts.insert(name.to_owned(), facts);
+        compiled.facts.insert(candidate.user.key().into_owned(), facts);
     }
     compiled
 }
 
 fn is_of_cluster(user: &MqttUser, input: &PolicyInput<'_>) -> bool {
-    user.spec.cluster_ref.name == input.cluster && user.metadata.deletion_timestamp.is_none()
+    user.refers_to(input.namespace, input.cluster) && user.metadata.deletion_timestamp.is_none()
 }
 
 /// Orders users by age: an object without a creation time counts as the youngest.
@@ -91,11 +100,8 @@ fn username_taken(username: &str, holder: &str) -> Problem {
 }
 
 fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Problem>) -> Client {
-    let spec = &input.user.spec;
-    let client_ids = valid(&spec.client_ids, check_client_id, |index, message| {
-        let message = format!("spec.clientIDs[{index}]: {message}");
-        problems.push(Problem::new(ProblemReason::InvalidClientId, message));
-    });
+    let (spec, team) = (&input.user.spec, input.user.team());
+    let client_ids = client_ids(input.user, problems);
     let groups = valid(&spec.groups, check_group, |index, message| {
         let message = format!("spec.groups[{index}]: {message}");
         problems.push(Problem::new(ProblemReason::InvalidGroup, message));
@@ -106,8 +112,11 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
     let mut client = Client {
         username: username.to_owned(),
         disabled: spec.suspended || is_invalid,
-        client_ids: client_ids.into_iter().map(|text| ClientIdPattern::parse(text)).collect(),
-        groups: groups.into_iter().map(|name| GroupMembership::new(name.clone())).collect(),
+        client_ids,
+        groups: groups
+            .into_iter()
+            .map(|name| GroupMembership::new(teams::group_name(team, name)))
+            .collect(),
         quotas,
         ..Client::default()
     };
@@ -140,10 +149,29 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
     client
 }
 
+/// The valid client IDs. A team's user has its namespace's prefix by default.
+fn client_ids(user: &MqttUser, problems: &mut Vec<Problem>) -> Vec<ClientIdPattern> {
+    let prefix = user.team().map(prefix_of);
+    let check = |id: &str| match &prefix {
+        Some(prefix) if !id.starts_with(prefix) && id != ClientId::HTTP => {
+            Err(format!("client IDs of this namespace must start with {prefix:?}"))
+        }
+        _ => check_client_id(id),
+    };
+    let ids = valid(&user.spec.client_ids, check, |index, message| {
+        let message = format!("spec.clientIDs[{index}]: {message}");
+        problems.push(Problem::new(ProblemReason::InvalidClientId, message));
+    });
+    match prefix.filter(|_| ids.is_empty()) {
+        Some(prefix) => [&format!("{prefix}*"), ClientId::HTTP].map(ClientIdPattern::parse).into(),
+        None => ids.into_iter().map(|text| ClientIdPattern::parse(text)).collect(),
+    }
+}
+
 /// The items that pass the check; the others are reported with their index.
 fn valid(
     items: &[String],
-    check: fn(&str) -> Result<(), String>,
+    check: impl Fn(&str) -> Result<(), String>,
     mut report: impl FnMut(usize, String),
 ) -> Vec<&String> {
     let mut valid = Vec::new();

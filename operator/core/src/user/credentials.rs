@@ -6,9 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_policy::{PasswordHash, ScramCredential, scram};
 use jiff::Timestamp;
-use operator_api::MqttUser;
 use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::Listener;
+use operator_api::latest::{Listener, MqttUser};
 
 use crate::cluster::ValidatedCluster;
 use crate::policy::{

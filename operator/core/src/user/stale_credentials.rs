@@ -3,7 +3,8 @@
 //! Deleting a user's Secret requests new credentials, so the old ones must stop working. A clean-up
 //! can do this by accident, so the operator warns about it.
 
-use operator_api::{MqttUser, MqttUserStatus};
+use operator_api::MqttUserStatus;
+use operator_api::latest::MqttUser;
 
 use crate::condition::is_true;
 use crate::policy::UserCredential;

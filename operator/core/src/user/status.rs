@@ -1,8 +1,9 @@
 //! The status of a user. Pure.
 
 use jiff::Timestamp;
+use operator_api::latest::MqttUser;
 use operator_api::user::CertificateReport;
-use operator_api::{Condition, MqttUser, MqttUserStatus};
+use operator_api::{Condition, MqttUserStatus};
 
 use crate::certificate_expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::condition::{Finding, set_conditions, stall};

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_mosquitto::{EVERYTHING_ROLE, PATTERN_ROLE};
 use broker_policy::external_user::{EVERYONE, group_of_user};
 use broker_policy::{Policy, Record, Role};
-use operator_api::acl::{Subject, UserSelector};
-use operator_api::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser};
+use operator_api::acl::UserSelector;
+use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, Subject};
 
 use super::acl_rules::{is_personal, rules};
 use super::names::object_name;
@@ -66,7 +66,7 @@ fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a
         let username = user.username();
         hold(in_order(policy, Some(&username)), Some(&username), Some(index), None)?;
     }
-    let anonymous = Subject { anonymous: Some(true), ..Subject::default() };
+    let anonymous = Subject::anonymous();
     hold(in_order(policy, None), None, None, Some(anonymous))?;
     if !manifests.cluster.spec.authentication.is_empty() {
         add_outside_groups(&mut holdings, policy);
@@ -95,7 +95,7 @@ fn add_outside_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
                 users: Vec::new(),
                 others: Vec::new(),
             });
-            holding.others.push(Subject { group: Some(group.name.clone()), ..Subject::default() });
+            holding.others.push(Subject::group(&group.name));
         }
     }
 }
@@ -126,10 +126,10 @@ pub(super) fn add(
             let name = if part == 0 { name.clone() } else { format!("{name}.{part:03}") };
             let mut rules = some.to_vec();
             rules.iter_mut().for_each(|rule| rule.priority -= some[0].priority);
-            let cluster_ref = ClusterRef { name: manifests.name().to_owned() };
+            let cluster_ref = ClusterRef::new(manifests.name());
             let mut acl = MqttAcl::new(
                 &name,
-                MqttAclSpec { cluster_ref, subjects: subjects.clone(), priority, rules },
+                MqttAclSpec::new(cluster_ref, subjects.clone(), priority, rules),
             );
             acl.metadata.namespace.clone_from(&manifests.cluster.metadata.namespace);
             manifests.acls.push(acl);
@@ -144,15 +144,15 @@ fn subjects(
     policy: &Policy,
     name: &str,
 ) -> Vec<Subject> {
-    let selecting = |selector| vec![Subject { users: Some(selector), ..Subject::default() }];
+    let selecting = |selector| vec![Subject::users(selector)];
     let mut subjects = if holding.role.name == PATTERN_ROLE && !is_personal(holding.role) {
         // Patterns also apply to users that are added later.
         selecting(UserSelector::default())
     } else if let Some(group) = group_of(users, holding, policy) {
-        vec![Subject { group: Some(group), ..Subject::default() }]
+        vec![Subject::group(&group)]
     } else if holding.users.len() <= NAMED_USERS_MAX {
-        let names = holding.users.iter().map(|index| users[*index].metadata.name.clone());
-        names.map(|user| Subject { user, ..Subject::default() }).collect()
+        let names = holding.users.iter().filter_map(|index| users[*index].metadata.name.as_deref());
+        names.map(Subject::user).collect()
     } else {
         let match_labels = BTreeMap::from([(format!("{LABEL_PREFIX}{name}"), "true".to_owned())]);
         for index in &holding.users {

@@ -1,8 +1,9 @@
 //! Converts client records to MqttUsers, and Secrets with their password hashes.
 
 use broker_policy::{Client, ClientIdPattern, Policy};
+use operator_api::SecretKeyRef;
+use operator_api::latest::{ClusterRef, MqttUser, MqttUserSpec};
 use operator_api::user::{Authentication, PasswordAuthentication, Quotas, X509Authentication};
-use operator_api::{ClusterRef, MqttUser, MqttUserSpec, SecretKeyRef};
 use operator_core::policy::{check_client_id, check_group, check_username};
 
 use super::cluster::ANONYMOUS_GROUP;
@@ -37,19 +38,17 @@ pub(super) fn add(
         }
         let groups = client.groups.iter().map(|group| group.name.clone());
         let groups = groups.filter(|group| check_group(group).is_ok() && group != ANONYMOUS_GROUP);
-        let spec = MqttUserSpec {
-            cluster_ref: ClusterRef { name: manifests.name().to_owned() },
-            username: (name != *username).then(|| username.clone()),
-            authentication: authentication(manifests, client, &name, has_certificates, report),
-            client_ids: client.client_ids.iter().map(ToString::to_string).collect(),
-            groups: groups.take(GROUPS_MAX).collect(),
-            quotas: Quotas {
-                connections: client.quotas.connections,
-                publishes_per_second: client.quotas.publishes_per_second,
-                bytes_per_second: client.quotas.bytes_per_second.map(|bytes| bytes.to_string()),
-            },
-            suspended: client.disabled,
+        let mut spec = MqttUserSpec::new(ClusterRef::new(manifests.name()));
+        spec.username = (name != *username).then(|| username.clone());
+        spec.authentication = authentication(manifests, client, &name, has_certificates, report);
+        spec.client_ids = client.client_ids.iter().map(ToString::to_string).collect();
+        spec.groups = groups.take(GROUPS_MAX).collect();
+        spec.quotas = Quotas {
+            connections: client.quotas.connections,
+            publishes_per_second: client.quotas.publishes_per_second,
+            bytes_per_second: client.quotas.bytes_per_second.map(|bytes| bytes.to_string()),
         };
+        spec.suspended = client.disabled;
         let mut user = MqttUser::new(&name, spec);
         user.metadata.namespace.clone_from(&manifests.cluster.metadata.namespace);
         manifests.users.push(user);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Preconditions};
-use operator_api::{MqttAcl, MqttUser};
-use operator_core::policy::SOURCE_ANNOTATION;
+use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
+use operator_core::policy::{SOURCE_ANNOTATION, Teams};
 use tokio::time::{sleep, timeout};
 
 use super::Session;
@@ -30,7 +30,7 @@ pub(super) struct Objects {
 impl Objects {
     pub(super) async fn of(session: &Session, cluster: &str, username: &str) -> Result<Self> {
         let mut users = session.list::<MqttUser>("").await?;
-        users.retain(|user| user.spec.cluster_ref.name == cluster);
+        users.retain(|user| user.refers_to(&session.namespace, cluster));
         let named = users.iter().find(|user| user.name_any() == username).map(MqttUser::username);
         users.retain(|user| user.username() == username);
         users.iter_mut().for_each(|user| user.metadata.managed_fields = None);
@@ -39,7 +39,7 @@ impl Objects {
             |name: &String| name == username || users.iter().any(|user| user.name_any() == *name);
         let mut acls = session.list::<MqttAcl>("").await?;
         acls.retain(|acl| {
-            acl.spec.cluster_ref.name == cluster
+            acl.refers_to(&session.namespace, cluster)
                 && acl
                     .spec
                     .subjects
@@ -53,7 +53,11 @@ impl Objects {
             let name = &user.spec.authentication.password.as_ref()?.given()?.name;
             Some(format!("your Secret {name} contains the password: remove it there"))
         });
-        let untouched = acls.chain(secrets).collect();
+        let teams = session.get(cluster).await?.as_ref().map(Teams::of).unwrap_or_default();
+        let team = teams.of_username(username).filter(|_| users.is_empty()).map(|namespace| {
+            format!("an MqttUser in namespace {namespace} may define the user: delete it there")
+        });
+        let untouched = acls.chain(secrets).chain(team).collect();
         Ok(Self { other_username: named.filter(|_| users.is_empty()), users, untouched })
     }
 

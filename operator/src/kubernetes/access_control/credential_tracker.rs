@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttUser;
 use operator_api::cluster::AuthenticationMethod;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::cert_manager::user::offer;
@@ -107,14 +107,15 @@ struct Common {
     x509_uri: Arc<str>,
 }
 
-/// The credentials of a cluster's users, by name.
+/// The credentials of a cluster's users, by key.
 #[derive(Debug, Default)]
 pub(super) struct AllCredentials(HashMap<String, Credentials>);
 
 impl AllCredentials {
     /// The user's up-to-date credentials; `None` if they must be reconciled first.
     pub(super) fn of(&self, user: &MqttUser) -> Option<&Credentials> {
-        let known = self.0.get(name(user)).filter(|known| known.inputs.uid == user.metadata.uid)?;
+        let known =
+            self.0.get(&*user.key()).filter(|known| known.inputs.uid == user.metadata.uid)?;
         let is_same = known.generation == user.metadata.generation;
         (is_same || known.inputs.asked == asked(user)).then_some(known)
     }
@@ -149,7 +150,7 @@ impl AllCredentials {
                 generation: None,
                 written_at: Timestamp::UNIX_EPOCH,
             };
-            self.0.entry(name(user).to_owned()).or_insert(credentials);
+            self.0.entry(user.key().into_owned()).or_insert(credentials);
         }
     }
 
@@ -159,7 +160,8 @@ impl AllCredentials {
         if let Some(known) = self.of(user) {
             return Some(known.credential.clone());
         }
-        let known = self.0.get(name(user)).filter(|known| known.inputs.uid == user.metadata.uid)?;
+        let known =
+            self.0.get(&*user.key()).filter(|known| known.inputs.uid == user.metadata.uid)?;
         Some(kept(user, Some(known.credential.clone()), None))
     }
 
@@ -172,8 +174,8 @@ impl AllCredentials {
         handover: Option<&Arc<IdentityImport>>,
         revoked: &Arc<List>,
     ) -> Vec<DueUser> {
-        let names: HashSet<&str> = users.iter().map(|user| name(user)).collect();
-        self.0.retain(|name, _| names.contains(name.as_str()));
+        let keys: HashSet<_> = users.iter().map(|user| user.key()).collect();
+        self.0.retain(|key, _| keys.contains(key.as_str()));
         let common = Common {
             cluster: Arc::clone(&prepared.cluster),
             archive: handover.map(|handover| handover.archive.as_str().into()),
@@ -185,7 +187,7 @@ impl AllCredentials {
         let staying = users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let due = staying.filter_map(|user| {
             let inputs = inputs(scope, &common, user);
-            let mut known = self.0.get_mut(name(user));
+            let mut known = self.0.get_mut(&*user.key());
             if let Some(known) = &mut known
                 && known.is_current(user, &inputs, now)
             {
@@ -235,10 +237,6 @@ impl Credentials {
                 && self.inputs == Inputs { own: self.inputs.own.clone(), ..inputs.clone() };
         is_held && is_same
     }
-}
-
-fn name(user: &MqttUser) -> &str {
-    user.metadata.name.as_deref().unwrap_or_default()
 }
 
 /// Hashes the spec fields that credentials depend on. Suspension is not one of them.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::StreamExt as _;
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
-use operator_api::MqttUser;
+use operator_api::latest::MqttUser;
 
 use super::super::RawObject;
 use super::super::error::{Error, kubernetes};
@@ -26,13 +26,6 @@ pub(super) async fn add(scope: &Scope, user: &MqttUser) -> bool {
     let mut finalizers = user.finalizers().to_vec();
     finalizers.push(FINALIZER.to_owned());
     patch(scope, user, &finalizers).await
-}
-
-/// The users that are being deleted and have the finalizer.
-pub(super) fn leaving(users: &[Arc<MqttUser>]) -> Vec<Arc<MqttUser>> {
-    let is_leaving =
-        |user: &&Arc<MqttUser>| user.metadata.deletion_timestamp.is_some() && has_finalizer(user);
-    users.iter().filter(is_leaving).cloned().collect()
 }
 
 /// Removes the finalizer from users.

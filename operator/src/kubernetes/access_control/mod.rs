@@ -10,6 +10,7 @@ use std::sync::Arc;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
 use operator_core::kinds::Copies;
+use operator_core::policy::Teams;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{Id, JoinSet};
@@ -24,6 +25,7 @@ mod crl;
 mod enforce;
 mod events;
 mod finalizer;
+mod objects;
 mod restored_users;
 mod revocation_store;
 mod revocations;
@@ -34,9 +36,9 @@ mod worker;
 pub(super) use credential_tracker::own_secret;
 pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
+pub(super) use objects::objects;
 pub(super) use revocations::certificates;
 use worker::Worker;
-pub(super) use worker::objects;
 
 /// State shared between the access control workers and the other controllers.
 #[derive(Default)]
@@ -45,6 +47,7 @@ pub(crate) struct AccessControl {
     clusters: DirtySet,
     known: Mutex<BTreeSet<ClusterKey>>,
     policies: Mutex<HashMap<ClusterKey, PolicyState>>,
+    teams: Mutex<HashMap<ClusterKey, Teams>>,
     copies: Mutex<HashMap<ClusterKey, Copies>>,
     prepared: Mutex<HashMap<ClusterKey, Arc<ValidatedCluster>>>,
 }
@@ -72,6 +75,19 @@ impl AccessControl {
     pub(super) fn wake_known(&self) {
         for key in self.known() {
             self.wake(&key);
+        }
+    }
+
+    /// Wakes the workers whose users may be in this namespace: all, or those of one cluster name.
+    pub(super) fn wake_for_user_secret(&self, namespace: &str, cluster: Option<&str>) {
+        let admits =
+            |key: &ClusterKey| self.teams.lock().get(key).is_some_and(|it| it.admits(namespace));
+        let mut keys = Vec::new();
+        keys.extend(
+            self.known.lock().iter().filter(|key| cluster.is_none_or(|it| it == key.name)).cloned(),
+        );
+        for key in keys.iter().filter(|key| key.namespace == namespace || admits(key)) {
+            self.wake(key);
         }
     }
 
@@ -120,6 +136,7 @@ impl AccessControl {
 
     fn forget(&self, key: &ClusterKey) {
         self.copies.lock().remove(key);
+        self.teams.lock().remove(key);
         self.known.lock().remove(key);
         self.policies.lock().remove(key);
         self.prepared.lock().remove(key);
@@ -169,7 +186,7 @@ pub(super) async fn run(scope: Arc<Scope>) {
                     .collect();
                 for key in ended {
                     running.remove(&key);
-                    if worker::has_work(&scope, &key) {
+                    if objects::has_work(&scope, &key) {
                         scope.permissions.wake(&key);
                     }
                 }

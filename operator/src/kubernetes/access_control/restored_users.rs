@@ -2,20 +2,25 @@
 
 use std::sync::Arc;
 
-use operator_api::MqttUser;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::backup::IdentityImport;
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::adoption::awaits_user;
+use operator_core::policy::Teams;
 
 use super::super::backup::job_secret_transfer;
 use super::super::cluster::admin_client_registry::PreparedCluster;
+use super::super::cluster::data_of;
 use super::super::scope::Scope;
 use super::credential_tracker::{AllCredentials, Credentials};
-use super::statuses::Objects;
+use super::objects::Objects;
 
 /// A worker's view of a restore.
 #[derive(Default)]
 pub(super) struct Restored {
     pub(super) handover: Option<Arc<IdentityImport>>,
+    /// The usernames in the Secrets that Velero restored ahead of their MqttUsers, sorted.
+    awaited: Vec<String>,
     /// The first policy must wait, because users would lack their credentials in it.
     pub(super) is_held: bool,
     /// The brokers have, or will get, a policy from a backup, and none has replaced it yet.
@@ -30,19 +35,42 @@ fn is_leaving(user: &MqttUser) -> bool {
     user.metadata.deletion_timestamp.is_some()
 }
 
+fn awaited(scope: &Scope, cluster: &ValidatedCluster, teams: &Teams) -> Vec<String> {
+    let is_used = |namespace: &str| namespace == cluster.namespace || teams.admits(namespace);
+    let orphans = scope.caches.own_secrets.orphans(&cluster.name, is_used).into_iter();
+    let names = orphans.filter(|it| awaits_user(&it.metadata, scope.now())).filter_map(|secret| {
+        let username = String::from_utf8(data_of(&secret).remove("username")?).ok()?;
+        let namespace = secret.metadata.namespace?;
+        (namespace == cluster.namespace || teams.of_username(&username) == Some(&namespace))
+            .then_some(username)
+    });
+    let mut names: Vec<String> = names.collect();
+    names.sort();
+    names
+}
+
 impl Restored {
-    /// Reads the state of the restore from the caches. Returns whether the handover has changed.
+    /// Reads the state of the restore from the caches. Returns whether it has changed.
     pub(super) fn look(
         &mut self,
         scope: &Scope,
         cluster: &MqttCluster,
         prepared: &PreparedCluster,
+        teams: &Teams,
     ) -> bool {
+        let awaited =
+            std::mem::replace(&mut self.awaited, awaited(scope, &prepared.cluster, teams));
         let before =
             std::mem::replace(&mut self.handover, job_secret_transfer::for_users(scope, prepared));
         let is_awaited = prepared.cluster.awaits_backup && !is_bootstrapped(cluster);
         self.is_under_way |= is_awaited || self.is_unsettled();
         before.as_ref().map(Arc::as_ptr) != self.handover.as_ref().map(Arc::as_ptr)
+            || awaited != self.awaited
+    }
+
+    /// The usernames that keep their sessions without an MqttUser.
+    pub(super) fn expected(&self) -> impl Iterator<Item = &String> {
+        self.handover.iter().flat_map(|open| open.usernames()).chain(&self.awaited)
     }
 
     /// Whether the end of a restore has yet to be recorded.

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use operator_api::MqttUser;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::access_control::Driver;
 use operator_core::user::SecretData;
 
@@ -18,8 +17,8 @@ use super::cert_manager::issuer_of;
 use super::credential_tracker::{DueUser, own_secret};
 use super::crl;
 use super::enforce::any_ready;
+use super::objects::Objects;
 use super::revocation_store::RevocationStore;
-use super::statuses::Objects;
 use super::worker::Worker;
 use crate::background::BackgroundTask;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
@@ -73,11 +72,15 @@ impl Revocations {
     }
 }
 
-/// The data of a user's Secret, which is trusted only if the user is its controller.
+/// The data of a user's Secret, which is trusted only if the user is its controller, and is in the
+/// cluster's namespace.
 fn secret(scope: &Scope, user: &MqttUser) -> Option<SecretData> {
     let uid = user.metadata.uid.as_deref().unwrap_or_default();
     let secret = scope.caches.own_secrets.get(&own_secret(user))?;
-    ensure_controlled_by(&*secret, uid).ok().map(|()| data_of(&secret))
+    ensure_controlled_by(&*secret, uid)
+        .ok()
+        .filter(|()| user.team().is_none())
+        .map(|()| data_of(&secret))
 }
 
 /// The certificates of a user.

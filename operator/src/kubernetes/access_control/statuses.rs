@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ObjectMeta;
 use operator_api::kinds::Namespaced;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttAclStatus, MqttUser, MqttUserStatus, each_declared_latest};
+use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAclStatus, MqttUserStatus, each_declared_latest};
 use operator_core::access_control::Report;
 use operator_core::acl_status;
 use operator_core::events::{StatusView, news};
@@ -26,6 +26,7 @@ use super::super::error::Error;
 use super::super::scope::Scope;
 use super::credential_tracker::AllCredentials;
 use super::events::{Events, ObjectNews};
+use super::objects::Objects;
 
 /// How many statuses are written at the same time.
 const WRITES_AT_ONCE: usize = 32;
@@ -33,23 +34,6 @@ const WRITES_AT_ONCE: usize = 32;
 const BATCH: usize = 500;
 /// The retry delay after a failed integration status write. Each batch wakes the worker.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
-
-/// The users, ACLs and declared objects that reference one cluster.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Objects {
-    pub(crate) users: Vec<Arc<MqttUser>>,
-    pub(crate) acls: Vec<Arc<MqttAcl>>,
-    /// `None` until the list of each kind was tried.
-    pub(crate) integrations: Option<Vec<Object>>,
-    /// The declared kinds that can't be listed, as when a CRD is missing.
-    pub(crate) unlisted: Vec<&'static str>,
-}
-
-impl Objects {
-    pub(super) fn integrations(&self) -> &[Object] {
-        self.integrations.as_deref().unwrap_or_default()
-    }
-}
 
 /// Writes statuses and emits Events for the changes.
 #[derive(Debug, Default)]
@@ -84,12 +68,12 @@ impl<S> Written<S> {
     }
 
     /// Drops the entries that are now cached, and those of deleted objects.
-    fn retain(&mut self, objects: &[impl Subject]) {
+    fn retain<'a>(&mut self, objects: impl Iterator<Item = &'a (impl Subject + 'a)>) {
         if self.0.is_empty() {
             return;
         }
         let mut written = std::mem::take(&mut self.0);
-        for metadata in objects.iter().map(Subject::head) {
+        for metadata in objects.map(Subject::head) {
             let found = metadata.uid.as_ref().and_then(|uid| written.remove_entry(uid));
             self.0.extend(found.filter(|(_, (version, _))| *version == metadata.resource_version));
         }
@@ -106,6 +90,7 @@ impl Statuses {
         objects: &Objects,
         credentials: &AllCredentials,
         report: &Report<'_>,
+        time: Timestamp,
     ) -> Changes {
         let user = |user: &MqttUser, before: Option<&MqttUserStatus>| {
             let known = credentials.of(user)?;
@@ -117,10 +102,16 @@ impl Statuses {
         if is_due {
             self.details_at = Some(now + kinds::details_every(objects.integrations().len()));
         }
-        self.compare(objects, user, |acl, before| report.acl(acl, before), &|object, before| {
-            let after = report.integration(object, before)?;
-            (may_write && (is_due || kinds::is_urgent(before, &after))).then_some(after)
-        })
+        self.compare(
+            objects,
+            time,
+            user,
+            |acl, before| report.acl(acl, before),
+            &|object, before| {
+                let after = report.integration(object, before)?;
+                (may_write && (is_due || kinds::is_urgent(before, &after))).then_some(after)
+            },
+        )
     }
 
     /// The status changes that mark all objects as not reconcilable, with the reason.
@@ -140,7 +131,7 @@ impl Statuses {
             Some(acl_status::refused(acl, before, &of(&acl.metadata), now))
                 .filter(|it| Some(it) != before)
         };
-        self.compare(objects, user, acl, &|object, before| {
+        self.compare(objects, now, user, acl, &|object, before| {
             Some(kinds::refused(object, before, &of(object.metadata()), now))
         })
     }
@@ -148,13 +139,14 @@ impl Statuses {
     fn compare(
         &mut self,
         objects: &Objects,
+        now: Timestamp,
         user: impl Fn(&MqttUser, Option<&MqttUserStatus>) -> Option<MqttUserStatus>,
         acl: impl Fn(&MqttAcl, Option<&MqttAclStatus>) -> Option<MqttAclStatus>,
         integration: NextStatus<'_>,
     ) -> Changes {
-        self.users.retain(&objects.users);
-        self.acls.retain(&objects.acls);
-        self.declared.retain(objects.integrations());
+        self.users.retain(objects.all_users());
+        self.acls.retain(objects.all_acls());
+        self.declared.retain(objects.integrations().iter());
         let users = objects.users.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
         let users = users.filter_map(|object| {
             let before = self.users.before(&object.metadata, object.status.as_ref());
@@ -171,7 +163,21 @@ impl Statuses {
             let after = integration(object, before).filter(|after| Some(after) != before)?;
             Some(Change::new(object, before, after))
         });
-        Changes { acls: acls.collect(), users: first(users), declared: declared.collect() }
+        let rejected_users = objects.rejected.users.iter().filter_map(|(object, problem)| {
+            let before = self.users.before(&object.metadata, object.status.as_ref());
+            let after = user_status::refused(object, before, problem, now);
+            (Some(&after) != before).then(|| Change::new(object, before, after))
+        });
+        let rejected_acls = objects.rejected.acls.iter().filter_map(|(object, problem)| {
+            let before = self.acls.before(&object.metadata, object.status.as_ref());
+            let after = acl_status::refused(object, before, problem, now);
+            (Some(&after) != before).then(|| Change::new(object, before, after))
+        });
+        Changes {
+            acls: acls.chain(rejected_acls.take(BATCH)).collect(),
+            users: first(users.chain(rejected_users)),
+            declared: declared.collect(),
+        }
     }
 
     /// Writes statuses and emits Events. Returns the number written.

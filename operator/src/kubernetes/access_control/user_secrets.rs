@@ -11,16 +11,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt};
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_core::cluster::adoption::{is_orphaned_copy, is_trusted};
 use operator_core::cluster::names::{
-    INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, WATCH_LABEL,
+    INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, USER_APP, WATCH_LABEL,
 };
 use operator_core::lenient_decode::is_dropped;
-use operator_core::policy::Problem;
+use operator_core::policy::{Problem, ProblemReason};
 use operator_core::user::SecretData;
 use operator_core::user::stale_credentials::{self, SecretChange};
 
-use super::super::apply::{APPLIED_ANNOTATION, apply, digest, ensure_controlled_by};
+use super::super::apply::{APPLIED_ANNOTATION, adopt, apply, digest, ensure_controlled_by};
 use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
@@ -75,9 +76,9 @@ pub(super) async fn issue_all(
             let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
             let look = SecretChange { was_gone, before, after: &made.credential };
             if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref()) {
-                locked_out.lock().push(due.user.name_any());
+                locked_out.lock().push(due.user.key().into_owned());
             }
-            (due.user.name_any(), made)
+            (due.user.key().into_owned(), made)
         })
         .buffer_unordered(USERS_AT_ONCE)
         .collect()
@@ -94,7 +95,10 @@ pub(super) async fn issue_all(
 }
 
 async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Credentials {
-    let cached = scope.caches.own_secrets.get(&own_secret(&due.user));
+    let mut cached = scope.caches.own_secrets.get(&own_secret(&due.user));
+    if let Some(adopted) = adopted(scope, &due.user, cached.as_deref()).await {
+        cached = Some(Arc::new(adopted));
+    }
     let shown = cached.as_deref().map_or(Own::NotShown, Own::Live);
     if let Ok(made) = issue_from(scope, prepared, due, shown).await {
         return made;
@@ -110,6 +114,16 @@ async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Cred
     issue_from(scope, prepared, due, own)
         .await
         .unwrap_or_else(|Unseen| failed(scope, due, "its Secret can't be written".to_owned(), None))
+}
+
+/// Adopts a user's Secret that has lost its owner reference. After a failure it stays an orphan.
+async fn adopted(scope: &Scope, user: &MqttUser, live: Option<&Secret>) -> Option<Secret> {
+    let is_provisioned = user.status.as_ref().is_some_and(|status| status.secret_name.is_some());
+    let orphan = live.filter(|live| {
+        is_trusted(&live.metadata, &user.metadata, is_provisioned)
+            && is_orphaned_copy(&live.metadata, &secret(user, &SecretData::new()).metadata)
+    })?;
+    adopt(scope, orphan, user.controller_owner_ref(&())?).await.ok()
 }
 
 /// The observed state of a user's own Secret.
@@ -196,6 +210,11 @@ async fn make(
     }
     let (given, now) = (given(scope, of.user).await?, scope.now());
     let Some(issuer) = issuer_of(of.user) else { return of.issue(given.as_deref(), now) };
+    if of.user.team().is_some() {
+        let message =
+            "x509.issuerRef is available only in the cluster's namespace: remove it".to_owned();
+        return Err(Problem { reason: ProblemReason::IssuerNotOffered, message });
+    }
     let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
     let ordering = Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
     ordering.step(given.as_deref()).await
@@ -260,7 +279,7 @@ async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Proble
 
 fn secret(user: &MqttUser, data: &SecretData) -> Secret {
     let labels = [
-        (NAME_LABEL, "mqtt-user"),
+        (NAME_LABEL, USER_APP),
         (INSTANCE_LABEL, user.spec.cluster_ref.name.as_str()),
         (MANAGED_BY_LABEL, MANAGER),
     ];

@@ -4,9 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::MqttCluster;
 use operator_core::access_control::{Driver, RetrySchedule};
+use operator_core::backup::stand_ins;
+use operator_core::cluster::adoption::is_restored;
 use operator_core::cluster::configuration::Placement;
 use operator_core::cluster::status::PolicyState;
 use operator_core::kinds::{DesiredRecords, Find};
@@ -24,9 +25,10 @@ use super::config_map_watches::ConfigMaps;
 use super::credential_tracker::{AllCredentials, Credentials};
 use super::enforce::EnforceResult;
 use super::finalizer;
+use super::objects::{Objects, cluster_of, has_work, objects};
 use super::restored_users::Restored;
 use super::revocations::Revocations;
-use super::statuses::{Objects, Statuses};
+use super::statuses::Statuses;
 use super::user_secrets::issue_all;
 use crate::background::BackgroundTask;
 use crate::policy_sync::{PolicySync, now};
@@ -90,39 +92,6 @@ enum Outcome {
     Unprepared,
     /// The cluster does not exist, and no object references it.
     Over,
-}
-
-/// Whether any object references the cluster.
-pub(super) fn has_work(scope: &Scope, key: &ClusterKey) -> bool {
-    let objects = objects(scope, key);
-    !objects.users.is_empty()
-        || !objects.acls.is_empty()
-        || !objects.integrations().is_empty()
-        || cluster_of(scope, key).is_some()
-}
-
-fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
-    scope
-        .caches
-        .clusters
-        .get(&ObjectRef::new(&key.name).within(&key.namespace))
-        .filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
-        .map(|cluster| scope.complete(&cluster).unwrap_or(cluster))
-}
-
-/// The objects that reference a cluster, with ACLs sorted by name. Users are unsorted: their order
-/// is irrelevant, and sorting them would dominate the reconcile.
-pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
-    let is_here = |namespace: &Option<String>| namespace.as_ref() == Some(&key.namespace);
-    let users = scope.caches.users.state_filter(|user| {
-        user.spec.cluster_ref.name == key.name && is_here(&user.metadata.namespace)
-    });
-    let mut acls = scope.caches.acls.state_filter(|acl| {
-        acl.spec.cluster_ref.name == key.name && is_here(&acl.metadata.namespace)
-    });
-    acls.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
-    let (integrations, unlisted) = scope.caches.integrations.of(key).unzip();
-    Objects { users, acls, integrations, unlisted: unlisted.unwrap_or_default() }
 }
 
 impl Worker {
@@ -198,10 +167,11 @@ impl Worker {
             self.not_prepared(&cluster, &objects).await;
             return Outcome::Unprepared;
         };
+        self.scope.permissions.teams.lock().insert(self.key.clone(), objects.teams.clone());
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
-        let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
+        let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared, &objects.teams);
         self.integrate(&cluster, &prepared, &objects).await;
-        self.driver.declare_revoked(&cluster);
+        self.driver.declare(&cluster);
         // The revision depends on the feature level, which a restarted operator learns from the brokers.
         let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.founded);
         let is_provisional = is_bootstrapped && self.driver.compiled().is_none();
@@ -251,7 +221,8 @@ impl Worker {
     async fn without_cluster(&mut self, mut objects: Objects) -> Outcome {
         self.let_go(&objects).await;
         objects.users.retain(|user| user.metadata.deletion_timestamp.is_none());
-        self.refuse(None, &objects, &Problem::unknown_cluster(&self.key.name)).await;
+        let problem = Problem::unknown_cluster(&self.key.namespace, &self.key.name);
+        self.refuse(None, &objects, &problem).await;
         // Check again: a worker that exits while objects remain would be restarted.
         if has_work(&self.scope, &self.key) {
             return Outcome::Unprepared;
@@ -265,7 +236,9 @@ impl Worker {
         if status.is_none_or(|status| !status.founded) {
             self.let_go(objects).await;
         }
+        // After a restart the status is an earlier operator's, and the brokers may well be serving.
         let ready = status
+            .filter(|_| self.scope.reconciled.lock().contains(&self.key))
             .filter(|status| status.observed_generation == cluster.metadata.generation)
             .and_then(|status| status.conditions.iter().find(|c| c.type_ == "Ready"));
         let Some(ready) = ready.filter(|ready| ready.status == "False") else { return };
@@ -277,7 +250,7 @@ impl Worker {
     /// Finalises all deleted users, because no broker can have them.
     async fn let_go(&self, objects: &Objects) {
         let _permit = self.permits.writes.acquire().await;
-        finalizer::remove(&self.scope, finalizer::leaving(&objects.users)).await;
+        finalizer::remove(&self.scope, objects.leaving()).await;
     }
 
     /// Reports on all objects that they cannot be reconciled, with the reason.
@@ -341,7 +314,8 @@ impl Worker {
         let _permit = self.permit().await;
         let users = staying().filter_map(|user| {
             // Restored brokers may know a new user already. Without a record its sessions would end.
-            let restored = prepared.cluster.awaits_backup.then_some(UserCredential::Missing);
+            let may_be_known = prepared.cluster.awaits_backup || is_restored(&user.metadata);
+            let restored = may_be_known.then_some(UserCredential::Missing);
             let credential = self.credentials.in_policy(user).or(restored)?.since_creation_of(user);
             Some(UserInput { user, credential })
         });
@@ -349,13 +323,9 @@ impl Worker {
         self.sources =
             InputFingerprints::new(users.iter().map(|input| input.user), acls(), settings);
         let present = users.iter().map(|input| input.user);
-        let stand_ins =
-            self.restored.handover.as_ref().map(|open| open.stand_ins(&prepared.cluster, present));
+        let stand_ins = stand_ins(&prepared.cluster, self.restored.expected(), present);
         users.extend(
-            stand_ins
-                .iter()
-                .flatten()
-                .map(|user| UserInput { user, credential: UserCredential::Missing }),
+            stand_ins.iter().map(|user| UserInput { user, credential: UserCredential::Missing }),
         );
         self.driver.compile(&prepared.cluster, users, acls().collect());
     }
@@ -416,11 +386,11 @@ impl Worker {
         }
         // A cluster that was never bootstrapped has no user records.
         let founded = cluster.status.as_ref().is_some_and(|status| status.founded);
-        let mut leaving = finalizer::leaving(&objects.users);
+        let mut leaving = objects.leaving();
         leaving.retain(|user| !founded || report.is_forgotten(&user.username()));
         leaving.truncate(finalizer::BATCH);
         let mut statuses = self.statuses.take().unwrap_or_default();
-        let changes = statuses.changes(objects, &self.credentials, &report);
+        let changes = statuses.changes(objects, &self.credentials, &report, self.scope.now());
         if changes.is_empty() && leaving.is_empty() {
             self.statuses = Some(statuses);
             return;

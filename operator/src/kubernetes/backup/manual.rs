@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Client, Resource as _, ResourceExt as _};
+use operator_api::MqttBackup;
 use operator_api::backup::RUN_ANNOTATION;
 use operator_api::kinds::Namespaced;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttBackup, MqttUser};
+use operator_api::latest::{AccessObject as _, MqttCluster, MqttUser};
 use operator_core::backup::{Failure, IdentityImport};
 use operator_core::cluster::names::INSTANCE_LABEL;
 use operator_core::lenient_decode::decode;
@@ -53,18 +53,18 @@ pub(crate) async fn secret(
     Ok(get(client, namespace, name).await?.as_ref().map(data_of))
 }
 
-/// The users of a cluster with their Secrets.
+/// A cluster's users in one namespace, with their Secrets.
 pub(crate) async fn users(
     client: &Client,
     namespace: &str,
-    cluster: &str,
+    (home, cluster): (&str, &str),
 ) -> Result<Vec<(MqttUser, SecretData)>, Error> {
     let all = ListParams::default();
     let users: Vec<MqttUser> = list(client, namespace, &all).await?;
     let of_cluster = all.labels(&format!("{INSTANCE_LABEL}={cluster}"));
     let secrets: Vec<Secret> = list(client, namespace, &of_cluster).await?;
     let secrets: HashMap<_, _> = secrets.iter().map(|secret| (secret.name_any(), secret)).collect();
-    let users = users.into_iter().filter_map(|user| {
+    let users = users.into_iter().filter(|user| user.refers_to(home, cluster)).filter_map(|user| {
         let secret = *secrets.get(&user.secret_name())?;
         ensure_controlled_by(secret, &user.uid()?).ok()?;
         Some((user, data_of(secret)))

@@ -11,6 +11,7 @@ use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::metadata;
+use operator_core::cluster::service_accounts::KEYS_SECRET;
 use operator_pki::{PkiError, SecretData};
 use parking_lot::Mutex;
 
@@ -69,7 +70,10 @@ impl Backend for ApiServer<'_> {
     type Error = Error;
 
     fn given(&self, name: &str) -> Option<SecretData> {
-        given_secret(self.scope, self.key, name)
+        match name {
+            KEYS_SECRET => self.scope.discovered.signing_keys().ok(),
+            _ => given_secret(self.scope, self.key, name),
+        }
     }
 
     fn seen(&self, name: &str) -> Option<SecretData> {

@@ -1,7 +1,7 @@
 //! Builds the console's diagnosis from the caches, and reports orphans. IO.
 
 use operator_api::MqttClusterStatus;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{AccessObject as _, MqttCluster};
 use operator_core::diagnosis::{Evidence, Findings};
 use operator_core::rollout::Observed;
 
@@ -36,10 +36,11 @@ pub(super) async fn tell(
 
 fn findings(scope: &Scope, key: &ClusterKey, evidence: &Evidence) -> Findings {
     let (mut findings, objects) = (Findings::of(evidence), access_control::objects(scope, key));
-    for user in &objects.users {
+    // A team's mistakes are not the cluster's.
+    for user in objects.users.iter().filter(|user| user.team().is_none()) {
         findings.add_user(user, user.status.as_ref());
     }
-    for acl in &objects.acls {
+    for acl in objects.acls.iter().filter(|acl| acl.team().is_none()) {
         findings.add("MqttAcl", &acl.metadata, acl.status.as_ref().map(|it| &*it.conditions));
     }
     for object in objects.integrations.iter().flatten() {

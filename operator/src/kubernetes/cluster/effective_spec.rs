@@ -36,6 +36,7 @@ pub(super) fn find(
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     let newest = validate(cluster, &facts).and_then(|validated| {
         backend::begin(scope, key, cluster, &validated).check_secrets()?;
+        check_api_server(scope, key, cluster).map_err(|problem| vec![problem])?;
         Ok(validated)
     });
     scope.settings.fleet.with(key, uid, |history, others| {
@@ -58,6 +59,17 @@ pub(super) fn find(
             }
         })
     })
+}
+
+/// Checks that the API server offers what the latest spec needs.
+fn check_api_server(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Result<(), Problem> {
+    if cluster.spec.service_accounts.is_some() {
+        scope.discovered.signing_keys()?;
+    }
+    let missing = scope.discovered.missing_fields();
+    let kept = missing.problem().and_then(|_| rollout_limiter::config_map(&scope.caches, key));
+    let accepted = kept.and_then(|kept| accepted_spec::recall(cluster, &kept));
+    accepted.map_or(Ok(()), |it| missing.check_upgrade(&it.spec.version, &cluster.spec.version))
 }
 
 /// Activates an accepted spec, with the previous release if its own failed in any cluster.

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::latest::MqttCluster;
+use operator_api::latest::{AccessObject as _, MqttCluster};
 use operator_core::cert_manager::cluster::given_authority_secret;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::pvc_ownership::brokers_of;
@@ -62,8 +62,8 @@ pub(super) fn outlook(
         rollout_limiter::config_map(&scope.caches, key).and_then(|found| found.data.clone());
     let users = scope.caches.users.state_filter(|user| {
         user.spec.authentication.x509.is_some()
-            && user.spec.cluster_ref.name == key.name
-            && user.metadata.namespace.as_ref() == Some(&key.namespace)
+            && user.refers_to(&key.namespace, &key.name)
+            && user.team().is_none()
     });
     let crl = access_control::published_crl(scope, object);
     let holders = CertificateSources {

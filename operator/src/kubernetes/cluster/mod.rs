@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use futures::FutureExt as _;
 use kube::ResourceExt;
 use kube::runtime::controller::Action;
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttClusterStatus, MqttUser};
+use operator_api::MqttClusterStatus;
+use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
 use operator_core::cluster::{Problem, failure_status};
@@ -35,7 +35,9 @@ mod execute;
 mod lookup;
 mod mounts;
 pub(super) mod observe;
+mod orphans;
 mod plan;
+mod routes;
 mod status_and_events;
 mod volumes;
 
@@ -65,8 +67,15 @@ pub(super) async fn reconcile(
 ) -> Result<Action, Error> {
     let started = Instant::now();
     let outcome = isolated(accept(&cluster, &scope).boxed()).await;
+    // The first steps end before the status is computed.
+    let has_status = outcome.as_ref().is_ok_and(|action| *action != Action::requeue(NEXT_STEP));
     if let Err(error) = &outcome {
         status_and_events::failed(&scope, &cluster, error).await;
+    }
+    if let Some(key) = ClusterKey::of(&cluster).filter(|_| has_status)
+        && scope.reconciled.lock().insert(key.clone())
+    {
+        scope.permissions.wake(&key);
     }
     let took = started.elapsed().as_secs_f64();
     scope.metrics.reconcile_seconds.with_label_values(&["cluster"]).observe(took);
@@ -85,6 +94,10 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
         scope.permissions.wake(&key);
         return Ok(Action::await_change());
     }
+    if orphans::adopt_all(scope, &key, cluster).await {
+        return Ok(Action::requeue(NEXT_STEP));
+    }
+    scope.discovered.poll_crds(&scope.kube_client).await;
     let before = cluster.status.clone().unwrap_or_default();
     let Some(cluster) = &scope.complete(cluster) else {
         admin_client_registry::prepare_access_control(scope, &key, cluster);
@@ -96,6 +109,9 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     let Some(cluster_id) = before.cluster_id.clone() else {
         return cluster_id::issue(scope, &key, cluster).await;
     };
+    if cluster.spec.service_accounts.is_some() {
+        scope.discovered.poll_keys(&scope.kube_client).await;
+    }
     let now = scope.now();
     let (in_effect, alarms) =
         match cert_manager::find_in_effect(scope, &key, cluster, cluster_id).await {
@@ -179,12 +195,17 @@ async fn run(
         certificates: certificates.problems,
         applied,
         hindrance,
+        outdated_crds: scope.discovered.missing_fields().problem(),
     };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let mut after = bootstrap.explain(problems.status(&plan, object, &base, now), object, now);
+    let is_routing = routes::reconcile(scope, key, &cluster, &mut after).await;
     let outlook = lookup::outlook(scope, key, object, &cluster, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     pass.backend.passing = plan.passing(&before, &after);
+    if plan.is_provisional(&before, &after) {
+        return Ok(Action::requeue(BUSY));
+    }
     pass.report(&mut after, &outlook).await?;
     console_diagnosis::tell(scope, key, (object, &after), &prepared, &plan.brokers).await;
 
@@ -195,7 +216,7 @@ async fn run(
         is_refused: problems.are_of_api_server(),
         is_settled: plan.is_settled(),
         is_written: problems.applied.applied == Applied::Written || founded != before.founded,
-        is_at_rest: is_at_rest && !is_rotating && !is_evening_out,
+        is_at_rest: is_at_rest && !is_rotating && !is_evening_out && !is_routing,
     };
     Ok(Action::requeue(outlook.shorten(ended.pause(scope, &key.to_string()), now)))
 }

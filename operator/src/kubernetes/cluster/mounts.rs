@@ -17,6 +17,8 @@ use super::super::scope::{ClusterKey, Scope};
 
 /// The pod annotation with the version of the integrations' Secret copies.
 const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";
+/// The pod annotation with the version of the other Secret copies, for the signing keys among them.
+const KEYS_ANNOTATION: &str = "mqtt.dunlin.io/secret-copies";
 /// The annotation that makes the kubelet refresh a pod that lags behind a CA rotation.
 const REFRESH_ANNOTATION: &str = "mqtt.dunlin.io/certificates-refreshed";
 /// The refresh interval. A single refresh may be too early, because the kubelet has caches.
@@ -78,12 +80,18 @@ pub(super) async fn forget_peers(
     Ok(())
 }
 
-/// Makes all pods refresh their Secret copies for sinks and bridges.
+/// Makes all pods refresh their Secret copies for sinks and bridges, and for ServiceAccount logins.
 pub(super) async fn refresh_copies(scope: &Scope, cluster: &ValidatedCluster) {
-    let at = ObjectRef::new(&cluster.names.integration_secret()).within(&cluster.namespace);
-    if let Some(version) = scope.caches.own_secrets.version(&at) {
-        let pods = (0..REPLICAS_MAX).map(|ordinal| cluster.names.broker(ordinal)).collect();
-        refresh(scope, cluster, pods, COPIES_ANNOTATION, &version).await;
+    let keys =
+        cluster.token_audience.as_ref().map(|_| (cluster.names.copies_secret(), KEYS_ANNOTATION));
+    for (secret, annotation) in
+        [(cluster.names.integration_secret(), COPIES_ANNOTATION)].into_iter().chain(keys)
+    {
+        let at = ObjectRef::new(&secret).within(&cluster.namespace);
+        if let Some(version) = scope.caches.own_secrets.version(&at) {
+            let pods = (0..REPLICAS_MAX).map(|ordinal| cluster.names.broker(ordinal)).collect();
+            refresh(scope, cluster, pods, annotation, &version).await;
+        }
     }
 }
 

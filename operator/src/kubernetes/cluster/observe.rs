@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_core::cluster::ValidatedCluster;
@@ -15,8 +15,10 @@ use super::admin_client_registry::{PreparedCluster, endpoint};
 /// The label that identifies a pod's StatefulSet revision.
 const REVISION_LABEL: &str = "controller-revision-hash";
 /// The kubelet's reasons for a container that has its image and doesn't start.
-const FAILURES: [&str; 3] =
-    ["CrashLoopBackOff", "CreateContainerConfigError", "CreateContainerError"];
+const FAILURES: [&str; 3] = [CRASH_LOOP, "CreateContainerConfigError", "CreateContainerError"];
+const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// The start of the line with which a broker exits.
+const FATAL: &str = "mqtt-broker: ";
 
 /// Every broker that runs or should run, by ordinal.
 pub(super) async fn observe(
@@ -85,7 +87,9 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
         let is_failure = FAILURES.contains(&reason) || PULL_FAILURES.contains(&reason);
-        is_failure.then(|| match waiting.message.as_deref() {
+        let last = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+        let error = last.filter(|_| reason == CRASH_LOOP).map(|last| exit(container, last));
+        is_failure.then(|| match error.as_ref().or(waiting.message.as_ref()) {
             Some(message) => format!("{reason}: {message}"),
             None => reason.to_owned(),
         })
@@ -103,7 +107,47 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
 
 /// The kubelet shows a crashing container as terminated for much of its back-off.
 fn crashing(container: &ContainerStatus) -> Option<String> {
-    let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
-    (container.restart_count > 1 && code != 0)
-        .then(|| format!("CrashLoopBackOff: {} exited with code {code}", container.name))
+    let ended = container.state.as_ref()?.terminated.as_ref()?;
+    (container.restart_count > 1 && ended.exit_code != 0)
+        .then(|| format!("{CRASH_LOOP}: {}", exit(container, ended)))
+}
+
+/// Describes an exit, with the broker's error if the termination message has one.
+fn exit(container: &ContainerStatus, ended: &ContainerStateTerminated) -> String {
+    let exit = format!("{} exited with code {}", container.name, ended.exit_code);
+    let log = ended.message.as_deref().unwrap_or_default();
+    let error = log
+        .lines()
+        .skip_while(|line| !line.starts_with(FATAL))
+        .take_while(|line| !line.starts_with('{'));
+    let error = Vec::from_iter(error.map(str::trim)).join(" ").replace(char::is_control, " ");
+    match error.strip_prefix(FATAL) {
+        Some(error) => format!("{exit}: {error:.1000}"),
+        None if ended.reason.as_deref() == Some("OOMKilled") => {
+            format!("{exit}: out of memory; raise resources.limits.memory")
+        }
+        None => exit,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_crash_is_reported_with_the_brokers_last_error_and_without_its_log() {
+        let log = "{\"message\":\"starting\"}\nmqtt-broker: cannot open the log:\n  bad sector\n";
+        let ended = json!({"terminated": {"exitCode": 1, "message": log}});
+        let waiting = json!({"waiting": {"reason": CRASH_LOOP, "message": "back-off 20s"}});
+        for (state, last) in [(&waiting, &ended), (&ended, &json!({}))] {
+            let container = json!({"name": "broker", "image": "", "imageID": "", "ready": false,
+                "restartCount": 2, "state": state, "lastState": last});
+            let pod = serde_json::from_value(json!({"status": {"containerStatuses": [container]}}));
+            let expected =
+                "CrashLoopBackOff: broker exited with code 1: cannot open the log: bad sector";
+            assert_eq!(failure(&pod.unwrap()).unwrap(), expected);
+        }
+    }
 }

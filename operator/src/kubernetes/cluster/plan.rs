@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
-use operator_api::MqttClusterStatus;
+use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::queues_fit_in;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::ca_retention::gate_bootstrap;
@@ -116,6 +116,21 @@ impl Plan {
     /// Whether only a long wait of the rollout keeps the cluster from being ready.
     pub(super) fn is_held(&self) -> bool {
         self.membership == membership::Step::Aligned && self.rollout.is_held()
+    }
+
+    /// Whether `after` only says that a restarted operator has yet to compile the policy.
+    pub(super) fn is_provisional(
+        &self,
+        before: &MqttClusterStatus,
+        after: &MqttClusterStatus,
+    ) -> bool {
+        let waits = |it: &Condition| {
+            it.type_ == "Ready" && it.reason == WaitReason::BrokerNotSettled.as_str()
+        };
+        !self.policy.is_known()
+            && before.founded
+            && before.observed_generation == after.observed_generation
+            && after.conditions.iter().any(waits)
     }
 
     /// The condition types that are False only while an operation is in progress.

@@ -8,10 +8,13 @@ use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
 use operator_core::certificate_expiry::CERTIFICATES_RENEWED;
 use operator_core::cluster::disk_clock_conditions::new_entries;
-use operator_core::cluster::failure_status;
+use operator_core::cluster::routes::ROUTES_ACCEPTED;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
 use operator_core::cluster::workload_faults::POD_NOT_CREATED;
-use operator_core::condition::{Finding, is_stalled, keep_transition_times, set_conditions, stall};
+use operator_core::cluster::{Problem, failure_status};
+use operator_core::condition::{
+    Finding, is_stalled, is_true, keep_transition_times, set_conditions, stall,
+};
 
 use super::super::apply::write_status;
 use super::super::error::Error;
@@ -34,6 +37,8 @@ pub(super) struct Problems {
     pub(super) applied: Outcome,
     /// A volume or pod problem that blocks readiness.
     pub(super) hindrance: Option<Finding>,
+    /// The fields that the installed CRDs lack.
+    pub(super) outdated_crds: Option<Problem>,
 }
 
 impl Problems {
@@ -44,6 +49,7 @@ impl Problems {
             || !self.applied.problems.is_empty()
             || self.applied.not_grown.is_some()
             || self.hindrance.is_some()
+            || self.outdated_crds.is_some()
     }
 
     /// Whether the cluster awaits manual action. A rejected pod's creation triggers a reconcile.
@@ -76,6 +82,11 @@ impl Problems {
             || self.hindrance.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
         if let Some(larger) = &plan.larger_volumes {
             add_to_ready(&mut after, larger);
+        }
+        // Any other reason is more urgent.
+        let is_ready = is_true(&after.conditions, "Ready", self.in_effect.cluster.generation);
+        if let Some(problem) = self.outdated_crds.as_ref().filter(|_| is_ready) {
+            failure_status::refuse_spec(&mut after, std::slice::from_ref(problem), generation, now);
         }
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
@@ -169,6 +180,7 @@ pub(super) async fn write_passing(
                     && was.message != condition.message;
                 was.status != condition.status || was.reason != condition.reason || is_another
             }
+            None if condition.type_ == ROUTES_ACCEPTED => condition.reason != "RoutePending",
             None if condition.type_ == QUEUES_FIT => condition.status == "False",
             // For a new cluster, only `Ready` warrants an Event.
             None => condition.type_ == "Ready",

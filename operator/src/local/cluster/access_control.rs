@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use broker_policy::Record;
 use jiff::Timestamp;
-use kube::ResourceExt as _;
-use operator_api::{MqttAcl, MqttUser};
+use operator_api::latest::{AccessObject as _, MqttAcl, MqttUser};
 use operator_core::access_control::{Driver, Obstacle, Report, RetrySchedule, SyncState};
+use operator_core::backup::stand_ins;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::status::PolicyState;
 use operator_core::kinds::DesiredRecords;
@@ -73,12 +73,12 @@ impl AccessControl {
 
     /// Recompiles users and ACLs.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
-        self.driver.declare_revoked(&desired.cluster);
+        self.driver.declare(&desired.cluster);
         let present = || desired.users.iter().map(|user| &**user);
-        let stand_ins =
-            self.credentials.handover.as_ref().map(|open| open.stand_ins(cluster, present()));
-        let users = present().chain(stand_ins.iter().flatten()).map(|user| {
-            let known = self.credentials.get(&user.name_any());
+        let archived = self.credentials.handover.iter().flat_map(|open| open.usernames());
+        let stand_ins = stand_ins(cluster, archived, present());
+        let users = present().chain(&stand_ins).map(|user| {
+            let known = self.credentials.get(&user.key());
             let credential =
                 known.map_or(UserCredential::Missing, |known| known.credential.clone());
             UserInput { user, credential }
@@ -183,7 +183,7 @@ impl AccessControl {
         let writer = Writer { store, report };
         let before = std::mem::take(&mut self.written);
         for user in &desired.users {
-            let name = user.name_any();
+            let name = user.key().into_owned();
             let is_same = before.get(&name).is_some_and(|before| Arc::ptr_eq(before, user));
             writer.user(user, is_same, &self.credentials, statuses);
             self.written.insert(name, Arc::clone(user));
@@ -209,7 +209,7 @@ impl Writer<'_> {
         credentials: &AllCredentials,
         statuses: &mut Statuses,
     ) {
-        let name = user.name_any();
+        let name = user.key().into_owned();
         let Some(known) = credentials.get(&name) else { return };
         let before = statuses.users.get(&name);
         let changed =
@@ -225,7 +225,7 @@ impl Writer<'_> {
     }
 
     fn acl(&self, acl: &Arc<MqttAcl>, statuses: &mut Statuses) {
-        let name = acl.name_any();
+        let name = acl.key().into_owned();
         let before = statuses.acls.get(&name);
         let Some(status) = self.report.acl(acl, before).or_else(|| before.cloned()) else { return };
         let mut object = MqttAcl::clone(acl);

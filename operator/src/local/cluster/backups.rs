@@ -118,9 +118,11 @@ impl ClusterTask {
             EncryptionKeys::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name))?;
         let (store, admin, series) =
             (self.destination(backup)?, Arc::clone(admin), Series::of(backup));
-        let users = self.desired.users.iter().filter_map(|user| {
-            Some((&**user, self.platform.store.secret(&self.namespace, &user.secret_name())?))
-        });
+        let users = self
+            .desired
+            .users
+            .iter()
+            .filter_map(|user| Some((&**user, self.platform.store.secret_of(user)?)));
         let (authority, enrolment_ca) =
             (authority.secret_data(), cluster.names.enrolment_ca_secret());
         let enrolment_ca = self.platform.store.secret(&self.namespace, &enrolment_ca);

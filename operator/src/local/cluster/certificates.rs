@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kube::ResourceExt as _;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
@@ -92,7 +91,7 @@ impl ClusterTask {
         brokers: &[Observed],
     ) -> bool {
         let (pass, users) = (self.begin(cluster), || self.desired.users.clone());
-        let issued = |user: &MqttUser, reason| self.certificates_of_user(&user.name_any(), reason);
+        let issued = |user: &MqttUser, reason| self.certificates_of_user(&user.key(), reason);
         let rotation = pass.rotate(&self.certificates, brokers, users, issued).await;
         let Rotation { report, is_taken, problem, .. } = rotation;
         let problem = problem.filter(|new| !self.certificates.problems.contains(new));
@@ -123,7 +122,7 @@ impl ClusterTask {
             own: &|name| self.platform.store.secret(&self.namespace, name),
             given: &|name| self.given_secret(name),
             config_map: SecretData::new(),
-            users: users.map(|user| (&**user, self.statuses.users.get(&user.name_any()))).collect(),
+            users: users.map(|user| (&**user, self.statuses.users.get(&*user.key()))).collect(),
             crl: vec![&crl],
         }
         .outlook(cluster, now());

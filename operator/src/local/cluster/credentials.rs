@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_revocation::List;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
@@ -39,8 +39,7 @@ pub(super) struct Request<'a> {
     pub(super) store: &'a Store,
     pub(super) authority: &'a Authority,
     pub(super) cluster_id: &'a str,
-    pub(super) namespace: &'a str,
-    /// Secrets of the manifests, by name.
+    /// Secrets of the manifests, by key.
     pub(super) secrets: &'a std::collections::BTreeMap<String, GivenSecret>,
     /// Connection URIs for password and certificate authentication.
     pub(super) uris: (&'a str, &'a str),
@@ -50,7 +49,7 @@ pub(super) struct Request<'a> {
     pub(super) looked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
 
-/// The credentials of a cluster's users, by the object's name.
+/// The credentials of a cluster's users, by key.
 #[derive(Debug, Default)]
 pub(super) struct AllCredentials {
     known: HashMap<String, Credentials>,
@@ -94,7 +93,7 @@ impl AllCredentials {
         let mark = request.authority.mark_for_users();
         let is_same_authority = std::mem::replace(&mut self.mark, mark) == self.mark;
         for user in users {
-            let name = user.name_any();
+            let name = user.key().into_owned();
             let given = given(request, user);
             let uri = match user.spec.authentication.x509 {
                 Some(_) => request.uris.1,
@@ -113,12 +112,12 @@ impl AllCredentials {
             });
             kept.insert(name, credentials);
         }
-        // The remaining entries belong to deleted users.
+        // The remaining users were deleted. A team's may only have lost its admission.
         for (_, gone) in self.known.drain() {
-            if !kept.contains_key(&gone.user.name_any()) {
-                request.store.remove_secret(request.namespace, &gone.user.secret_name());
-                is_changed = true;
+            if gone.user.team().is_none() {
+                request.store.remove_secret(&namespace(&gone.user), &gone.user.secret_name());
             }
+            is_changed = true;
         }
         self.known = kept;
         is_changed
@@ -126,7 +125,12 @@ impl AllCredentials {
 }
 
 fn given(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
-    request.secrets.get(&user.given_secret()?.name).cloned()
+    let name = &user.given_secret()?.name;
+    request.secrets.get(&user.team().map_or(name.clone(), |team| format!("{team}/{name}"))).cloned()
+}
+
+fn namespace(user: &MqttUser) -> String {
+    user.namespace().unwrap_or_default()
 }
 
 fn make(
@@ -137,7 +141,7 @@ fn make(
     handover: Option<&IdentityImport>,
     now: Timestamp,
 ) -> Credentials {
-    let stored = request.store.secret(request.namespace, &user.secret_name());
+    let stored = request.store.secret_of(user);
     let existing = existing(user, stored.clone(), handover, request.revoked);
     let wanted = IssueRequest {
         user,
@@ -155,7 +159,7 @@ fn make(
     let issued = wanted.conclude(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();
-            let written = request.store.write_secret(request.namespace, &name, &issued.data);
+            let written = request.store.write_secret(&namespace(user), &name, &issued.data);
             written.map_err(|error| missing(chain(&error)))?;
         }
         Ok(issued)

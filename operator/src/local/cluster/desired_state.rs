@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use operator_api::latest::MqttCluster;
-use operator_api::{
-    MqttAcl, MqttAclStatus, MqttBackup, MqttClusterStatus, MqttUser, MqttUserStatus,
-};
+use operator_api::latest::{MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttAclStatus, MqttBackup, MqttClusterStatus, MqttUserStatus};
 use operator_core::kinds::ConfigMapData;
 use operator_core::user::SecretData;
 
@@ -24,7 +22,7 @@ pub(crate) struct Desired {
     pub(crate) integrations: Vec<operator_core::kinds::Object>,
     /// All MqttBackups of the namespace.
     pub(crate) backups: Vec<Arc<MqttBackup>>,
-    /// Secrets of the manifests, by name.
+    /// Secrets of the manifests, by name, or by `NAMESPACE/NAME` in other namespaces.
     pub(crate) secrets: BTreeMap<String, GivenSecret>,
     /// Their ConfigMaps, by name.
     pub(crate) config_maps: BTreeMap<String, Arc<(ObjectMeta, ConfigMapData)>>,
@@ -41,6 +39,7 @@ pub(crate) struct Edit {
     pub(crate) verb: &'static str,
     /// Such as `MqttAcl`.
     pub(crate) kind: &'static str,
+    /// Its name, or `NAMESPACE/NAME` in another namespace than the cluster.
     pub(crate) name: String,
     /// The file.
     pub(crate) source: String,

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_api::MqttUser;
+use operator_api::latest::MqttUser;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::{Problem, ValidatedCluster};
 use operator_core::kinds::Copies;
@@ -248,8 +248,9 @@ impl ClusterTask {
         let deleted = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
         self.note_deleted(deleted.clone().map(|edit| edit.name.as_str()));
         for edit in deleted {
-            let secret = MqttUser::secret_name_of(&edit.name);
-            self.platform.store.remove_secret(&self.namespace, &secret);
+            let (namespace, name) =
+                edit.name.split_once('/').unwrap_or((&self.namespace, &edit.name));
+            self.platform.store.remove_secret(namespace, &MqttUser::secret_name_of(name));
         }
         self.edits.append(&mut edits);
         self.desired = newest;

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use kube::ResourceExt as _;
 use operator_api::cluster::AuthenticationMethod;
+use operator_api::latest::AccessObject as _;
 use operator_core::balance::BalanceInput;
 use operator_core::cluster::{
     ClusterFacts, Problem, ProblemReason, ValidatedCluster, has_console, validate,
@@ -203,14 +204,13 @@ impl ClusterTask {
             store: &self.platform.store,
             authority,
             cluster_id: &cluster.cluster_id,
-            namespace: &self.namespace,
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
             revoked: &self.known_as_revoked(),
             looked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
                 let (name, has_password) =
-                    (user.name_any(), user.spec.authentication.x509.is_none());
+                    (user.key().into_owned(), user.spec.authentication.x509.is_none());
                 if has_password && look.locks_out(user, self.statuses.users.get(&name)) {
                     locked_out.borrow_mut().push(name);
                 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use operator_api::MqttClusterStatus;
 use operator_api::cluster::BackupSource;
+use operator_api::latest::AccessObject as _;
 use operator_core::backup::restore::{self, Step};
 use operator_core::backup::{Failure, IdentityImport};
 use operator_core::cluster::ValidatedCluster;
@@ -79,7 +80,7 @@ impl ClusterTask {
         let open = credentials.handover.as_ref().filter(|_| is_bootstrapped && is_enforced);
         let Some((open, cluster)) = open.zip(self.cluster.as_ref()) else { return };
         let claimed = self.desired.users.iter().map(|user| &**user).filter(|user| {
-            credentials.get(&user.name_any()).is_some_and(|known| known.problem.is_none())
+            credentials.get(&user.key()).is_some_and(|known| known.problem.is_none())
         });
         let Some(settled) = open.settled(cluster, claimed, now()) else { return };
         match write_private(&self.handover_path(), &pack(&settled)) {

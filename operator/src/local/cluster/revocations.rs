@@ -4,8 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_revocation::{List, Reason, Revocation};
-use kube::ResourceExt as _;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 
 use super::super::state_directory::write_private;
 use super::{ClusterTask, now};
@@ -49,9 +48,10 @@ impl ClusterTask {
     fn owe_keys(&mut self) {
         let list = self.revocations.follower.list();
         let keys = self.desired.users.iter().filter_map(|user| {
-            let known = self.permissions.credentials.get(&user.name_any());
+            let known =
+                self.permissions.credentials.get(&user.key()).filter(|_| user.team().is_none());
             known.filter(|known| is_listed(known.certificate.as_ref(), list))?;
-            unlisted_key(&self.platform.store.secret(&self.namespace, &user.secret_name())?, list)
+            unlisted_key(&self.platform.store.secret_of(user)?, list)
         });
         let keys: Vec<Revocation> = keys.collect();
         self.revocations.keeper.owe(keys);
@@ -85,7 +85,11 @@ impl ClusterTask {
         pending.filter(|(id, _)| id == self.cluster_id()).map(|(_, all)| all).unwrap_or_default()
     }
 
+    /// `name` is the user's key. As on Kubernetes, a team's user has none.
     pub(super) fn certificates_of_user(&self, name: &str, reason: Reason) -> Vec<Revocation> {
+        if name.contains('/') {
+            return Vec::new();
+        }
         let data = self.platform.store.secret(&self.namespace, &MqttUser::secret_name_of(name));
         data.map(|data| certificates_in(&data, reason)).unwrap_or_default()
     }
@@ -147,7 +151,7 @@ impl ClusterTask {
         let mut known = std::mem::take(&mut self.revocations);
         // Users and their Secrets change only with a compilation.
         let version = |_: &MqttUser| Some(self.permissions.compilations().to_string());
-        let read = |user: &MqttUser, reason| self.certificates_of_user(&user.name_any(), reason);
+        let read = |user: &MqttUser, reason| self.certificates_of_user(&user.key(), reason);
         known.hold(&self.desired.users, version, read);
         self.revocations = known;
         let Some(input) = self.revocations.due_crl(spec, authority, now()) else { return };

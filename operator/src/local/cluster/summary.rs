@@ -4,10 +4,9 @@
 use std::fmt::Write as _;
 
 use broker_policy::{Action, Policy};
-use operator_api::MqttUser;
 use operator_api::acl::{Effect, RuleAction};
 use operator_api::cluster::AuthenticationMethod;
-use operator_api::latest::Listener;
+use operator_api::latest::{AccessObject as _, Listener, MqttUser};
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::policy::CompiledPolicy;
 use url::Url;
@@ -90,13 +89,18 @@ impl Summary<'_> {
         self.store.shown_secret_dir(&self.cluster.namespace, secret)
     }
 
+    fn dir_of(&self, user: &MqttUser) -> String {
+        self.store
+            .shown_secret_dir(user.team().unwrap_or(&self.cluster.namespace), &user.secret_name())
+    }
+
     fn ca(&self) -> String {
         let names = ClusterNames::new(&*self.cluster.name);
         format!("{}/ca.crt", self.dir(&names.ca_bundle_secret()))
     }
 
     fn credentials(&self, user: &MqttUser) -> String {
-        let dir = self.dir(&user.secret_name());
+        let dir = self.dir_of(user);
         match user.spec.authentication.x509 {
             Some(_) if user.given_secret().is_some() => {
                 format!("certificate {dir}/tls.crt, keeps its own key")
@@ -188,7 +192,7 @@ impl Summary<'_> {
 
     /// `between` separates username and password, and differs for curl and Mosquitto's clients.
     fn login(&self, user: &MqttUser, between: &str) -> String {
-        let dir = self.dir(&user.secret_name());
+        let dir = self.dir_of(user);
         let client_id =
             client_id(user).map(|id| format!(" -i {}", quoted(&id))).unwrap_or_default();
         match user.spec.authentication.x509 {
@@ -269,10 +273,14 @@ impl Summary<'_> {
 
 /// The client ID to use, if the user's client IDs are restricted.
 fn client_id(user: &MqttUser) -> Option<String> {
-    user.spec.client_ids.first().map(|pattern| match pattern.strip_suffix('*') {
-        Some(prefix) => format!("{prefix}1"),
-        None => pattern.clone(),
-    })
+    user.spec
+        .client_ids
+        .first()
+        .map(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => format!("{prefix}1"),
+            None => pattern.clone(),
+        })
+        .or_else(|| Some(format!("{}.{}", user.team()?, user.metadata.name.as_ref()?)))
 }
 
 /// A topic with a client id in it needs a user whose client id is known.

@@ -1,8 +1,8 @@
 //! Web console support in local mode: login links and diagnosis reports. IO.
 
 use broker_admin_api::{LinkRequest, LoginLink, path};
-use kube::ResourceExt as _;
 use operator_api::MqttBackup;
+use operator_api::latest::AccessObject as _;
 use operator_core::diagnosis::{Evidence, Findings};
 
 use super::super::backup_request_files::identity;
@@ -46,10 +46,10 @@ impl ClusterTask {
         evidence.refusals = platform.state.refusals();
         let mut findings = Findings::of(&evidence);
         for user in &desired.users {
-            findings.add_user(user, statuses.users.get(&user.name_any()));
+            findings.add_user(user, statuses.users.get(&*user.key()));
         }
         for acl in &desired.acls {
-            let status = statuses.acls.get(&acl.name_any());
+            let status = statuses.acls.get(&*acl.key());
             findings.add("MqttAcl", &acl.metadata, status.map(|it| &*it.conditions));
         }
         for object in &desired.integrations {

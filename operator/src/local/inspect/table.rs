@@ -88,7 +88,8 @@ pub(crate) fn span(seconds: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use operator_api::{MqttUser, crd};
+    use operator_api::crd;
+    use operator_api::latest::MqttUser;
     use serde_json::json;
 
     use super::*;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// MqttCluster and MqttUser fields that local mode ignores.
-const CLUSTER_FIELDS: [&str; 16] = [
+const CLUSTER_FIELDS: [&str; 20] = [
     "image",
     "resources",
     "storage.size",
@@ -20,11 +20,16 @@ const CLUSTER_FIELDS: [&str; 16] = [
     "monitoring.alerts",
     "monitoring.labels",
     "podTemplate",
+    "jobs",
+    "serviceAccounts",
+    "console.gateway",
+    "enrolment.gateway",
 ];
 
 /// Ignored fields of list items, as (list, field).
-const LIST_FIELDS: [(&str, &str); 3] = [
+const LIST_FIELDS: [(&str, &str); 4] = [
     ("listeners", "service"),
+    ("listeners", "gateway"),
     ("tls.serverCertificates", "issuerRef"),
     ("authentication", "certificates.issuerRef"),
 ];
@@ -36,7 +41,10 @@ pub(super) fn fields(manifest: &Value) -> Vec<String> {
         .iter()
         .filter(|field| {
             let value = at(spec, field);
-            !value.is_null() && *value != Value::Object(serde_json::Map::new())
+            // This field is a switch, even without settings.
+            let is_empty =
+                *value == Value::Object(serde_json::Map::new()) && **field != "serviceAccounts";
+            !value.is_null() && !is_empty
         })
         .map(|field| format!("spec.{field}"))
         .collect();

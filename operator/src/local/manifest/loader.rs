@@ -186,7 +186,9 @@ impl Loader {
         let outcome = match unchanged {
             Some(outcome @ (Outcome::Accepted { .. } | Outcome::Skipped { .. })) => outcome.clone(),
             _ => document::read(text, name, |identity| {
-                before.get(identity).map(|stored| stored.object.clone())
+                // A reference to a missing cluster can be corrected.
+                let object = &before.get(identity)?.object;
+                object.cluster().is_none_or(|it| before.contains_key(&it)).then(|| object.clone())
             }),
         };
         Read { hash, lines_before, outcome }
@@ -249,11 +251,7 @@ impl Loader {
 fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
     let has_data = identity.kind == Kind::User
         || matches!(&stored.object, ManifestObject::Declared(it) if it.traits().has_queue);
-    let Some(cluster) = stored.object.cluster().filter(|_| has_data) else {
-        return false;
-    };
-    let (namespace, name) = (identity.namespace.clone(), cluster.to_owned());
-    objects.contains_key(&Identity { kind: Kind::Cluster, namespace, name })
+    has_data && stored.object.cluster().is_some_and(|cluster| objects.contains_key(&cluster))
 }
 
 /// Adds one document. Returns false if its object cannot be identified, in which case all of the

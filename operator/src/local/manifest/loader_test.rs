@@ -366,9 +366,12 @@ fn secrets_are_read_from_both_fields() {
 
 #[test]
 fn rules_about_changes_compare_with_what_is_in_effect() {
-    let mut env = Fixture::new(&[("users.yaml", &user("a", ""))]);
+    let mistyped = user("a", "").replace("fleet", "flet");
+    let mut env = Fixture::new(&[("cluster.yaml", CLUSTER), ("users.yaml", &mistyped)]);
     env.read();
-    env.write("users.yaml", &user("a", "").replace("fleet", "other"));
+    env.write("users.yaml", &user("a", ""));
+    assert_eq!(told(&env.read()), [""; 0], "a reference to no cluster can be corrected");
+    env.write("users.yaml", &user("a", "").replace("fleet", "another"));
     let told = told(&env.read());
     assert!(told[0].contains("clusterRef can't change"), "{told:?}");
 }

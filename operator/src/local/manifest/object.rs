@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use operator_api::latest::MqttCluster;
-use operator_api::{MqttAcl, MqttBackup, MqttUser, kinds as api};
+use operator_api::latest::{AccessObject as _, MqttAcl, MqttCluster, MqttUser};
+use operator_api::{MqttBackup, kinds as api};
 use operator_core::kinds::{ConfigMapData, DECLARED, Object};
 use operator_core::user::SecretData;
 use serde_json::{Value, from_value};
@@ -73,6 +73,16 @@ pub(crate) struct Identity {
     pub(crate) kind: Kind,
     pub(crate) namespace: String,
     pub(crate) name: String,
+}
+
+impl Identity {
+    /// Identifies the object within a cluster: `NAME`, or `NAMESPACE/NAME` in another namespace.
+    pub(crate) fn key_in(&self, cluster: &Self) -> String {
+        match self.namespace == cluster.namespace {
+            true => self.name.clone(),
+            false => format!("{}/{}", self.namespace, self.name),
+        }
+    }
 }
 
 impl std::fmt::Display for Identity {
@@ -205,16 +215,18 @@ impl ManifestObject {
         std::ptr::eq(self.metadata(), other.metadata())
     }
 
-    /// The name of the cluster that it belongs to; `None` for a Secret or a ConfigMap.
-    pub(crate) fn cluster(&self) -> Option<&str> {
-        match self {
-            Self::Cluster(object) => object.metadata.name.as_deref(),
-            Self::User(object) => Some(&object.spec.cluster_ref.name),
-            Self::Acl(object) => Some(&object.spec.cluster_ref.name),
-            Self::Backup(object) => Some(&object.spec.cluster_ref.name),
-            Self::Declared(object) => Some(object.cluster()),
-            Self::Secret(_) | Self::ConfigMap(_) => None,
-        }
+    /// The cluster that it belongs to; `None` for a Secret or a ConfigMap.
+    pub(crate) fn cluster(&self) -> Option<Identity> {
+        let (name, namespace) = match self {
+            Self::Cluster(object) => (object.metadata.name.as_deref()?, None),
+            Self::User(object) => (&*object.spec.cluster_ref.name, object.cluster_namespace()),
+            Self::Acl(object) => (&*object.spec.cluster_ref.name, object.cluster_namespace()),
+            Self::Backup(object) => (&*object.spec.cluster_ref.name, None),
+            Self::Declared(object) => (object.cluster(), None),
+            Self::Secret(_) | Self::ConfigMap(_) => return None,
+        };
+        let namespace = namespace.or(self.metadata().namespace.as_deref())?.to_owned();
+        Some(Identity { kind: Kind::Cluster, namespace, name: name.to_owned() })
     }
 }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use broker_revocation::{IssuerId, List, Reason, Revocation};
 use jiff::Timestamp;
 use operator_api::cluster::Crl;
-use operator_api::{MqttUser, measure};
+use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_api::measure;
 use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 
 use super::{Follower, MergeSchedule};
@@ -39,7 +40,7 @@ impl Revocations {
         read: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
     ) {
         let mut before = std::mem::take(&mut self.holds);
-        for user in users.iter().filter(|user| user.spec.suspended) {
+        for user in users.iter().filter(|user| user.spec.suspended && user.team().is_none()) {
             let (name, version) = (user.metadata.name.clone().unwrap_or_default(), version(user));
             let known = before.remove(&name).filter(|known| known.0 == version);
             let read = || (version, read(user, Reason::CertificateHold));

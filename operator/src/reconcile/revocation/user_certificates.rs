@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use broker_revocation::{KeyId, List, Reason, Revocation};
 use jiff::Timestamp;
-use operator_api::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::user::SecretData;
 use rustls_pki_types::CertificateDer;
@@ -43,11 +43,17 @@ pub(crate) fn certificates_in(data: &SecretData, reason: Reason) -> Vec<Revocati
 }
 
 /// A user's certificates. Falls back to its status if the Secret is missing or unreadable.
+///
+/// A team's user has none: the team can write both, and could name anyone's certificate. Its
+/// certificates stop working with its record.
 pub(crate) fn certificates_of(
     user: &MqttUser,
     data: Option<&SecretData>,
     reason: Reason,
 ) -> Vec<Revocation> {
+    if user.team().is_some() {
+        return Vec::new();
+    }
     let mut all = data.map(|data| certificates_in(data, reason)).unwrap_or_default();
     let report = user.status.as_ref().and_then(|status| status.certificate.as_ref());
     let reported = report.and_then(|report| {

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 pub use database::{RedisLayout, RedisSource, SaltEncoding, SqlSource};
 pub use jwt_http::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 pub use ldap::{GroupNames, LdapFlavor, LdapSource};
-pub use validate::SOURCES_MAX;
 pub(crate) use validate::sources;
+pub use validate::{SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX};
 
 use crate::listener::CertificateUsername;
 use crate::raw::is_default;

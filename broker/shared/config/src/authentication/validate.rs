@@ -13,6 +13,9 @@ use crate::validate_helpers::{Checked, EntryError, KeyError, Table};
 
 /// Maximum identity providers per broker.
 pub const SOURCES_MAX: usize = 16;
+
+/// The name of the provider for Kubernetes ServiceAccount tokens, whose users the policy restricts.
+pub const SERVICE_ACCOUNT_PROVIDER: &str = "kubernetes.io";
 const DAY_SECONDS: u32 = 86_400;
 const KIND: &str = "authentication";
 
@@ -61,7 +64,8 @@ impl TryFrom<RawProvider> for ProviderConfig {
     fn try_from(raw: RawProvider) -> Result<Self, KeyError> {
         let table = Table::default();
         let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
-        table.need(is_label(&raw.name), "name", advice)?;
+        let is_named = is_label(&raw.name) || raw.name == SERVICE_ACCOUNT_PROVIDER;
+        table.need(is_named, "name", advice)?;
         table.range("cache_seconds", raw.cache_seconds, 0, DAY_SECONDS)?;
         table.range("refusal_cache_seconds", raw.refusal_cache_seconds, 0, DAY_SECONDS)?;
         table.range("grace_seconds", raw.grace_seconds, 0, 7 * DAY_SECONDS)?;

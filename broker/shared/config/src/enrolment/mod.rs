@@ -50,9 +50,25 @@ pub struct Enrolment {
     /// Whether Base64 responses are line-wrapped; default: if the request has a `User-Agent`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line_breaks: Option<bool>,
+    /// Whether `trusted_proxies` must send a PROXY protocol header, version 1 or 2.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub proxy_protocol: bool,
+    /// Addresses or CIDRs of the proxies that may report a client's address. Other peers are direct
+    /// clients. If empty, every peer must send a PROXY protocol header, and is trusted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trusted_proxies: crate::TrustedProxies,
     /// Enrolment rate limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: EnrolmentLimits,
+}
+
+impl Enrolment {
+    /// The proxy settings.
+    #[must_use]
+    pub const fn proxy(&self) -> crate::Proxy<'_> {
+        let (protocol, trusted) = (self.proxy_protocol, &self.trusted_proxies);
+        crate::Proxy { protocol, forwarded_header: None, trusted }
+    }
 }
 
 fn default_lifetime_seconds() -> u32 {
@@ -99,6 +115,7 @@ pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigErro
         return Err(ConfigError::Empty { path, expected: "a name, or a pattern like pump-*" });
     }
     range("enrolment.lifetime_seconds", table.lifetime_seconds, 3_600, LIFETIME_SECONDS_MAX)?;
+    table.proxy().validate("enrolment.trusted_proxies")?;
     let limits = &table.limits;
     for (key, value, max) in [
         ("per_name_per_hour", limits.per_name_per_hour, 100_000),

@@ -85,6 +85,8 @@ impl Translator<'_> {
             unix_socket,
             proxy_protocol: listener.settings.get("enable_proxy_protocol").is_some(),
             proxy_tls,
+            forwarded_header: None,
+            trusted_proxies: Default::default(),
             authentication,
             anonymous: Some(anonymous),
             client_certificates: Some(client_certificates),

@@ -16,6 +16,7 @@ use crate::capacity::{memory_limit, start_minutes};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::configuration::Placement;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
+use crate::rollout::is_at_least;
 
 /// The name of the container in a broker's pod.
 pub(super) const CONTAINER_NAME: &str = "broker";
@@ -46,6 +47,9 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Container {
             run_as_non_root: Some(true),
             ..SecurityContext::default()
         }),
+        // For the status. Setting it for older versions would restart their brokers.
+        termination_message_policy: is_at_least(&cluster.version, "0.3.0")
+            .then(|| "FallbackToLogsOnError".into()),
         volume_mounts: Some(mounts(cluster)),
         ..Container::default()
     }

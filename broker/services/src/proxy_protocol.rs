@@ -1,13 +1,14 @@
-//! Parses the PROXY protocol header, which carries the client's address. IO.
+//! Reads a client's address from a PROXY protocol header or a forwarded header. IO.
 //!
 //! Source: HAProxy's PROXY protocol, versions 1 and 2. The header precedes all other data,
 //! including TLS; later bytes are left in the socket.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use broker_config::ClientCertificates;
+use axum::http::{HeaderMap, HeaderValue};
+use broker_config::{ClientCertificates, Proxy};
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
@@ -26,9 +27,9 @@ const CLIENT_CERTIFICATE: u8 = 0x04;
 
 /// Client details reported by the proxy.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Proxied {
+pub struct Proxied {
     /// `None` for the proxy's own connections (health checks) or an unknown address.
-    pub(super) address: Option<SocketAddr>,
+    pub address: Option<SocketAddr>,
     tls: ProxiedTls,
 }
 
@@ -47,10 +48,7 @@ impl Proxied {
     ///
     /// # Errors
     /// The client used no TLS, or lacks a required certificate. The words are Mosquitto's.
-    pub(super) fn certificate_name(
-        self,
-        asked: ClientCertificates,
-    ) -> io::Result<Option<Arc<str>>> {
+    pub fn certificate_name(self, asked: ClientCertificates) -> io::Result<Option<Arc<str>>> {
         let rejected = |why| Err(io::Error::other(format!("Connection rejected, client {why}.")));
         match (self.tls, asked) {
             (ProxiedTls::None, _) => rejected("did not connect using TLS"),
@@ -63,13 +61,33 @@ impl Proxied {
     }
 }
 
+/// The client address of an HTTP connection from `peer`. Reads the header if `proxy` expects one.
+///
+/// # Errors
+/// As [`read_header`].
+pub async fn client_address(
+    stream: &mut (impl AsyncRead + Unpin),
+    peer: IpAddr,
+    proxy: Proxy<'_>,
+) -> io::Result<IpAddr> {
+    if !proxy.expects_protocol(peer) {
+        return Ok(peer);
+    }
+    Ok(read_header(stream, false).await?.address.map_or(peer, |it| it.ip().to_canonical()))
+}
+
+/// The client that sent a request through `peer`, which is `peer` itself unless it is trusted.
+pub fn forwarded_client(proxy: Proxy<'_>, peer: SocketAddr, headers: &HeaderMap) -> SocketAddr {
+    proxy.client(peer, |name| headers.get_all(name).iter().map(HeaderValue::as_bytes))
+}
+
 /// Reads the header.
 ///
 /// `needs_client`: as in Mosquitto, a version 2 header for a client must include its address.
 ///
 /// # Errors
 /// The connection failed or does not start with a valid header.
-pub(super) async fn read_header(
+pub async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
     needs_client: bool,
 ) -> io::Result<Proxied> {

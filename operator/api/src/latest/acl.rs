@@ -1,0 +1,151 @@
+//! `MqttAcl`, its spec and its subjects. Pure.
+
+use kube::CustomResource;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::{AccessObject, ClusterRef};
+use crate::acl::{self, AclRule, MqttAclStatus, UserSelector};
+use crate::schema;
+
+/// Topic permissions for users and groups.
+#[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[kube(
+    group = "mqtt.dunlin.io",
+    version = "v1alpha1",
+    kind = "MqttAcl",
+    plural = "mqttacls",
+    singular = "mqttacl",
+    shortname = "mqa",
+    category = "mqtt",
+    category = "dunlin",
+    namespaced,
+    status = "MqttAclStatus",
+    derive = "PartialEq",
+    doc = "Topic permissions for users and groups.",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
+    printcolumn(
+        name = "Ready",
+        type_ = "string",
+        json_path = r#".status.conditions[?(@.type=="Ready")].status"#
+    ),
+    printcolumn(name = "Revision", type_ = "string", json_path = ".status.revision"),
+    printcolumn(name = "Subjects", type_ = "integer", json_path = ".status.subjects"),
+    printcolumn(
+        name = "Reason",
+        type_ = "string",
+        priority = 1,
+        json_path = r#".status.conditions[?(@.type=="Ready")].reason"#
+    ),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    validation = (
+        "self.metadata.name.size() <= 63",
+        "metadata.name must have at most 63 characters: a role is named after it"
+    )
+)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct MqttAclSpec {
+    /// The cluster that enforces this ACL.
+    pub cluster_ref: ClusterRef,
+    /// The users and groups that the ACL applies to; any entry may match.
+    #[schemars(length(min = 1, max = 64))]
+    pub subjects: Vec<Subject>,
+    /// Precedence among MqttAcls; the highest wins. Those in the cluster's namespace come before all
+    /// others.
+    #[serde(default)]
+    #[schemars(range(min = -1000, max = 1000))]
+    pub priority: i32,
+    /// The access rules.
+    #[schemars(length(min = 1, max = 64))]
+    pub rules: Vec<AclRule>,
+}
+
+impl MqttAclSpec {
+    /// A spec with these fields.
+    #[must_use]
+    pub fn new(
+        cluster_ref: ClusterRef,
+        subjects: Vec<Subject>,
+        priority: i32,
+        rules: Vec<AclRule>,
+    ) -> Self {
+        Self { cluster_ref, subjects, priority, rules }
+    }
+}
+
+impl AccessObject for MqttAcl {
+    fn cluster_ref(&self) -> &ClusterRef {
+        &self.spec.cluster_ref
+    }
+}
+
+/// A subject of an MqttAcl. Exactly one field other than `namespace` must be set.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[schemars(extend("x-kubernetes-validations" = [
+    {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
+         (has(self.serviceAccount) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1",
+     "message": "a subject requires exactly one of users, user, group, serviceAccount and anonymous: use a separate entry for each"},
+    {"rule": "!has(self.anonymous) || self.anonymous",
+     "message": "anonymous must be true: remove the entry to exclude anonymous clients"},
+]))]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Subject {
+    /// Selects MqttUsers by label.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserSelector>,
+    /// The name of an MqttUser object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::name")]
+    pub user: Option<String>,
+    /// A group name. Members can be MqttUsers, external users or dynamic security clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::outside_group")]
+    pub group: Option<String>,
+    /// The name of a ServiceAccount, whose pods may then log in with their token. The cluster must
+    /// set `spec.serviceAccounts`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::name")]
+    pub service_account: Option<String>,
+    /// Clients without credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub anonymous: Option<bool>,
+    /// The namespace of the users, group or ServiceAccount; default: the MqttAcl's. Only an MqttAcl
+    /// in the cluster's namespace may name another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::namespace")]
+    pub namespace: Option<String>,
+}
+
+impl Subject {
+    /// The MqttUsers that a selector matches.
+    #[must_use]
+    pub fn users(selector: UserSelector) -> Self {
+        Self { users: Some(selector), ..Self::default() }
+    }
+
+    /// One MqttUser.
+    #[must_use]
+    pub fn user(name: &str) -> Self {
+        Self { user: Some(name.to_owned()), ..Self::default() }
+    }
+
+    /// The members of a group.
+    #[must_use]
+    pub fn group(name: &str) -> Self {
+        Self { group: Some(name.to_owned()), ..Self::default() }
+    }
+
+    /// Clients without credentials.
+    #[must_use]
+    pub fn anonymous() -> Self {
+        Self { anonymous: Some(true), ..Self::default() }
+    }
+}
+
+impl From<acl::Subject> for Subject {
+    fn from(acl::Subject { users, user, group, anonymous }: acl::Subject) -> Self {
+        Self { users, user, group, anonymous, ..Self::default() }
+    }
+}

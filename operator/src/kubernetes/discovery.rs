@@ -1,0 +1,134 @@
+//! Polls the API server for what cannot be watched: the installed CRDs' schemas, and the keys that
+//! sign ServiceAccount tokens. Every ServiceAccount may read both. IO.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{ETAG, IF_NONE_MATCH};
+use http::{HeaderValue, Request, StatusCode};
+use http_body_util::BodyExt as _;
+use kube::Client;
+use kube::client::Body;
+use operator_core::cluster::installed_crds::MissingFields;
+use operator_core::cluster::service_accounts::KEYS_ENTRY;
+use operator_core::cluster::{Problem, ProblemReason};
+use operator_pki::SecretData;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use super::error::told;
+
+/// How long a response is shared by all clusters.
+const FRESH: Duration = Duration::from_secs(5);
+/// The same for CRDs that are up to date, which rarely change.
+const CRDS_FRESH: Duration = Duration::from_mins(5);
+const KEYS_PATH: &str = "/openid/v1/jwks";
+
+/// The latest responses.
+#[derive(Default)]
+pub(crate) struct Discovered {
+    crds: Poll,
+    /// `None` until the API server has responded.
+    missing: Mutex<Option<MissingFields>>,
+    keys: Poll,
+    /// `None` until they are first needed.
+    signing_keys: Mutex<Option<Result<Bytes, String>>>,
+}
+
+impl Discovered {
+    /// Updates [`Self::missing_fields`]. After a failure they stay as they are.
+    pub(super) async fn poll_crds(&self, client: &Client) {
+        let path = format!("/openapi/v3/apis/{}/{}", operator_api::GROUP, operator_api::VERSION);
+        let note = |body: Result<Bytes, String>| match body {
+            Ok(body) => {
+                let document = serde_json::from_slice(&body).unwrap_or_default();
+                *self.missing.lock() = Some(MissingFields::of(&document));
+            }
+            Err(error) => tracing::debug!(error, "cannot read the installed CRDs' schemas"),
+        };
+        let is_current = *self.missing.lock() == Some(MissingFields::default());
+        self.crds.get(client, &path, if is_current { CRDS_FRESH } else { FRESH }, note).await;
+    }
+
+    /// The fields that the installed CRDs lack.
+    pub(super) fn missing_fields(&self) -> MissingFields {
+        self.missing.lock().clone().unwrap_or_default()
+    }
+
+    /// Updates [`Self::signing_keys`].
+    pub(super) async fn poll_keys(&self, client: &Client) {
+        let has_keys = |body: &Bytes| {
+            serde_json::from_slice::<Value>(body).is_ok_and(|set| set["keys"][0].is_object())
+        };
+        let note = |body: Result<Bytes, String>| {
+            let keys = body.and_then(|it| Some(it).filter(has_keys).ok_or("it has no key".into()));
+            *self.signing_keys.lock() = Some(keys);
+        };
+        self.keys.get(client, KEYS_PATH, FRESH, note).await;
+    }
+
+    /// The JSON Web Key Set, as the content of a Secret.
+    ///
+    /// # Errors
+    /// The last poll failed.
+    pub(super) fn signing_keys(&self) -> Result<SecretData, Problem> {
+        let keys = self.signing_keys.lock().clone().unwrap_or(Err("not read yet".into()));
+        keys.map(|keys| [(KEYS_ENTRY.to_owned(), keys.to_vec())].into()).map_err(|cause| {
+            let message = format!(
+                "serviceAccounts: cannot read {KEYS_PATH} ({cause}): bind the ClusterRole \
+                 system:service-account-issuer-discovery to the operator's ServiceAccount"
+            );
+            Problem::new(ProblemReason::SigningKeysUnavailable, message)
+        })
+    }
+}
+
+/// The time and the ETag of one path's last response.
+#[derive(Default)]
+struct Poll(tokio::sync::Mutex<(Option<Instant>, Option<HeaderValue>)>);
+
+impl Poll {
+    /// Calls `note` unless the last response is fresh or unchanged. Concurrent callers wait for it.
+    async fn get(
+        &self,
+        client: &Client,
+        path: &str,
+        fresh: Duration,
+        note: impl FnOnce(Result<Bytes, String>),
+    ) {
+        let (at, tag) = &mut *self.0.lock().await;
+        if at.is_some_and(|at| at.elapsed() < fresh) {
+            return;
+        }
+        match fetch(client, path, tag).await {
+            Ok(None) => {}
+            Ok(Some(body)) => note(Ok(body)),
+            Err(error) => {
+                *tag = None;
+                note(Err(error));
+            }
+        }
+        *at = Some(Instant::now());
+    }
+}
+
+/// `None` if the content still has this `tag`; empty if there is none.
+async fn fetch(
+    client: &Client,
+    path: &str,
+    tag: &mut Option<HeaderValue>,
+) -> Result<Option<Bytes>, String> {
+    let mut request = Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
+    request.headers_mut().extend(tag.clone().map(|tag| (IF_NONE_MATCH, tag)));
+    let (head, body) = client.send(request).await.map_err(|error| told(&error))?.into_parts();
+    match head.status {
+        StatusCode::NOT_MODIFIED => Ok(None),
+        StatusCode::NOT_FOUND => Ok(Some(Bytes::new())),
+        StatusCode::OK => {
+            *tag = head.headers.get(ETAG).cloned();
+            Ok(Some(body.collect().await.map_err(|error| told(&error))?.to_bytes()))
+        }
+        other => Err(other.to_string()),
+    }
+}

@@ -1,0 +1,53 @@
+//! A team's manifests in local mode, with a real broker.
+
+use super::support::LocalFixture;
+
+const TEAM: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metadata: {name: pump-17, namespace: paint},
+  spec: {clusterRef: {name: fleet, namespace: default}, authentication: {password: {secretRef: {name: chosen}}}}}
+---
+{apiVersion: v1, kind: Secret, stringData: {password: s3cret},
+  metadata: {name: chosen, namespace: paint, labels: {mqtt.dunlin.io/watch: 'true'}}}
+---
+{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: booth, namespace: paint},
+  spec: {clusterRef: {name: fleet, namespace: default}, subjects: [{users: {}}],
+    rules: [{effect: Allow, actions: [Publish], topics: ['paint/#']}]}}";
+const ALLOWED: &str = "allowedNamespaces: [{name: paint, topicPrefixes: [paint]}]";
+
+#[test]
+fn a_team_publishes_below_its_prefix_until_its_namespace_is_removed() {
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    env.write("team.yaml", TEAM);
+    env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));
+    env.up_until_ready();
+    let says = |line: &str, part: &str| {
+        let output = env.ctl(line).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap().contains(part)
+    };
+    let publishes = |line: &str| {
+        env.ctl(&format!("-n paint publish -u pump-17 {line} x")).output().unwrap().status.success()
+    };
+    env.until("it publishes", || publishes("paint/1"));
+    assert!(!publishes("fleet/pump-17/telemetry/rpm") && !publishes("--client-id pump-17 paint/1"));
+    assert!(says("-n paint can pump-17 publish paint/1", "MqttAcl paint/booth, spec.rules[0]"));
+    assert!(says("can pump-17 publish paint/1", "no rule matches"));
+    assert!(says("-n paint revoke pump-17", "outside the cluster's namespace"));
+
+    env.edit("cluster.yaml", ALLOWED, "");
+    env.until("it is refused", || !publishes("paint/1"));
+    assert!(says("-n paint why user/pump-17", "NamespaceNotAllowed"));
+    env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));
+    env.until("it is ready again", || {
+        says("-n paint why user/pump-17", "not waiting for anything")
+    });
+
+    env.write(
+        "typo.yaml",
+        &TEAM
+            .split("---")
+            .nth(2)
+            .unwrap()
+            .replace(", namespace: paint", "")
+            .replace("fleet", "flet"),
+    );
+    env.until("status lists it", || says("status", "mqttacl/booth: UnknownCluster"));
+}
