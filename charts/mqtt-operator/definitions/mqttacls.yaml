@@ -156,7 +156,7 @@ spec:
                 subjects:
                   description: "The users and groups that the ACL applies to; any entry may match."
                   items:
-                    description: "A subject of an MqttAcl. Exactly one field other than `namespace` must be set."
+                    description: "A subject of an MqttAcl. Set exactly one field, or `serviceAccount` with `namespace`."
                     properties:
                       anonymous:
                         description: "Clients without credentials."
@@ -171,7 +171,7 @@ spec:
                             message: "a group's name must not contain control characters"
                             rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       namespace:
-                        description: "The namespace of the users, group or ServiceAccount; default: the MqttAcl's. Only an MqttAcl\nin the cluster's namespace may name another."
+                        description: "All MqttUsers of an admitted namespace, or the namespace of `serviceAccount`. Only an MqttAcl\nin the cluster's namespace may name another."
                         maxLength: 63
                         minLength: 1
                         type: "string"
@@ -238,8 +238,8 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "a subject requires exactly one of users, user, group, serviceAccount and anonymous: use a separate entry for each"
-                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.serviceAccount) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
+                        message: "a subject requires exactly one of users, user, group, serviceAccount and anonymous, or a namespace with an optional serviceAccount: use a separate entry for each"
+                        rule: "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1"
                       -
                         message: "anonymous must be true: remove the entry to exclude anonymous clients"
                         rule: "!has(self.anonymous) || self.anonymous"

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker_admin_api::BrokerState;
-use broker_policy::service_account::prefix_of;
+use broker_policy::team::prefix_of;
 use kube::ResourceExt as _;
 use mqtt_client::{Connection, Options, ProtocolVersion, ReasonCode};
 use operator_api::cluster::{AuthenticationMethod, ClientCertificates, Protocol};

@@ -23,6 +23,7 @@ use super::error::told;
 const FRESH: Duration = Duration::from_secs(5);
 /// The same for CRDs that are up to date, which rarely change.
 const CRDS_FRESH: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const KEYS_PATH: &str = "/openid/v1/jwks";
 
 /// The latest responses.
@@ -71,7 +72,7 @@ impl Discovered {
     /// The JSON Web Key Set, as the content of a Secret.
     ///
     /// # Errors
-    /// The last poll failed.
+    /// The API server has not provided it.
     pub(super) fn signing_keys(&self) -> Result<SecretData, Problem> {
         let keys = self.signing_keys.lock().clone().unwrap_or(Err("not read yet".into()));
         keys.map(|keys| [(KEYS_ENTRY.to_owned(), keys.to_vec())].into()).map_err(|cause| {
@@ -89,7 +90,8 @@ impl Discovered {
 struct Poll(tokio::sync::Mutex<(Option<Instant>, Option<HeaderValue>)>);
 
 impl Poll {
-    /// Calls `note` unless the last response is fresh or unchanged. Concurrent callers wait for it.
+    /// Calls `note` unless the last response is fresh or unchanged. It also stands while the API
+    /// server is unavailable. Concurrent callers wait for it.
     async fn get(
         &self,
         client: &Client,
@@ -101,34 +103,65 @@ impl Poll {
         if at.is_some_and(|at| at.elapsed() < fresh) {
             return;
         }
-        match fetch(client, path, tag).await {
-            Ok(None) => {}
-            Ok(Some(body)) => note(Ok(body)),
-            Err(error) => {
-                *tag = None;
-                note(Err(error));
+        let response = tokio::time::timeout(TIMEOUT, fetch(client, path, tag.clone())).await;
+        match response.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
+            Ok(Response::Unchanged) => {}
+            Ok(Response::New(body, new_tag)) => {
+                *tag = new_tag;
+                note(body);
             }
+            Err(error) if at.is_none() => note(Err(error)),
+            Err(error) => tracing::debug!(error, path, "cannot poll the API server"),
         }
         *at = Some(Instant::now());
     }
 }
 
-/// `None` if the content still has this `tag`; empty if there is none.
-async fn fetch(
-    client: &Client,
-    path: &str,
-    tag: &mut Option<HeaderValue>,
-) -> Result<Option<Bytes>, String> {
+enum Response {
+    Unchanged,
+    /// The content, which is empty if there is none, or why access is denied; and its ETag.
+    New(Result<Bytes, String>, Option<HeaderValue>),
+}
+
+/// Fails if the API server is unavailable.
+async fn fetch(client: &Client, path: &str, tag: Option<HeaderValue>) -> Result<Response, String> {
     let mut request = Request::get(path).body(Body::empty()).map_err(|error| error.to_string())?;
-    request.headers_mut().extend(tag.clone().map(|tag| (IF_NONE_MATCH, tag)));
+    request.headers_mut().extend(tag.map(|tag| (IF_NONE_MATCH, tag)));
     let (head, body) = client.send(request).await.map_err(|error| told(&error))?.into_parts();
     match head.status {
-        StatusCode::NOT_MODIFIED => Ok(None),
-        StatusCode::NOT_FOUND => Ok(Some(Bytes::new())),
+        StatusCode::NOT_MODIFIED => Ok(Response::Unchanged),
+        StatusCode::NOT_FOUND => Ok(Response::New(Ok(Bytes::new()), None)),
+        StatusCode::FORBIDDEN => Ok(Response::New(Err(head.status.to_string()), None)),
         StatusCode::OK => {
-            *tag = head.headers.get(ETAG).cloned();
-            Ok(Some(body.collect().await.map_err(|error| told(&error))?.to_bytes()))
+            let body = body.collect().await.map_err(|error| told(&error))?.to_bytes();
+            Ok(Response::New(Ok(body), head.headers.get(ETAG).cloned()))
         }
         other => Err(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Polls a server that responds with this status, or never. Returns whether there are keys.
+    async fn poll(discovered: &Discovered, status: Option<u16>) -> bool {
+        let service = tower::service_fn(move |_: Request<Body>| async move {
+            let Some(status) = status else { return std::future::pending().await };
+            http::Response::builder().status(status).body(Body::from(br#"{"keys":[{}]}"#.to_vec()))
+        });
+        tokio::time::advance(FRESH).await;
+        discovered.poll_keys(&Client::new(service, "default")).await;
+        discovered.signing_keys().is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn signing_keys_outlast_an_unavailable_api_server_but_not_a_denial() {
+        let discovered = Discovered::default();
+        assert!(!poll(&discovered, Some(503)).await);
+        for status in [Some(200), Some(503), Some(429), None] {
+            assert!(poll(&discovered, status).await, "{status:?}");
+        }
+        assert!(!poll(&discovered, Some(403)).await);
     }
 }

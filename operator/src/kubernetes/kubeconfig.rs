@@ -64,7 +64,9 @@ fn restart_with_tidy_no_proxy(error: KubeconfigError) -> anyhow::Error {
     let is_valid = |entry: &&str| {
         network(entry).is_some() || entry.parse::<Uri>().is_ok_and(|uri| uri.host().is_some())
     };
-    let tidy = Vec::from_iter(list.split(',').map(str::trim).filter(is_valid)).join(",");
+    let entries = Vec::from_iter(list.split(',').map(str::trim).filter(is_valid));
+    let tidy =
+        if list.split(',').any(|it| it.trim() == "*") { "*".into() } else { entries.join(",") };
     let Some(program) = std::env::current_exe().ok().filter(|_| tidy != list) else {
         return error.into();
     };

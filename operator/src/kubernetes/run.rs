@@ -184,7 +184,9 @@ async fn look_after(
     readiness.part_is_ready();
     count_objects(&metrics, &caches);
     let concurrency = settings.concurrency;
-    let scope = Arc::new(Scope::new(kube_client, caches, settings, metrics, factory, permissions));
+    let mut scope = Scope::new(kube_client, caches, settings, metrics, factory, permissions);
+    scope.is_cluster_wide = namespace.is_none();
+    let scope = Arc::new(scope);
     for cluster in scope.caches.clusters.state() {
         if let Some(key) = ClusterKey::of(&cluster) {
             clusters.mark(key);

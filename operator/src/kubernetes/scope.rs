@@ -131,6 +131,8 @@ pub(crate) struct Caches {
 pub(crate) struct Scope {
     /// The client of the Kubernetes API.
     pub kube_client: Client,
+    /// Whether it covers all namespaces.
+    pub is_cluster_wide: bool,
     /// The object caches.
     pub caches: Caches,
     /// Writes Events.
@@ -179,6 +181,7 @@ impl Scope {
         let brokers = Brokers::new(factory, caches.clusters.clone());
         Self {
             kube_client,
+            is_cluster_wide: true,
             caches,
             recorder,
             settings,

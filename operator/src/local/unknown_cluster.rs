@@ -1,9 +1,10 @@
 //! Statuses of objects whose cluster does not exist or does not admit them. IO: writes them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use kube::ResourceExt;
 use operator_api::MqttBackup;
 use operator_api::latest::{MqttAcl, MqttUser};
 use operator_core::acl_status;
@@ -12,13 +13,16 @@ use operator_core::kinds;
 use operator_core::policy::{Problem, Teams};
 use operator_core::user::status as user_status;
 
-use super::manifest::{Identity, ManifestObject, Objects};
+use super::manifest::{Identity, Kind, ManifestObject, Objects};
 use super::store::Store;
+
+fn id(kind: Kind, object: &impl ResourceExt) -> Identity {
+    Identity { kind, namespace: object.namespace().unwrap_or_default(), name: object.name_any() }
+}
 
 /// The objects that no cluster accepts, each with the reason.
 pub(super) fn rejected(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Problem)> {
-    // By the address of the object's metadata.
-    let mut problems = HashMap::new();
+    let mut problems = BTreeMap::new();
     for (identity, stored) in objects {
         let ManifestObject::Cluster(cluster) = &stored.object else { continue };
         let (mut users, mut acls) = (Vec::new(), Vec::new());
@@ -30,13 +34,13 @@ pub(super) fn rejected(objects: &Objects) -> Vec<(&Identity, &ManifestObject, Pr
             }
         }
         let rejected = Teams::of(cluster).admit(&mut users, &mut acls);
-        problems.extend(rejected.users.into_iter().map(|(it, why)| (&raw const it.metadata, why)));
-        problems.extend(rejected.acls.into_iter().map(|(it, why)| (&raw const it.metadata, why)));
+        problems.extend(rejected.users.into_iter().map(|(it, why)| (id(Kind::User, &*it), why)));
+        problems.extend(rejected.acls.into_iter().map(|(it, why)| (id(Kind::Acl, &*it), why)));
     }
     let rejected = objects.iter().filter_map(|(identity, stored)| {
         let cluster = stored.object.cluster()?;
         let problem = match objects.contains_key(&cluster) {
-            true => problems.remove(&std::ptr::from_ref(stored.object.metadata()))?,
+            true => problems.remove(identity)?,
             false => Problem::unknown_cluster(&cluster.namespace, &cluster.name),
         };
         Some((identity, &stored.object, problem))

@@ -92,6 +92,15 @@ pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifest
             kind == wanted && (namespace.is_empty() || namespace == home)
         })
     };
+    let has_teams = cluster.1["spec"]["allowedNamespaces"][0].is_object();
+    for ([kind, namespace, name], object) in of("MqttUser").chain(of("MqttAcl")) {
+        ensure!(
+            !(has_teams
+                && namespace.is_empty()
+                && object["spec"]["clusterRef"]["namespace"].is_string()),
+            "{kind} {name} may belong to another namespace than its cluster: set metadata.namespace"
+        );
+    }
     let mut secrets = BTreeMap::new();
     for object @ ([.., name], _) in of("Secret") {
         // The cause would quote a value.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use broker_revocation::{Reason, Revocation};
 use operator_api::cluster::AuthorityReport;
 use operator_api::latest::MqttUser;
-use operator_api::measure;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::Observed;
 use operator_pki::{
@@ -192,10 +191,8 @@ impl<B: Backend> Reconcile<'_, B> {
         users: &[Arc<MqttUser>],
         issued: impl Fn(&MqttUser, Reason) -> Vec<Revocation>,
     ) -> Result<Progress, PkiError> {
-        let of_user = |user: &Arc<MqttUser>| -> Option<Duration> {
-            measure::duration(&user.spec.authentication.x509.as_ref()?.lifetime)
-        };
-        let of_users = users.iter().filter_map(of_user);
+        let certified = users.iter().filter(|user| user.spec.authentication.x509.is_some());
+        let of_users = certified.map(|user| super::credentials::lifetime_of(user));
         let facts = RotationInputs {
             brokers,
             leaves,

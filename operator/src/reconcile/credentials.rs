@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_revocation::{KeyId, List};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use operator_api::latest::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::measure;
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
@@ -152,10 +152,12 @@ fn issue_certificate(
     })
 }
 
-/// The lifetime of a user's certificate.
+/// The lifetime of a user's certificate. A team's is limited, because it delays a CA's retirement.
 pub(crate) fn lifetime_of(user: &MqttUser) -> Duration {
     let lifetime = user.spec.authentication.x509.as_ref().map(|spec| &spec.lifetime);
-    lifetime.and_then(|text| measure::duration(text)).unwrap_or(Duration::from_hours(2160))
+    let lifetime =
+        lifetime.and_then(|text| measure::duration(text)).unwrap_or(Duration::from_hours(2160));
+    user.team().map_or(lifetime, |_| lifetime.min(Duration::from_hours(8760)))
 }
 
 /// The entry of a Secret that [`MqttUser::given_secret`] names.

@@ -45,5 +45,10 @@ async fn on_a_real_api_server_brokers_get_the_signing_keys_follow_a_rotation_and
     *rotated.lock() = Some(json!([]));
     world.until_condition("Ready", "SigningKeysUnavailable").await;
     assert_eq!(keys().await.0, next);
+
+    // This operator watches one namespace.
+    let teams = json!({"spec": {"allowedNamespaces": [{"name": "paint"}]}});
+    edit(world.api::<MqttCluster>(), "fleet", teams).await;
+    assert!(world.until_condition("Ready", "InvalidValue").await.contains("watchNamespaces"));
     running.stop().await;
 }

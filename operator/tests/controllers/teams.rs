@@ -68,13 +68,17 @@ async fn a_team_has_access_only_while_it_is_admitted_even_if_the_rest_of_that_ed
 }
 
 #[tokio::test]
-async fn a_team_cannot_revoke_anothers_certificate_through_its_secret_or_status() {
+async fn a_team_cannot_keep_a_ca_trusted_for_years_or_revoke_anothers_certificate() {
     let world = World::quickstart();
     world.brokers.set_feature_level(REVOCATION_LEVEL);
     world.allow(json!([{"name": "paint"}]));
-    world.apply_in_team("MqttUser", json!({"authentication": {"x509": {}}}));
+    world.apply_in_team("MqttUser", json!({"authentication": {"x509": {"lifetime": "87600h"}}}));
     let running = world.start_until_ready().await;
     world.until_team("mqttusers", "Enforced").await;
+    let issued = world.server.object(&path("mqttusers")).unwrap()["status"]["certificate"].take();
+    let [from, to] = ["notBefore", "notAfter"]
+        .map(|field| issued[field].as_str().unwrap().parse::<jiff::Timestamp>().unwrap());
+    assert_eq!(to.duration_since(from).as_hours(), 8760, "it would delay a CA's retirement");
     running.stop().await;
     let (certificate, report) = (
         world.secret("pump-2-mqtt")["data"]["tls.crt"].take(),

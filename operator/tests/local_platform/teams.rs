@@ -10,7 +10,7 @@ const TEAM: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metada
 ---
 {apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: booth, namespace: paint},
   spec: {clusterRef: {name: fleet, namespace: default}, subjects: [{users: {}}],
-    rules: [{effect: Allow, actions: [Publish], topics: ['paint/#']}]}}";
+    rules: [{effect: Allow, actions: [Publish, Subscribe], topics: ['paint/#']}]}}";
 const ALLOWED: &str = "allowedNamespaces: [{name: paint, topicPrefixes: [paint]}]";
 
 #[test]
@@ -31,6 +31,10 @@ fn a_team_publishes_below_its_prefix_until_its_namespace_is_removed() {
     assert!(says("-n paint can pump-17 publish paint/1", "MqttAcl paint/booth, spec.rules[0]"));
     assert!(says("can pump-17 publish paint/1", "no rule matches"));
     assert!(says("-n paint revoke pump-17", "outside the cluster's namespace"));
+
+    let (pump, filter) = ("-n paint can pump-17 subscribe", "paint/#");
+    assert!(says(&format!("{pump} $share/paint.workers/{filter}"), "MqttAcl paint/booth"));
+    assert!(says(&format!("{pump} $share/workers/{filter}"), "k8s:team/paint"));
 
     env.edit("cluster.yaml", ALLOWED, "");
     env.until("it is refused", || !publishes("paint/1"));

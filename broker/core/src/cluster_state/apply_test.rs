@@ -303,3 +303,25 @@ fn a_round_is_split_between_commands_and_keeps_their_order() {
     let decoded = Vec::from_iter(batches.iter().map(|it| it.decode().unwrap().1));
     assert_eq!(decoded, [&commands[..2], &commands[2..3], &commands[3..4], &commands[4..]]);
 }
+
+#[test]
+fn removing_a_service_account_removes_its_offline_sessions() {
+    use broker_policy::external_user::ExternalUser;
+    use broker_policy::{Group, service_account};
+
+    use crate::state::testing::{Machine, attach_form};
+    use crate::state::{AttachForm, Operation};
+    let name = service_account::group("paint", "dash");
+    let group = Record::Group(Group { name, ..Group::default() });
+    let mut state = newest();
+    run(&mut state, 2, put(1, 1, Owner::Operator, group.clone()));
+    let user = ExternalUser { source: service_account::PROVIDER.into(), ..Default::default() };
+    let username = user.stored_name("system:serviceaccount:paint:dash");
+    let attach = AttachForm { username: Some(&username), ..attach_form("paint.1") };
+    run(&mut state, 3, Command::Sessions(Machine::new().batch(&[Operation::Attach(attach)])));
+    assert_eq!(state.replicated().totals().sessions, 1);
+    let edit = Some((2, Edit::new(Owner::Operator).remove(group.key())));
+    let remove = RecordsCommand { id: 2, time_millis: 9, edit, trail: TrailChange::default() };
+    run(&mut state, 4, Command::Records(Box::new(remove)));
+    assert_eq!(state.replicated().totals().sessions, 0);
+}

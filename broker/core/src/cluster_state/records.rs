@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker_policy::records::Label;
 use broker_policy::records::audit::{Trail, TrailChange};
+use broker_policy::service_account;
 use broker_policy::{
     Catalogue, ChangeError, Edit, Impact, Policy, PolicyChange, Record, RecordKind,
 };
@@ -177,6 +178,9 @@ fn shut_out(earlier: &Policy, next: &Policy) -> Impact {
                 {
                     users.insert(key.name().to_owned());
                 }
+            }
+            RecordKind::Group if next.group(key.name()).is_none() => {
+                users.extend(service_account::username_of_group(key.name()));
             }
             RecordKind::Group | RecordKind::Role | RecordKind::Other => {}
         }

@@ -160,11 +160,8 @@ impl Engine {
             pending.client_id = ClientId::new(name);
         }
         let client_id = pending.client_id.clone();
-        // Users whose client IDs have a prefix share this one, which must then carry no session.
-        let name = realm::name_of(identity.username.as_deref());
-        if client_id.as_str() == ClientId::HTTP
+        if self.policy.is_reserved_client_id(identity.username.as_deref(), client_id.as_str())
             && !client_id.is_http()
-            && name.and_then(|name| self.policy.client_id_prefix(name)).is_some()
         {
             return self.refuse_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }
@@ -347,7 +344,11 @@ pub(super) fn recheck(
         }
         (AuthMethod::Certificate, Some(now)) => {
             let pinned = before.and_then(|before| before.pinned_key.as_ref());
-            now.certificate && pinned.is_none_or(|key| now.pinned_key.as_ref() == Some(key))
+            // A later cut-off date means that another user now has this name.
+            let since = before.and_then(|before| before.certificates_since);
+            now.certificate
+                && pinned.is_none_or(|key| now.pinned_key.as_ref() == Some(key))
+                && since.is_none_or(|since| now.certificates_since <= Some(since))
         }
         // A guest or an external user that the policy allows.
         (AuthMethod::Certificate | AuthMethod::Source | AuthMethod::None, _) => true,

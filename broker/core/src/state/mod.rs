@@ -51,7 +51,7 @@ mod wills;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 
 use apply::Applier;
 pub use apply_cost::{DeferredWork, Garbage};

@@ -13,7 +13,7 @@ use crate::router::Message;
 use crate::session::SubscriptionState;
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
-pub(super) struct Machine {
+pub(crate) struct Machine {
     pub(super) store: ReplicatedState,
     pub(super) policy: Policy,
     pub(super) limits: SessionLimits,
@@ -25,7 +25,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             store: ReplicatedState::default(),
             policy: open_policy(),
@@ -84,7 +84,7 @@ impl Machine {
         most
     }
 
-    pub(super) fn batch(&mut self, operations: &[Operation<'_>]) -> SessionBatch {
+    pub(crate) fn batch(&mut self, operations: &[Operation<'_>]) -> SessionBatch {
         self.seq += 1;
         let mut encoded = Vec::new();
         for operation in operations {
@@ -264,7 +264,7 @@ pub(super) fn subscription(filter: &str, qos: QoS) -> SubscriptionState {
 }
 
 /// An attach request with a one-hour session.
-pub(super) const fn attach_form(client_id: &str) -> AttachForm<'_> {
+pub(crate) const fn attach_form(client_id: &str) -> AttachForm<'_> {
     AttachForm {
         client_id,
         username: None,

@@ -74,29 +74,33 @@ impl ForwardedHeader {
     fn address(self, entry: &[u8]) -> Option<SocketAddr> {
         let node = match self {
             Self::XForwardedFor | Self::XRealIp => entry,
-            // An escaped quote would shift the boundaries of the parameters.
-            Self::Forwarded if entry.contains(&b'\\') => return None,
             Self::Forwarded => from_the_right(entry, b';').find_map(|pair| {
                 let (name, value) = pair.split_at_checked(4)?;
                 name.eq_ignore_ascii_case(b"for=").then_some(value)
             })?,
         };
         let node = str::from_utf8(node).ok()?.trim_matches('"');
-        node.parse()
-            .ok()
-            .or_else(|| Some((node.trim_matches(['[', ']']).parse::<IpAddr>().ok()?, 0).into()))
+        let without_port = |host: &str| {
+            let address = host.trim_matches(['[', ']']).split('%').next()?;
+            Some(SocketAddr::new(address.parse().ok()?, 0))
+        };
+        // The port may be obfuscated, or follow an IPv6 address without brackets.
+        let before_port = || without_port(node.rsplit_once(':')?.0);
+        node.parse().ok().or_else(|| without_port(node)).or_else(before_port)
     }
 }
 
 /// Splits at separators outside quotes. It starts at the right, where the nearest proxy writes, so a
-/// client's unbalanced quote has no effect on the entries that proxies append.
+/// client's unbalanced quote has no effect on the entries that proxies append. Empty parts are skipped.
 fn from_the_right(list: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
-    let mut is_quoted = false;
+    let (mut is_quoted, mut at) = (false, list.len());
     let parts = list.rsplit(move |byte| {
-        is_quoted ^= *byte == b'"';
+        at -= 1;
+        let backslashes = || list[..at].iter().rev().take_while(|it| **it == b'\\').count();
+        is_quoted ^= *byte == b'"' && backslashes() % 2 == 0;
         *byte == separator && !is_quoted
     });
-    parts.map(<[u8]>::trim_ascii)
+    parts.map(<[u8]>::trim_ascii).filter(|part| !part.is_empty())
 }
 
 /// The proxy settings of one port.
@@ -195,7 +199,11 @@ mod tests {
             (XRealIp, &["1.1.1.1", "10.0.0.2"], "10.0.0.2:0"),
             (Forwarded, &[r#"for=1.1.1.1, proto=https;For="[2001:db8::1]""#], "[2001:db8::1]:0"),
             (Forwarded, &[r#"for=192.0.2.7;host="a,for=1.1.1.1;for=1.1.1.1""#], "192.0.2.7:0"),
-            (Forwarded, &[r#"for=192.0.2.7;host="\",for=1.1.1.1;a=\"""#], "10.0.0.1:9"),
+            (Forwarded, &[r#"for=192.0.2.7;host="\",for=1.1.1.1;a=\"""#], "192.0.2.7:0"),
+            (Forwarded, &[r#"for="192.0.2.7:_hidden";host="a\\""#], "192.0.2.7:0"),
+            (XForwardedFor, &["192.0.2.7, , 10.0.0.2,", ""], "192.0.2.7:0"),
+            (XForwardedFor, &["fe80::1%eth0"], "[fe80::1]:0"),
+            (XForwardedFor, &["2001:db8::1:51234"], "[2001:db8::1]:0"),
         ] {
             assert_eq!(client(header, "10.0.0.1:9", lines), expected, "{lines:?}");
             assert_eq!(client(header, "192.0.2.9:9", lines), "192.0.2.9:9", "{lines:?}");

@@ -4,8 +4,8 @@
 use crate::password::PasswordHash;
 use crate::realm::{self, RealmUser};
 use crate::record::ClientIdPattern;
-use crate::service_account;
 use crate::snapshot::Policy;
+use crate::{service_account, team};
 
 /// The credential that a client presents.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -193,15 +193,28 @@ impl Policy {
         let (namespace, name) =
             service_account::parse(subject).ok_or(RefusalReason::UnknownUser)?;
         self.group(&service_account::group(namespace, name)).ok_or(RefusalReason::UnknownUser)?;
-        let is_own = client_id.starts_with(&service_account::prefix_of(namespace))
+        let is_own = client_id.starts_with(&team::prefix_of(namespace))
             || client_id == mqtt_protocol::types::ClientId::HTTP;
         is_own.then_some(()).ok_or(RefusalReason::ClientIdNotAllowed)
+    }
+
+    /// Whether [teams](team) keep this user from opening a session with an otherwise admitted client
+    /// ID. Others cannot use a team's prefix, and teams cannot use the ID that they share for HTTP.
+    pub fn is_reserved_client_id(&self, username: Option<&str>, client_id: &str) -> bool {
+        let is_of_team = || match username.and_then(|name| self.client(name)) {
+            Some(client) => client.roles.iter().any(|role| team::of_role(&role.name).is_some()),
+            None => realm::split(username).source == Some(service_account::PROVIDER),
+        };
+        match client_id.split_once('.') {
+            Some((start, _)) => self.role(&team::role_name(start)).is_some() && !is_of_team(),
+            None => client_id == mqtt_protocol::types::ClientId::HTTP && is_of_team(),
+        }
     }
 
     /// The prefix that a server-assigned client ID needs for this user to be admitted, if any.
     pub fn client_id_prefix(&self, username: &str) -> Option<String> {
         let Some(client) = self.client(username) else {
-            return Some(service_account::prefix_of(service_account::parse(username)?.0));
+            return Some(team::prefix_of(service_account::parse(username)?.0));
         };
         client.client_ids.iter().find_map(|pattern| match pattern {
             ClientIdPattern::Prefix(prefix) => Some(prefix.clone()),

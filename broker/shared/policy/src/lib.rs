@@ -26,6 +26,7 @@ pub mod record_set;
 pub mod scram;
 pub mod service_account;
 pub mod snapshot;
+pub mod team;
 
 #[cfg(test)]
 mod authentication_test;

@@ -9,17 +9,24 @@ pub const PROVIDER: &str = "kubernetes.io";
 /// The start of every [`group`].
 pub const GROUP_PREFIX: &str = "k8s:serviceaccount/";
 
+const SUBJECT_PREFIX: &str = "system:serviceaccount:";
+
 /// The group whose only member is this account. Providers cannot assign groups with its prefix.
 pub fn group(namespace: &str, name: &str) -> String {
     format!("{GROUP_PREFIX}{namespace}/{name}")
 }
 
-/// The prefix of a namespace's usernames and client IDs. Namespace names contain no dot.
-pub fn prefix_of(namespace: &str) -> String {
-    format!("{namespace}.")
+/// The namespace and name of the account in a [`group`].
+pub fn of_group(group: &str) -> Option<(&str, &str)> {
+    group.strip_prefix(GROUP_PREFIX)?.split_once('/')
+}
+
+/// The username of the account in a [`group`].
+pub fn username_of_group(group: &str) -> Option<String> {
+    of_group(group).map(|(namespace, name)| format!("{SUBJECT_PREFIX}{namespace}:{name}"))
 }
 
 /// The namespace and name in the subject of a token.
 pub(crate) fn parse(subject: &str) -> Option<(&str, &str)> {
-    subject.strip_prefix("system:serviceaccount:")?.split_once(':')
+    subject.strip_prefix(SUBJECT_PREFIX)?.split_once(':')
 }

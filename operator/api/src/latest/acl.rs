@@ -80,12 +80,12 @@ impl AccessObject for MqttAcl {
     }
 }
 
-/// A subject of an MqttAcl. Exactly one field other than `namespace` must be set.
+/// A subject of an MqttAcl. Set exactly one field, or `serviceAccount` with `namespace`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
-         (has(self.serviceAccount) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1",
-     "message": "a subject requires exactly one of users, user, group, serviceAccount and anonymous: use a separate entry for each"},
+         (has(self.serviceAccount) || has(self.__namespace__) ? 1 : 0) + (has(self.anonymous) ? 1 : 0) == 1",
+     "message": "a subject requires exactly one of users, user, group, serviceAccount and anonymous, or a namespace with an optional serviceAccount: use a separate entry for each"},
     {"rule": "!has(self.anonymous) || self.anonymous",
      "message": "anonymous must be true: remove the entry to exclude anonymous clients"},
 ]))]
@@ -111,8 +111,9 @@ pub struct Subject {
     /// Clients without credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anonymous: Option<bool>,
-    /// The namespace of the users, group or ServiceAccount; default: the MqttAcl's. Only an MqttAcl
+    /// All MqttUsers of an admitted namespace, or the namespace of `serviceAccount`. Only an MqttAcl
     /// in the cluster's namespace may name another.
+    // Never with `users`, `user` or `group`: an older CRD would drop it, and change their meaning.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::namespace")]
     pub namespace: Option<String>,

@@ -127,6 +127,8 @@
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Subscribe], topics: ["$share/g/a"]}]}}
 - says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u, group: g}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
+- says: "or a namespace with an optional serviceAccount"
+  manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{users: {}, namespace: b}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
 - says: "exactly one of users, user, group, serviceAccount and anonymous"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{}], rules: [{effect: Allow, actions: [Publish], topics: [a]}]}}
 - says: "anonymous must be true"

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::{ArchiveReport, RUN_ANNOTATION};
 use operator_api::cluster::FoundedFrom;
-use operator_api::latest::MqttUser;
+use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
 use super::job::{JobKind, JobRequest, Progress, build, progress};
@@ -220,15 +220,42 @@ fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_pass
     let (restored, new) =
         (validated("{version: 0.1.0, foundedFrom: Backup}"), validated("version: 0.1.0"));
     let open = fetched.settled(&restored, users[..1].iter(), at("01T00:00")).unwrap();
-    let stand_ins = super::stand_ins(&restored, open.usernames(), [].iter());
+    let stand_ins = super::stand_ins(&restored, open.unclaimed(), [].iter());
     assert_eq!(stand_ins.iter().map(MqttUser::username).collect::<Vec<_>>(), ["b"]);
-    assert!(super::stand_ins(&restored, open.usernames(), users.iter()).is_empty());
+    assert!(super::stand_ins(&restored, open.unclaimed(), users.iter()).is_empty());
     assert_eq!(open.settled(&restored, [].iter(), at("01T23:59")), None);
     for (cluster, claimed, time) in
         [(&restored, 2, "01T00:01"), (&new, 0, "01T00:01"), (&restored, 0, "02T00:00")]
     {
         let receipt = open.settled(cluster, users[..claimed].iter(), at(time)).unwrap();
-        assert!(!receipt.is_open() && receipt.usernames().next().is_none());
+        assert!(!receipt.is_open() && receipt.unclaimed().next().is_none());
+    }
+}
+
+#[test]
+fn archived_credentials_and_stand_ins_stay_with_their_namespace() {
+    let user = |namespace: &str, username: &str| -> MqttUser {
+        yaml(&format!(
+            "{{metadata: {{name: x, namespace: {namespace}}}, \
+              spec: {{username: {username}, clusterRef: {{name: fleet, namespace: iot}}}}}}"
+        ))
+    };
+    let namesakes = [user("iot", "paint.x"), user("paint", "x")];
+    let secret = SecretData::from([("password".into(), vec![1])]);
+    let restored = validated("{version: 0.1.0, foundedFrom: Backup}");
+    for (own, other) in [(&namesakes[0], &namesakes[1]), (&namesakes[1], &namesakes[0])] {
+        let archived = [(own, secret.clone())].into_iter();
+        let identities = Identities::collect(String::new(), "", secret.clone(), archived);
+        assert_eq!(identities.secret_of(own, None).as_ref(), Some(&secret));
+        assert_eq!(identities.secret_of(other, None), None);
+        let open =
+            IdentityImport { source: None, archive: "x".into(), identities, restored_at: None };
+        let open = open.settled(&restored, [other].into_iter(), at("01T00:00")).unwrap();
+        let [stand_in] = &super::stand_ins(&restored, open.unclaimed(), [other].into_iter())[..]
+        else {
+            panic!()
+        };
+        assert_eq!((stand_in.team(), stand_in.username()), (own.team(), own.username()));
     }
 }
 

@@ -16,6 +16,9 @@ use crate::user::credentials::{
 /// A private key in the CA Secret that survives renewals.
 const AUTHORITY_KEY: &str = "client.key";
 
+/// The archived entry with a team user's namespace. No Secret has a key with a slash.
+const TEAM: &str = "/team";
+
 /// The largest Secret of another namespace that is archived.
 const TEAM_SECRET_BYTES_MAX: usize = 64 << 10;
 
@@ -28,6 +31,10 @@ fn entries(data: SecretData) -> Entries {
 
 fn data(entries: &Entries) -> SecretData {
     entries.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect()
+}
+
+pub(super) fn team_of(entries: &Entries) -> Option<&str> {
+    std::str::from_utf8(&entries.get(TEAM)?.0).ok()
 }
 
 /// The keys and passwords of a cluster. `Debug` shows none of them.
@@ -103,7 +110,8 @@ impl Identities {
     /// `existing` one, unless that holds a renewal of the archived certificate.
     #[must_use]
     pub fn secret_of(&self, user: &MqttUser, existing: Option<SecretData>) -> Option<SecretData> {
-        let Some(archived) = self.users.get(&user.username()).map(data) else { return existing };
+        let Some(mut archived) = self.entries_of(user).map(data) else { return existing };
+        archived.remove(TEAM);
         let wants_certificate = user.spec.authentication.x509.is_some();
         if wants_certificate != archived.contains_key(CERTIFICATE) {
             return existing;
@@ -113,6 +121,11 @@ impl Identities {
             wants_certificate && since.is_some() && since <= stored_certificates_since(&archived)
         };
         existing.filter(is_renewal).or(Some(archived))
+    }
+
+    /// The archived Secret with the user's name, unless it belonged to another namespace.
+    pub(super) fn entries_of(&self, user: &MqttUser) -> Option<&Entries> {
+        self.users.get(&user.username()).filter(|it| team_of(it) == user.team())
     }
 }
 
@@ -124,6 +137,7 @@ fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
     if user.team().is_some() && bytes > TEAM_SECRET_BYTES_MAX {
         data.clear();
     }
+    data.extend(user.team().map(|namespace| (TEAM.to_owned(), namespace.into())));
     if !data.contains_key(CERTIFICATE) {
         data.remove(CA);
         return entries(data);

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use broker_policy::team::prefix_of;
 use jiff::{SignedDuration, Timestamp};
 use operator_api::cluster::BackupSource;
-use operator_api::latest::{ClusterRef, MqttUser, MqttUserSpec};
+use operator_api::latest::{AccessObject as _, ClusterRef, MqttUser, MqttUserSpec};
 use serde::{Deserialize, Serialize};
 
 use super::Identities;
+use super::ca_and_credentials::team_of;
 use crate::cluster::ValidatedCluster;
 
 /// The maximum number of missing users listed in a message.
@@ -18,25 +20,40 @@ const NAMED_MAX: usize = 5;
 /// The time in which an MqttUser can still claim its archived credentials and sessions.
 pub(crate) const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 
-/// Placeholders for the `expected` usernames that are not `present`. Compile them without credentials.
+/// A restored user whose MqttUser may not exist yet.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ExpectedUser {
+    /// Its namespace, unless that is the cluster's.
+    pub team: Option<String>,
+    /// Its username, with a team's prefix.
+    pub username: String,
+}
+
+/// Placeholders for the `expected` users that are not `present`. Compile them without credentials.
+/// Each stays in its namespace, because a delayed will is published with its permissions.
 pub fn stand_ins<'a>(
     cluster: &ValidatedCluster,
-    expected: impl Iterator<Item = &'a String>,
+    expected: impl Iterator<Item = ExpectedUser>,
     present: impl Iterator<Item = &'a MqttUser>,
 ) -> Vec<MqttUser> {
-    let mut missing: BTreeSet<&String> = expected.collect();
+    let mut missing: BTreeSet<ExpectedUser> = expected.collect();
     if !missing.is_empty() {
         for user in present {
-            missing.remove(&user.username());
+            let team = user.team().map(str::to_owned);
+            missing.remove(&ExpectedUser { team, username: user.username() });
         }
     }
-    let stand_in = |username: &String| {
+    let stand_in = |ExpectedUser { team, username }| {
         let mut spec = MqttUserSpec::new(ClusterRef::new(&cluster.name));
-        spec.username = Some(username.clone());
+        let prefix = team.as_deref().map(prefix_of).unwrap_or_default();
+        spec.username = Some(username.strip_prefix(&prefix)?.to_owned());
+        spec.cluster_ref.namespace = Some(cluster.namespace.clone());
         // No object has a colon in its name.
-        MqttUser::new(&format!("archived:{username}"), spec)
+        let mut user = MqttUser::new(&format!("archived:{username}"), spec);
+        user.metadata.namespace = team;
+        Some(user)
     };
-    missing.into_iter().map(stand_in).collect()
+    missing.into_iter().filter_map(stand_in).collect()
 }
 
 /// The identities of a verified archive. A user is removed once its MqttUser claims it. In the end
@@ -84,9 +101,12 @@ impl IdentityImport {
         !self.identities.authority.is_empty()
     }
 
-    /// The archived usernames that no MqttUser has claimed yet.
-    pub fn usernames(&self) -> impl Iterator<Item = &String> {
-        self.identities.users.keys()
+    /// The archived users that no MqttUser has claimed yet.
+    pub fn unclaimed(&self) -> impl Iterator<Item = ExpectedUser> {
+        self.identities.users.iter().map(|(username, entries)| ExpectedUser {
+            team: team_of(entries).map(str::to_owned),
+            username: username.clone(),
+        })
     }
 
     /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are
@@ -100,7 +120,7 @@ impl IdentityImport {
         let mut next = self.clone();
         let since = *next.restored_at.get_or_insert(now);
         let Identities { users, authority, enrolment, .. } = &mut next.identities;
-        for user in claimed {
+        for user in claimed.filter(|user| self.identities.entries_of(user).is_some()) {
             users.remove(&user.username());
         }
         if users.is_empty() || !cluster.awaits_backup || now.duration_since(since) >= CLAIM_WITHIN {

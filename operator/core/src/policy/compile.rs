@@ -89,7 +89,9 @@ fn compile_after(before: &Compiler, input: &PolicyInput<'_>) -> CompiledPolicy {
         assign(role, subjects, priority, &mut users.users, &mut groups);
         records.push(dynsec_admin_role::role());
     }
+    records.extend(before.teams.assign_roles(input.namespace, &mut users.users, &mut groups));
     records.extend(users.users.into_iter().map(|user| Record::Client(user.client)));
+    records.extend(users.locked.into_iter().map(Record::Client));
     records.extend(
         groups
             .into_iter()

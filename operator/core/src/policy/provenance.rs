@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use broker_policy::records::{Kind as _, Provenance};
+use broker_policy::team;
 use broker_policy::{RecordKey, RecordKind, RecordSet};
 use broker_revocation::Shard;
 
@@ -44,8 +45,9 @@ impl<'a> Provenances<'a> {
     pub fn of(&self, key: &RecordKey, before: Option<&RecordSet>) -> Option<Provenance> {
         self.compiled.records.get(key)?;
         let roles = assignments(&self.compiled.records, key);
+        let first = roles.iter().find(|role| team::of_role(&role.name).is_none());
         let namespace = &self.home.namespace;
-        let (origin, editor) = match (key.kind(), roles.first()) {
+        let (origin, editor) = match (key.kind(), first) {
             (RecordKind::Client, _) => {
                 let name = self.renamed.get(key.name()).copied().unwrap_or(key.name());
                 let editor = self.compiled.users.get(name).map(|facts| &facts.editor);

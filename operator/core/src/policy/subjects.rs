@@ -135,6 +135,12 @@ impl<'a> Directory<'a> {
         }
         let Subject { users, user, group, service_account, anonymous, .. } = subject;
         match (users, user, group, service_account, anonymous) {
+            (None, None, None, None, None) if named.is_some() => {
+                Ok(self.add_selected(team, &UserSelector::default(), subjects))
+            }
+            (.., None, _) if named.is_some() => {
+                Err("namespace can be combined only with serviceAccount".to_owned())
+            }
             (Some(selector), None, None, None, None) => Ok(self.add_selected(team, selector, subjects)),
             (None, Some(name), None, None, None) => Ok(self.add_named(team, name, subjects)),
             (None, None, Some(group), None, None) => {

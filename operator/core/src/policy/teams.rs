@@ -1,6 +1,6 @@
 //! Confines the users and ACLs of other namespaces ("teams") to their names and topics. Pure.
 //!
-//! - Usernames and client IDs start with `<namespace>.`, and groups with `k8s:<namespace>:`.
+//! - Usernames, client IDs and share names start with `<namespace>.`, and groups with `k8s:<namespace>:`.
 //! - A team's MqttAcl applies only to its own namespace, and only below its topic prefixes.
 //! - It is evaluated after every MqttAcl in the cluster's namespace.
 
@@ -8,13 +8,16 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use broker_policy::{Record, RoleAssignment, service_account, team};
 use operator_api::acl::{RuleAction, TopicMatch};
 use operator_api::cluster::{Access, PolicySettings};
 use operator_api::latest::{AccessObject, MqttAcl, MqttCluster, MqttUser};
 
 use super::ROLE_PREFIX;
+use super::compile::Groups;
 use super::problem::{Problem, ProblemReason};
 use super::rule::ValidRule;
+use super::users::CompiledUser;
 
 /// The largest absolute `priority` of an MqttAcl.
 const PRIORITY_MAX: i32 = 1000;
@@ -36,7 +39,9 @@ impl Teams {
     /// Reads `spec.allowedNamespaces`, which applies even if the rest of the spec is invalid.
     #[must_use]
     pub fn of(cluster: &MqttCluster) -> Self {
-        let all = cluster.spec.allowed_namespaces.iter().map(|allowed| {
+        let all = cluster.spec.allowed_namespaces.iter();
+        let all = all.filter(|it| Some(&it.name) != cluster.metadata.namespace.as_ref());
+        let all = all.map(|allowed| {
             let prefixes = allowed.topic_prefixes.iter().map(|it| it.trim_end_matches('/'));
             let prefixes = prefixes.filter(|it| {
                 !it.is_empty() && !it.starts_with('$') && !it.contains(['+', '#', '%'])
@@ -63,6 +68,17 @@ impl Teams {
         Some(username.split_once('.')?.0).filter(|namespace| self.admits(namespace))
     }
 
+    /// Why one of the owner's users cannot connect, if it has a team's prefix. The team may hold a
+    /// certificate for that name.
+    pub(super) fn reserves(&self, user: &MqttUser, username: &str) -> Option<Problem> {
+        let namespace = self.of_username(username).filter(|_| user.team().is_none())?;
+        let message = format!(
+            "spec.username: {username:?} has the prefix of namespace {namespace:?}; rename the \
+             user, or remove the namespace from the cluster's spec.allowedNamespaces"
+        );
+        Some(Problem::new(ProblemReason::UsernameTaken, message))
+    }
+
     /// Why the object's namespace is not admitted, if it is not.
     pub(super) fn rejects(&self, object: &impl AccessObject) -> Option<Problem> {
         let namespace = object.team().filter(|namespace| !self.admits(namespace))?;
@@ -75,24 +91,55 @@ impl Teams {
         Some(Problem::new(ProblemReason::NamespaceNotAllowed, message))
     }
 
-    /// Removes the objects of other namespaces than the admitted ones. It also removes a team's user
-    /// whose username the owner uses, because a certificate for that name would be the owner's.
+    /// Removes the objects of other namespaces than the admitted ones, and teams' users whose
+    /// usernames the owner uses.
     pub fn admit(&self, users: &mut Vec<Arc<MqttUser>>, acls: &mut Vec<Arc<MqttAcl>>) -> Rejected {
+        let mut rejected = extract(users, |user| self.rejects(user));
         let owners = users.iter().filter(|user| !self.0.is_empty() && user.team().is_none());
-        let taken: HashSet<String> = owners
-            .map(|user| user.username())
-            .filter(|name| self.of_username(name).is_some())
-            .collect();
-        let clash = |user: &MqttUser| {
-            let username = user.team().map(|_| user.username()).filter(|it| taken.contains(it))?;
+        let taken = Vec::from_iter(owners.map(|user| user.username()));
+        rejected.extend(self.reserve(taken.iter().map(String::as_str), users));
+        Rejected { users: rejected, acls: extract(acls, |acl| self.rejects(acl)) }
+    }
+
+    /// Removes teams' users with one of the owner's `usernames`, because a certificate for that
+    /// name would be the owner's.
+    pub fn reserve<'a>(
+        &self,
+        usernames: impl Iterator<Item = &'a str>,
+        users: &mut Vec<Arc<MqttUser>>,
+    ) -> Vec<(Arc<MqttUser>, Problem)> {
+        let taken: HashSet<&str> = usernames.filter(|it| self.of_username(it).is_some()).collect();
+        extract(users, |user| {
+            let username = user.team().filter(|_| !taken.is_empty()).map(|_| user.username());
+            let username = username.filter(|it| taken.contains(&**it))?;
             let message =
                 format!("spec.username: the cluster's owner uses {username:?}; choose another");
             Some(Problem::new(ProblemReason::UsernameTaken, message))
-        };
-        Rejected {
-            users: extract(users, |user| self.rejects(user).or_else(|| clash(user))),
-            acls: extract(acls, |acl| self.rejects(acl)),
+        })
+    }
+
+    /// Assigns each team's [role](team::role) to its users and ServiceAccounts, and returns the roles.
+    pub(super) fn assign_roles(
+        &self,
+        home: &str,
+        users: &mut [CompiledUser<'_>],
+        groups: &mut Groups,
+    ) -> Vec<Record> {
+        for user in users {
+            if let Some(namespace) = user.user.team() {
+                user.assign(&team::role_name(namespace), team::PRIORITY);
+            }
         }
+        for (group, roles) in groups {
+            if let Some((namespace, _)) = service_account::of_group(group).filter(|it| it.0 != home)
+            {
+                roles.push(RoleAssignment::with_priority(
+                    team::role_name(namespace),
+                    team::PRIORITY,
+                ));
+            }
+        }
+        self.namespaces().map(|namespace| Record::Role(team::role(namespace))).collect()
     }
 
     /// Restricts a team's rules to its prefixes. An Allow outside them is skipped and reported. A

@@ -57,6 +57,8 @@ fn subject() -> impl Strategy<Value = Value> {
     let subjects = vec![
         json!({"users": {}}),
         json!({"users": {}}),
+        json!({}),
+        json!({}),
         json!({"user": "u"}),
         json!({"group": "g"}),
         json!({"group": "guests"}),
@@ -192,6 +194,15 @@ proptest! {
             for id in ["a", "ab.1", "b.1", "c", ""] {
                 prop_assert!(after.admits(who, id).is_err(), "{:?} as {}", who, id);
             }
+            for name in ["g", "a", "b.g"] {
+                let client = after.authorizer(who, "a.1");
+                let foreign = format!("$share/{name}/t/a/x");
+                prop_assert!(!client.allows(Action::Subscribe, &foreign));
+                prop_assert!(client.stream_denial("s", Some(name), true).is_some());
+                let own = ["$share/a.g/t/a/x", "t/a/x"].map(|it| client.allows(Action::Subscribe, it));
+                prop_assert_eq!(own[0], own[1]);
+                prop_assert!(client.stream_denial("s", Some("a.g"), true).is_none());
+            }
             // What the owner's rules decide, the team's can't change.
             let [before, after] = [&before, &after].map(|policy| policy.authorizer(who, "a.1"));
             let default = [(Action::Publish, false), (Action::Subscribe, false), (Action::Receive, true)];
@@ -233,6 +244,8 @@ fn a_teams_rules_apply_below_its_prefix_and_the_rest_is_reported() {
     let policy = Policy::from(compiled.records);
     for who in ["a.u".to_owned(), account("a")] {
         assert_eq!(policy.admits(Some(&who), "a.1"), Ok(()));
+        assert!(!policy.is_reserved_client_id(Some(&who), "a.1"));
+        assert!(policy.is_reserved_client_id(Some(&external("staff", "a.1")), "a.1"));
         let allows = |topic| policy.authorizer(Some(&who), "a.1").allows(Action::Publish, topic);
         assert_eq!(["t/a/x", "t/a/secret", "t/b"].map(allows), [true, false, false]);
     }
@@ -249,6 +262,23 @@ fn teams_cannot_connect_while_the_default_access_is_open() {
     for who in ["a.u".to_owned(), account("a")] {
         assert!(policy.admits(Some(&who), "a.1").is_err());
     }
+}
+
+#[test]
+fn an_owners_user_with_a_teams_prefix_keeps_its_sessions_but_has_no_login_and_no_permission() {
+    let rule = json!({"effect": "Allow", "actions": ["Publish"], "topics": ["x"]});
+    let acl = json!({"subjects": [{"users": {}}, {"namespace": "a"}], "rules": [rule]});
+    let owner = Objects {
+        users: vec![from_value(manifest("iot", "old", json!({"username": "a.old"}))).unwrap()],
+        acls: vec![from_value(manifest("iot", "all", acl)).unwrap()],
+        ..Objects::default()
+    };
+    let compiled = compile(ALLOWED, &[&owner, &pump()]);
+    assert_eq!(compiled.users["old"].problems[0].reason, ProblemReason::UsernameTaken);
+    let policy = Policy::from(compiled.records);
+    let locked = broker_policy::Client { username: "a.old".into(), ..Default::default() };
+    assert_eq!(policy.client("a.old"), Some(&locked));
+    assert!(policy.authorizer(Some("a.u"), "a.1").allows(Action::Publish, "x"));
 }
 
 #[test]

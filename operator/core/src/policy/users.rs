@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use broker_policy::service_account::prefix_of;
+use broker_policy::team::prefix_of;
 use broker_policy::{Client, ClientIdPattern, GroupMembership, Quotas, RoleAssignment};
 use jiff::Timestamp;
 use mqtt_protocol::types::ClientId;
@@ -24,6 +24,8 @@ pub(super) struct CompiledUser<'a> {
 pub(super) struct CompiledUsers<'a> {
     /// The users that have a record.
     pub(super) users: Vec<CompiledUser<'a>>,
+    /// The owner's users with a team's prefix. These records only keep their sessions.
+    pub(super) locked: Vec<Client>,
     /// The results for all users, by key.
     pub(super) facts: BTreeMap<String, UserFacts>,
 }
@@ -47,7 +49,8 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> Compi
     let mut candidates: Vec<&UserInput<'a>> =
         input.users.iter().filter(|user| is_of_cluster(user.user, input)).collect();
     candidates.sort_by_key(|it| (it.user.team().is_some(), seniority(it.user)));
-    let mut compiled = CompiledUsers { users: Vec::new(), facts: BTreeMap::new() };
+    let mut compiled =
+        CompiledUsers { users: Vec::new(), locked: Vec::new(), facts: BTreeMap::new() };
     let mut holders: HashMap<String, &str> = HashMap::new();
     for candidate in candidates {
         let name = candidate.user.metadata.name.as_deref().unwrap_or_default();
@@ -72,7 +75,13 @@ pub(super) fn compile_users<'a>(input: &PolicyInput<'a>, teams: &Teams) -> Compi
             facts.problems.push(username_taken(&username, holder));
         } else {
             let client = compile_client(candidate, &username, &mut facts.problems);
-            compiled.users.push(CompiledUser { user: candidate.user, client });
+            if let Some(problem) = teams.reserves(candidate.user, &username) {
+                facts.problems.insert(0, problem);
+                let Client { username, disabled, .. } = client;
+                compiled.locked.push(Client { username, disabled, ..Client::default() });
+            } else {
+                compiled.users.push(CompiledUser { user: candidate.user, client });
+            }
             facts.has_record = true;
             holders.insert(username, name);
         }

@@ -61,6 +61,13 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         let text = "Mosquitto does not use these identity providers, so their users can't log in";
         out.report.about(Gap, text, &source.name);
     }
+    for team in &manifests.cluster.spec.allowed_namespaces {
+        let text = "The users and ACLs of these namespaces are not exported";
+        out.report.about(Gap, text, &team.name);
+    }
+    if manifests.cluster.spec.service_accounts.is_some() {
+        out.report.add(Gap, "Mosquitto does not accept ServiceAccount tokens");
+    }
     for object in
         manifests.integrations.iter().filter(|object| object.cluster() == manifests.name())
     {

@@ -13,8 +13,9 @@ fn known_passwords_are_hashed_and_lost_restrictions_are_named() {
         spec["clusterRef"] = json!({"name": "m"});
         MqttUser::new(name, from_value(spec).unwrap())
     };
+    let spec = json!({"version": "0.3.0", "allowedNamespaces": [{"name": "paint"}], "serviceAccounts": {}});
     let manifests = Manifests {
-        cluster: MqttCluster::new("m", from_value(json!({"version": "0.1.0"})).unwrap()),
+        cluster: MqttCluster::new("m", from_value(spec).unwrap()),
         users: vec![
             user("bound", json!({"clientIDs": ["pump-*"], "suspended": true})),
             user("limited", json!({"quotas": {"connections": 1}})),
@@ -29,7 +30,14 @@ fn known_passwords_are_hashed_and_lost_restrictions_are_named() {
     assert_says(
         &out.report,
         Gap,
-        &["`limited`", "8884 in place of 8883", "Secret m-ca", "--backup"],
+        &[
+            "`limited`",
+            "8884 in place of 8883",
+            "Secret m-ca",
+            "--backup",
+            "`paint`",
+            "ServiceAccount",
+        ],
     );
     assert!(!out.report.list(Gap, 9).contains("bound"));
     let document = std::str::from_utf8(&out.files["dynamic-security.json"]).unwrap();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use operator_api::latest::{MqttCluster, MqttUser};
-use operator_core::backup::IdentityImport;
+use operator_core::backup::{ExpectedUser, IdentityImport};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::adoption::awaits_user;
 use operator_core::policy::Teams;
@@ -19,8 +19,8 @@ use super::objects::Objects;
 #[derive(Default)]
 pub(super) struct Restored {
     pub(super) handover: Option<Arc<IdentityImport>>,
-    /// The usernames in the Secrets that Velero restored ahead of their MqttUsers, sorted.
-    awaited: Vec<String>,
+    /// The users in the Secrets that Velero restored ahead of their MqttUsers, sorted.
+    awaited: Vec<ExpectedUser>,
     /// The first policy must wait, because users would lack their credentials in it.
     pub(super) is_held: bool,
     /// The brokers have, or will get, a policy from a backup, and none has replaced it yet.
@@ -35,16 +35,15 @@ fn is_leaving(user: &MqttUser) -> bool {
     user.metadata.deletion_timestamp.is_some()
 }
 
-fn awaited(scope: &Scope, cluster: &ValidatedCluster, teams: &Teams) -> Vec<String> {
+fn awaited(scope: &Scope, cluster: &ValidatedCluster, teams: &Teams) -> Vec<ExpectedUser> {
     let is_used = |namespace: &str| namespace == cluster.namespace || teams.admits(namespace);
     let orphans = scope.caches.own_secrets.orphans(&cluster.name, is_used).into_iter();
     let names = orphans.filter(|it| awaits_user(&it.metadata, scope.now())).filter_map(|secret| {
         let username = String::from_utf8(data_of(&secret).remove("username")?).ok()?;
-        let namespace = secret.metadata.namespace?;
-        (namespace == cluster.namespace || teams.of_username(&username) == Some(&namespace))
-            .then_some(username)
+        let team = Some(secret.metadata.namespace?).filter(|it| *it != cluster.namespace);
+        Some(ExpectedUser { team, username })
     });
-    let mut names: Vec<String> = names.collect();
+    let mut names: Vec<_> = names.collect();
     names.sort();
     names
 }
@@ -68,9 +67,16 @@ impl Restored {
             || awaited != self.awaited
     }
 
-    /// The usernames that keep their sessions without an MqttUser.
-    pub(super) fn expected(&self) -> impl Iterator<Item = &String> {
-        self.handover.iter().flat_map(|open| open.usernames()).chain(&self.awaited)
+    /// The users that keep their sessions without an MqttUser.
+    pub(super) fn expected(&self) -> impl Iterator<Item = ExpectedUser> {
+        self.handover.iter().flat_map(|open| open.unclaimed()).chain(self.awaited.iter().cloned())
+    }
+
+    /// Rejects teams' users that have the username of an expected user of the owner.
+    pub(super) fn reserve_usernames(&self, objects: &mut Objects) {
+        let owners = Vec::from_iter(self.expected().filter(|user| user.team.is_none()));
+        let usernames = owners.iter().map(|user| &*user.username);
+        objects.rejected.users.extend(objects.teams.reserve(usernames, &mut objects.users));
     }
 
     /// Whether the end of a restore has yet to be recorded.

@@ -159,7 +159,7 @@ impl Worker {
 
     async fn pass(&mut self) -> Outcome {
         let started = Instant::now();
-        let objects = objects(&self.scope, &self.key);
+        let mut objects = objects(&self.scope, &self.key);
         let Some(cluster) = cluster_of(&self.scope, &self.key) else {
             return self.without_cluster(objects).await;
         };
@@ -170,6 +170,7 @@ impl Worker {
         self.scope.permissions.teams.lock().insert(self.key.clone(), objects.teams.clone());
         let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
         let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared, &objects.teams);
+        self.restored.reserve_usernames(&mut objects);
         self.integrate(&cluster, &prepared, &objects).await;
         self.driver.declare(&cluster);
         // The revision depends on the feature level, which a restarted operator learns from the brokers.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use operator_api::latest::MqttCluster;
+use operator_core::cluster::ProblemReason;
 use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
 use operator_core::cluster::{accepted_spec, validate};
 use operator_core::rollout::{History, OtherClusters};
@@ -63,6 +64,11 @@ pub(super) fn find(
 
 /// Checks that the API server offers what the latest spec needs.
 fn check_api_server(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Result<(), Problem> {
+    if !scope.is_cluster_wide && !cluster.spec.allowed_namespaces.is_empty() {
+        let message = "allowedNamespaces needs an operator that watches all namespaces: remove the \
+                       field, or the chart's watchNamespaces";
+        return Err(Problem::new(ProblemReason::InvalidValue, message));
+    }
     if cluster.spec.service_accounts.is_some() {
         scope.discovered.signing_keys()?;
     }

@@ -75,7 +75,7 @@ impl AccessControl {
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
         self.driver.declare(&desired.cluster);
         let present = || desired.users.iter().map(|user| &**user);
-        let archived = self.credentials.handover.iter().flat_map(|open| open.usernames());
+        let archived = self.credentials.handover.iter().flat_map(|open| open.unclaimed());
         let stand_ins = stand_ins(cluster, archived, present());
         let users = present().chain(&stand_ins).map(|user| {
             let known = self.credentials.get(&user.key());

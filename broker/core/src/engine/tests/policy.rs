@@ -295,3 +295,45 @@ fn a_retained_message_is_withheld_while_its_publisher_lacks_the_right() {
         assert_eq!(rig.engine.counters().dropped.retained_withheld, if is_checked { 5 } else { 0 });
     }
 }
+
+#[test]
+fn a_certificate_login_ends_when_another_user_takes_its_name() {
+    let mut rig = rig();
+    let set_since = |rig: &mut Rig, since: u32| {
+        set_client(rig, |client| {
+            client.certificate = true;
+            client.certificates_since = since.try_into().ok();
+        });
+    };
+    set_since(&mut rig, 20);
+    rig.answers.authenticate = false;
+    let id = rig.open();
+    rig.send(id, &Packet::Connect(as_user("a", "u")));
+    let (username, proof) = (Some("u".into()), AuthMethod::Certificate);
+    rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
+    set_since(&mut rig, 10);
+    assert!(!rig.is_closed(id));
+    set_since(&mut rig, 30);
+    assert!(rig.is_closed(id));
+}
+
+#[test]
+fn only_a_team_opens_sessions_with_its_prefix_and_it_opens_none_with_the_http_client_id() {
+    use broker_policy::{RoleAssignment, team};
+    let mut rig = rig();
+    let policy = change(&rig, vec![Record::Role(team::role("paint"))], vec![]);
+    rig.engine.set_policy(rig.now, policy);
+    let role = RoleAssignment::with_priority(team::role_name("paint"), team::PRIORITY);
+    set_client(&mut rig, |client| client.roles.push(role.clone()));
+    for (user, client_id, is_open) in [
+        ("u", "paint.1", true),
+        ("v", "paint.1", false),
+        ("v", "weld.1", true),
+        ("u", "#http", false),
+        ("v", "#http", true),
+    ] {
+        let id = rig.open();
+        rig.send(id, &Packet::Connect(as_user(client_id, user)));
+        assert_eq!(!rig.is_closed(id), is_open, "{user} as {client_id}");
+    }
+}

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::rule_set::{AclDecision, RuleSet};
+use super::decision::AclDecision;
+use super::rule_set::RuleSet;
 use super::{Action, Authorizer, RuleSource};
 use crate::external_user::ExternalUser;
 use crate::permissions::unlisted;

@@ -5,6 +5,7 @@
 //! lowest rank decides. It is compiled once for all clients with the same ordered roles. The
 //! per-client values of `%u` and `%c` are passed with each check.
 
+mod decision;
 mod decision_cache;
 mod dollar_prefix_acls;
 mod explanation;
@@ -28,7 +29,8 @@ pub use explanation::{Because, Explanation};
 pub use external_user_grants::Grants;
 pub use shared_subscription::after_group;
 
-use rule_set::{AclDecision, RuleSet};
+use decision::AclDecision;
+use rule_set::RuleSet;
 pub(crate) use rule_set_cache::{RuleSetCache, RuleSource};
 
 use crate::digest::Digest;
@@ -186,6 +188,9 @@ impl Authorizer {
         is_replay: bool,
     ) -> Option<Explanation> {
         let (rules, client) = (&self.rules, &self.identity);
+        if let Some(denial) = group.and_then(|group| rules.foreign_share(group)) {
+            return Some(rules.explain(Action::Subscribe, denial));
+        }
         let actions = [Action::Subscribe, Action::Receive].into_iter();
         actions.chain(is_replay.then_some(Action::Replay)).find_map(|action| {
             let denial = rules.prefix_denial(action, format_args!("$stream/{stream}"), client);

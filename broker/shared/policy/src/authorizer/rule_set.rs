@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::decision::AclDecision;
 use super::explanation::{Because, Explanation};
 use super::rule_set_cache::RuleSource;
 use super::trie::{Search, Trie, UNRANKED};
@@ -12,6 +13,7 @@ use crate::digest::Digest;
 use crate::external_user::{EVERYTHING_ROLE, SOURCE_ROLE};
 use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
+use crate::team;
 use mqtt_protocol::topic::{has_wildcard, matches};
 
 /// The only `$SYS` topic that clients may publish to. Bridges report their state on it.
@@ -42,6 +44,8 @@ pub(crate) struct RuleSet {
     unsubscribe_literals: HashMap<Box<str>, u32>,
     /// The rank of the first role that forbids wildcard subscriptions.
     wildcard_denial: u32,
+    /// The prefix that a [team]'s share names need, and the rank of the rule that denies others.
+    share_prefix: Option<(String, u32)>,
     /// Whether an Allow for a filter also covers shared subscriptions. Optional in Mosquitto's
     /// formats.
     extends_to_shared: bool,
@@ -67,44 +71,6 @@ struct Rule {
     /// Index among the role's ACLs; `None`: the role's denial of wildcard subscriptions.
     acl: Option<usize>,
     allow: bool,
-}
-
-/// A decision without its explanation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AclDecision {
-    /// The rule with this rank.
-    Rule { rank: u32, allow: bool },
-    /// The rule of the [login's ACL](crate::login_acl) with this rank.
-    Login { rank: u32, allow: bool },
-    /// Default access.
-    Default { allow: bool },
-    /// The decision is deferred to the user's identity provider.
-    Asked {
-        /// The decision of the rules and default access alone.
-        by_rules: bool,
-        /// Whether to allow provisionally. The provider is queried before anything is delivered.
-        for_now: bool,
-    },
-    /// No rule matches a `$CONTROL` topic.
-    ControlTopic,
-    /// The topic is reserved, regardless of the rules.
-    ReservedTopic,
-    /// No such client.
-    UnknownUser,
-    /// Anonymous clients are refused.
-    AnonymousRefused,
-}
-
-impl AclDecision {
-    pub(super) const fn is_allowed(self) -> bool {
-        matches!(
-            self,
-            Self::Rule { allow: true, .. }
-                | Self::Login { allow: true, .. }
-                | Self::Default { allow: true }
-                | Self::Asked { for_now: true, .. }
-        )
-    }
 }
 
 impl RuleSet {
@@ -147,6 +113,7 @@ impl RuleSet {
             subscribe_literals: HashMap::new(),
             unsubscribe_literals: HashMap::new(),
             wildcard_denial: UNRANKED,
+            share_prefix: None,
             extends_to_shared: false,
             allowed_from: [UNRANKED; Action::ALL.len()],
             names_matter: [false; Action::ALL.len()],
@@ -192,6 +159,10 @@ impl RuleSet {
         let names = role.substitution;
         for (position, acl) in role.evaluated_acls() {
             let rank = self.push(Rule { role: index, acl: Some(position), allow: acl.allow });
+            if let Some(namespace) = team::of_role(&role.name) {
+                self.share_prefix = Some((team::prefix_of(namespace), rank));
+                continue;
+            }
             self.extends_to_shared |=
                 role.is_from_operator() && acl.allow && acl.acl_type.is_subscription();
             self.insert(role, acl, rank, names);
@@ -359,6 +330,10 @@ impl RuleSet {
         rank: u32,
         identity: &Identity,
     ) -> AclDecision {
+        let group = topic.split('/').nth(1).filter(|_| action == Action::Subscribe);
+        if let Some(denial) = group.and_then(|group| self.foreign_share(group)) {
+            return denial;
+        }
         let filter = shared_subscription::real_filter(action, topic);
         let by_filter = self.verdict(action, filter, rank);
         let patterns = match filter.starts_with('$') && !by_filter.is_allowed() {
@@ -381,6 +356,12 @@ impl RuleSet {
             _ => self.extends_to_shared || !by_filter.is_allowed(),
         };
         if filter_decides { by_filter } else { by_group }
+    }
+
+    /// The denial of a share name without the prefix of the client's team.
+    pub(super) fn foreign_share(&self, name: &str) -> Option<AclDecision> {
+        let (prefix, rank) = self.share_prefix.as_ref()?;
+        (!name.starts_with(prefix)).then_some(AclDecision::Rule { rank: *rank, allow: false })
     }
 
     /// Whether a group ACL is an exception to a Deny and has enough priority to override it.
