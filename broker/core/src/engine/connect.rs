@@ -160,8 +160,12 @@ impl Engine {
             pending.client_id = ClientId::new(name);
         }
         let client_id = pending.client_id.clone();
-        if self.policy.is_reserved_client_id(identity.username.as_deref(), client_id.as_str())
-            && !client_id.is_http()
+        let holder = || self.durable.store()?.sessions().username(client_id.as_str());
+        if self.policy.is_reserved_client_id(
+            identity.username.as_deref(),
+            client_id.as_str(),
+            holder,
+        ) && !client_id.is_http()
         {
             return self.refuse_user(now, connection, identity.username, ReasonCode::NotAuthorized);
         }

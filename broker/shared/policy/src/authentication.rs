@@ -1,6 +1,8 @@
 //! Client authentication. Cheap checks run first; password verification is a separate, final step.
 //! Pure.
 
+use std::sync::Arc;
+
 use crate::password::PasswordHash;
 use crate::realm::{self, RealmUser};
 use crate::record::ClientIdPattern;
@@ -199,15 +201,23 @@ impl Policy {
     }
 
     /// Whether [teams](team) keep this user from opening a session with an otherwise admitted client
-    /// ID. Others cannot use a team's prefix, and teams cannot use the ID that they share for HTTP.
-    pub fn is_reserved_client_id(&self, username: Option<&str>, client_id: &str) -> bool {
-        let is_of_team = || match username.and_then(|name| self.client(name)) {
+    /// ID. Others cannot use a team's prefix. A team cannot use the ID that all share for HTTP, or
+    /// replace another's session from before its admission. `holder` returns that session's user.
+    pub fn is_reserved_client_id(
+        &self,
+        username: Option<&str>,
+        client_id: &str,
+        holder: impl FnOnce() -> Option<Arc<str>>,
+    ) -> bool {
+        let is_of_team = |username: Option<&str>| match username.and_then(|it| self.client(it)) {
             Some(client) => client.roles.iter().any(|role| team::of_role(&role.name).is_some()),
             None => realm::split(username).source == Some(service_account::PROVIDER),
         };
         match client_id.split_once('.') {
-            Some((start, _)) => self.role(&team::role_name(start)).is_some() && !is_of_team(),
-            None => client_id == mqtt_protocol::types::ClientId::HTTP && is_of_team(),
+            Some((start, _)) if self.role(&team::role_name(start)).is_some() => {
+                !is_of_team(username) || holder().is_some_and(|name| !is_of_team(Some(&name)))
+            }
+            _ => client_id == mqtt_protocol::types::ClientId::HTTP && is_of_team(username),
         }
     }
 

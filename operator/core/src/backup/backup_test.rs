@@ -251,6 +251,7 @@ fn archived_credentials_and_stand_ins_stay_with_their_namespace() {
         let open =
             IdentityImport { source: None, archive: "x".into(), identities, restored_at: None };
         let open = open.settled(&restored, [other].into_iter(), at("01T00:00")).unwrap();
+        assert_eq!(open.reserves(other), other.team().is_some());
         let [stand_in] = &super::stand_ins(&restored, open.unclaimed(), [other].into_iter())[..]
         else {
             panic!()

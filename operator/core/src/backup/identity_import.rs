@@ -109,6 +109,13 @@ impl IdentityImport {
         })
     }
 
+    /// Whether a team's user has the username of an unclaimed user of the owner.
+    #[must_use]
+    pub fn reserves(&self, user: &MqttUser) -> bool {
+        let archived = user.team().and_then(|_| self.identities.users.get(&user.username()));
+        archived.is_some_and(|entries| team_of(entries).is_none())
+    }
+
     /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are
     /// removed, so a recreated MqttUser gets new credentials.
     pub fn settled<'a>(

@@ -155,7 +155,12 @@ fn make(
         Some(given) => given_entry(user, &named.name, &given.1),
         None => Err(missing(format!("Secret {} not found: add it to the manifests", named.name))),
     });
-    let made = entry.transpose().and_then(|entry| wanted.issue(entry.as_deref(), now));
+    let made = match handover.is_some_and(|open| open.reserves(user)) {
+        true => {
+            Err(missing("the backup has a user of the cluster's owner with this username".into()))
+        }
+        false => entry.transpose().and_then(|entry| wanted.issue(entry.as_deref(), now)),
+    };
     let issued = wanted.conclude(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
             let name = user.secret_name();

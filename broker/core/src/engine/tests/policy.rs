@@ -319,14 +319,20 @@ fn a_certificate_login_ends_when_another_user_takes_its_name() {
 
 #[test]
 fn only_a_team_opens_sessions_with_its_prefix_and_it_opens_none_with_the_http_client_id() {
-    use broker_policy::{RoleAssignment, team};
-    let mut rig = rig();
-    let policy = change(&rig, vec![Record::Role(team::role("paint"))], vec![]);
+    use broker_policy::{Client, RoleAssignment, team};
+    let mut rig = Rig::durable();
+    rig.connect(returning("paint.earlier"));
+    let roles = vec![RoleAssignment::with_priority(team::role_name("paint"), team::PRIORITY)];
+    let records = vec![
+        Record::Role(team::role("paint")),
+        Record::Client(Client { username: "u".into(), roles, ..Client::default() }),
+        Record::Client(Client { username: "v".into(), ..Client::default() }),
+    ];
+    let policy = change(&rig, records, vec![]);
     rig.engine.set_policy(rig.now, policy);
-    let role = RoleAssignment::with_priority(team::role_name("paint"), team::PRIORITY);
-    set_client(&mut rig, |client| client.roles.push(role.clone()));
     for (user, client_id, is_open) in [
         ("u", "paint.1", true),
+        ("u", "paint.earlier", false),
         ("v", "paint.1", false),
         ("v", "weld.1", true),
         ("u", "#http", false),

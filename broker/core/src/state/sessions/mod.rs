@@ -34,6 +34,7 @@ pub(super) mod subscription_index;
 pub(super) mod table;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -118,6 +119,12 @@ impl SessionStore {
         let shard = self.shard(client_id);
         let record = shard.get(client_id)?;
         record.holder.map(|holder| (holder, record.attachment))
+    }
+
+    /// The stored username of a session, which is empty if it is anonymous.
+    #[must_use]
+    pub fn username(&self, client_id: &str) -> Option<Arc<str>> {
+        Some(self.shard(client_id).get(client_id)?.username.as_deref().unwrap_or_default().into())
     }
 
     /// The index version. A cached [`DurableRoute`] is valid while it is unchanged.
