@@ -34,4 +34,11 @@ for helm in "${helms[@]}"; do
 	users DUNLIN_ASSIGNED_USERS --set assignedUsers=true
 	users 'runAsUser runAsGroup' --api-versions security.openshift.io/v1 --set assignedUsers=false
 done
+
+# Flux appends +DIGEST to a chart's version, but a label cannot contain a plus.
+packaged=$(mktemp -d)
+trap 'rm -r "$packaged"' EXIT
+"$helm" package "$chart" --version 0.0.1+abc --destination "$packaged" >/dev/null
+labels=$(chart=$(echo "$packaged"/*.tgz) render | grep -F '0.0.1+abc' || true)
+[ -z "$labels" ] || { echo "a chart version with build metadata appears in: $labels" >&2; stale=1; }
 exit $stale

@@ -178,7 +178,8 @@ async fn segments_are_removed_once_purged_and_a_missing_one_is_noticed() {
         payload: Bytes::from_static(b"vote"),
     };
     writer.append_durably(vec![vote]).await.unwrap();
-    let large = |index| LogRecord { payload: Bytes::from(vec![7; 3 << 20]), ..entry(index) };
+    // Large batches get segments of 32 MiB.
+    let large = |index| LogRecord { payload: Bytes::from(vec![7; 12 << 20]), ..entry(index) };
     for index in 1..=12 {
         writer.append_durably(vec![large(index)]).await.unwrap();
     }
@@ -331,7 +332,8 @@ async fn an_entry_waits_for_the_removal_of_one_purged_segment_and_the_others_go_
     let directory = tempfile::tempdir().unwrap();
     let (writer, _, _) = open(directory.path());
     for index in 1..=4 {
-        let large = LogRecord { payload: Bytes::from(vec![7; 5 << 20]), ..entry(index) };
+        // No segment holds two of these.
+        let large = LogRecord { payload: Bytes::from(vec![7; 17 << 20]), ..entry(index) };
         writer.append_durably(vec![large]).await.unwrap();
     }
     let purged = segments(directory.path())[..3].to_vec();
