@@ -111,8 +111,8 @@ pub struct Subject {
     /// Clients without credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anonymous: Option<bool>,
-    /// All MqttUsers of an admitted namespace, or the namespace of `serviceAccount`. Only an MqttAcl
-    /// in the cluster's namespace may name another.
+    /// An admitted namespace: all its MqttUsers, and its ServiceAccounts that can log in. With
+    /// `serviceAccount`, only that one. Only an MqttAcl in the cluster's namespace may name another.
     // Never with `users`, `user` or `group`: an older CRD would drop it, and change their meaning.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::namespace")]

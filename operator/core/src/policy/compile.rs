@@ -138,7 +138,7 @@ fn contributions<'a>(
     directory: &Directory<'_>,
     compiler: &Compiler,
 ) -> (Vec<Contribution<'a>>, BTreeMap<String, AclFacts>) {
-    let mut contributions = Vec::new();
+    let mut contributions: Vec<Contribution<'a>> = Vec::new();
     let mut all_facts = BTreeMap::new();
     for acl in input_order(input) {
         let name = acl.key().into_owned();
@@ -173,6 +173,8 @@ fn contributions<'a>(
         contributions.push(Contribution { name: name.clone(), rules, subjects });
         all_facts.insert(name, facts);
     }
+    let groups = contributions.iter().flat_map(|it| it.subjects.groups.iter().cloned()).collect();
+    contributions.iter_mut().for_each(|it| it.subjects.add_accounts(&groups));
     (contributions, all_facts)
 }
 

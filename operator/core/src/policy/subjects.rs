@@ -38,6 +38,8 @@ pub(super) struct Subjects {
     pub(super) users: Vec<u32>,
     /// The referenced groups.
     pub(super) groups: BTreeSet<String>,
+    /// The namespaces that are selected as a whole.
+    namespaces: BTreeSet<String>,
     /// Whether anonymous clients are included.
     pub(super) anonymous: bool,
     /// Whether the groups may have members other than `users`.
@@ -47,6 +49,19 @@ pub(super) struct Subjects {
 impl Subjects {
     pub(super) fn is_empty(&self) -> bool {
         self.users.is_empty() && !self.anonymous && !self.external_users
+    }
+
+    /// Adds the ServiceAccounts among these `groups` whose namespace is selected as a whole.
+    /// Otherwise a team could avoid a Deny by logging in with a new one.
+    pub(super) fn add_accounts(&mut self, groups: &BTreeSet<String>) {
+        for namespace in &self.namespaces {
+            let start = service_account::group(namespace, "");
+            let accounts = groups.range(start.clone()..).take_while(|it| it.starts_with(&start));
+            for account in accounts {
+                self.groups.insert(account.clone());
+                self.external_users = true;
+            }
+        }
     }
 
     /// Whether this is a superset of `other`.
@@ -136,6 +151,7 @@ impl<'a> Directory<'a> {
         let Subject { users, user, group, service_account, anonymous, .. } = subject;
         match (users, user, group, service_account, anonymous) {
             (None, None, None, None, None) if named.is_some() => {
+                subjects.namespaces.extend(named.map(str::to_owned));
                 Ok(self.add_selected(team, &UserSelector::default(), subjects))
             }
             (.., None, _) if named.is_some() => {

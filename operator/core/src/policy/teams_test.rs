@@ -256,6 +256,20 @@ fn a_teams_rules_apply_below_its_prefix_and_the_rest_is_reported() {
 }
 
 #[test]
+fn the_owners_deny_for_a_namespace_covers_its_service_accounts_and_admits_none() {
+    let rule = json!({"effect": "Deny", "actions": ["Publish"], "topics": ["t/a/safety"]});
+    let acl = json!({"subjects": [{"namespace": "a"}, {"namespace": "b"}], "rules": [rule]});
+    let acls = vec![from_value(manifest("iot", "safety", acl)).unwrap()];
+    let policy =
+        Policy::from(compile(ALLOWED, &[&Objects { acls, ..Objects::default() }, &pump()]).records);
+    for who in ["a.u".to_owned(), account("a")] {
+        let allows = |topic| policy.authorizer(Some(&who), "a.1").allows(Action::Publish, topic);
+        assert_eq!(["t/a/x", "t/a/safety"].map(allows), [true, false], "{who}");
+    }
+    assert!(policy.admits(Some(&account("b")), "b.1").is_err());
+}
+
+#[test]
 fn teams_cannot_connect_while_the_default_access_is_open() {
     let mut objects = pump();
     objects.settings.default_access.subscribe = operator_api::cluster::Access::Allow;
