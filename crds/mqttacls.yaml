@@ -171,7 +171,7 @@ spec:
                             message: "a group's name must not contain control characters"
                             rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                       namespace:
-                        description: "All MqttUsers of an admitted namespace, or the namespace of `serviceAccount`. Only an MqttAcl\nin the cluster's namespace may name another."
+                        description: "An admitted namespace: all its MqttUsers, and its ServiceAccounts that can log in. With\n`serviceAccount`, only that one. Only an MqttAcl in the cluster's namespace may name another."
                         maxLength: 63
                         minLength: 1
                         type: "string"
