@@ -184,7 +184,9 @@ proptest! {
         owner in namespace("iot"),
         a in namespace("a"),
     ) {
-        let users = Objects { acls: Vec::new(), ..a.clone() };
+        // The subjects remain, because they admit the ServiceAccount to what the owner grants.
+        let mut users = a.clone();
+        users.acls.iter_mut().for_each(|acl| acl.spec.rules.clear());
         let (without, with) = (compile(ALLOWED, &[&owner, &users]), compile(ALLOWED, &[&owner, &a]));
         let own = members(&with, &a, "a");
         let (before, after) = (Policy::from(without.records), Policy::from(with.records));
