@@ -96,7 +96,8 @@ impl Teams {
     pub fn admit(&self, users: &mut Vec<Arc<MqttUser>>, acls: &mut Vec<Arc<MqttAcl>>) -> Rejected {
         let mut rejected = extract(users, |user| self.rejects(user));
         let owners = users.iter().filter(|user| !self.0.is_empty() && user.team().is_none());
-        let taken = Vec::from_iter(owners.map(|user| user.username()));
+        let names = owners.map(|user| user.username());
+        let taken = Vec::from_iter(names.filter(|name| self.of_username(name).is_some()));
         rejected.extend(self.reserve(taken.iter().map(String::as_str), users));
         Rejected { users: rejected, acls: extract(acls, |acl| self.rejects(acl)) }
     }
