@@ -62,12 +62,15 @@ fn each_message_goes_to_one_member_on_whatever_broker_it_is_and_the_work_is_spre
     let mut publishers: Vec<Client> =
         (0..).zip(&brokers).map(|(n, broker)| broker.plain(&format!("publisher-{n}"))).collect();
     // No wait: every broker has learnt of a member before its SUBACK is sent.
-    publish(&mut publishers, 0..180);
+    publish(&mut publishers[..1], 0..180);
     let heard = hear(&mut members, 180);
     assert_once_each(&heard, 0..180);
     for (member, heard) in heard.iter().enumerate() {
         assert_eq!(heard.len(), 30, "member {member}: {heard:?}");
     }
+    // Brokers that forward to each other exchange turns, so the rotation is no longer strict.
+    publish(&mut publishers, 180..360);
+    assert_once_each(&hear(&mut members, 180), 180..360);
 }
 
 #[test]

@@ -64,6 +64,8 @@ export function DeadLetters({ named, total }: { named: Named; total: number }) {
 
 function DeadLetterTable({ named }: { named: Named }) {
   const [shown, show] = useState<Letter>();
+  // Hidden at once, because the list is only reloaded afterwards.
+  const [taken, setTaken] = useState<number>();
   const pages = usePages(
     (after?: number) => post("/v1/dead-letters/page", { ...named, after, limit: 25 }),
     (page) => page.more && page.items.at(-1)?.number,
@@ -75,7 +77,7 @@ function DeadLetterTable({ named }: { named: Named }) {
         {({ items }) => (
           <Table
             label="Dead letters"
-            rows={items}
+            rows={items.filter((row) => row.number !== taken)}
             id={(row) => row.number}
             empty={<Empty title="No dead letters" />}
             columns={[
@@ -96,17 +98,27 @@ function DeadLetterTable({ named }: { named: Named }) {
           />
         )}
       </Loaded>
-      {shown && <Details named={named} letter={shown} close={() => show(undefined)} />}
+      {shown && (
+        <Details named={named} letter={shown} close={() => show(undefined)} onTaken={() => setTaken(shown.number)} />
+      )}
     </>
   );
 }
 
-function Details({ named, letter, close }: { named: Named; letter: Letter; close: () => void }) {
+interface DetailsProps {
+  named: Named;
+  letter: Letter;
+  close: () => void;
+  onTaken: () => void;
+}
+
+function Details({ named, letter, close, onTaken }: DetailsProps) {
   const request = { ...named, number: letter.number };
   const sql = useQuery(() => post("/v1/integrations/read", named), named).data?.sql;
   const take = async (path: "/v1/dead-letters/replay-one" | "/v1/dead-letters/discard-one") => {
     const { taken, remaining } = await post(path, request);
     if (taken === 0) throw new Error(remaining > 0 ? "the queue is full" : "this dead letter no longer exists");
+    onTaken();
     close();
   };
   return (
