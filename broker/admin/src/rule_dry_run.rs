@@ -77,9 +77,17 @@ async fn test(
         return Err(ApiError::new(Reason::InvalidField, message));
     }
     let schemas = context.kinds.schemas.current();
+    let emqx_compatibility = context.config.mqtt.emqx_compatibility;
     let trial = move |rule| match rule {
         Ok(rule) => {
-            let results = try_all(&rule, &seen_by(role, schemas), &messages, TIME_MAX);
+            let schemas = seen_by(role, schemas);
+            let context = Context {
+                rule: "test",
+                schemas: Some(&schemas),
+                emqx_compatibility,
+                ..Context::default()
+            };
+            let results = try_all(&rule, &context, &messages, TIME_MAX);
             let [filters, events] = from(&rule);
             RuleTestResult { error: None, filters, events, results }
         }
@@ -98,14 +106,14 @@ fn seen_by(role: AdminRole, schemas: Schemas) -> Schemas {
 
 fn try_all(
     rule: &Rule,
-    schemas: &Schemas,
+    context: &Context<'_>,
     samples: &[RuleSample],
     time_max: Duration,
 ) -> Vec<SampleResult> {
     let (started, mut left) = (Instant::now(), ROWS_BYTES_MAX);
     let one = |(id, sample)| {
         let tried = match id == 1 || started.elapsed() < time_max {
-            true => try_one(rule, schemas, id, sample),
+            true => try_one(rule, context, id, sample),
             false => Err("not tested: earlier messages took too long; send fewer".to_owned()),
         };
         let mut rows = match tried {
@@ -126,7 +134,7 @@ fn try_all(
 /// The rows, or why there are none.
 fn try_one(
     rule: &Rule,
-    schemas: &Schemas,
+    context: &Context<'_>,
     id: i64,
     sample: &RuleSample,
 ) -> Result<Vec<String>, String> {
@@ -153,10 +161,7 @@ fn try_one(
         node_id: 0,
         properties: Properties { user: &user, ..Properties::default() },
     };
-    let rows = rule.sample_rows(
-        &message,
-        &Context { rule: "test", now_ns, seed: now, schemas: Some(schemas) },
-    );
+    let rows = rule.sample_rows(&message, &Context { now_ns, seed: now, ..*context });
     Ok(rows.map_err(|error| error.to_string())??.into_iter().map(|row| row.row).collect())
 }
 
@@ -177,7 +182,7 @@ mod tests {
         let sample = RuleSample { topic: "t".to_owned(), payload_base64, ..RuleSample::default() };
         for (time_max, words) in [(Duration::MAX, "0 of 1 rows"), (Duration::ZERO, "not tested")] {
             let results =
-                try_all(&rule, &Schemas::default(), &[sample.clone(), sample.clone()], time_max);
+                try_all(&rule, &Context::default(), &[sample.clone(), sample.clone()], time_max);
             assert_eq!((results[0].rows.len(), results[1].rows.len()), (1, 0));
             assert!(results[1].reason.as_ref().unwrap().starts_with(words));
         }
@@ -210,7 +215,9 @@ mod tests {
             ..RuleSample::default()
         };
         let is_named = |role| {
-            let rows = try_one(&rule, &seen_by(role, schemas.clone()), 1, &sample).unwrap();
+            let schemas = seen_by(role, schemas.clone());
+            let context = Context { schemas: Some(&schemas), ..Context::default() };
+            let rows = try_one(&rule, &context, 1, &sample).unwrap();
             rows[0].contains("flow")
         };
         assert_eq!([Viewer, AdminRole::Operator].map(is_named), [false, true]);

@@ -6,6 +6,8 @@
 //! QoS 0 PUBLISH. Every destination gets the same frame, except that brokers below feature level 3
 //! do not support numbers. Below level 9, the count is part of the position, so it stays 0 for them.
 //!
+//! From level 9, QoS 3 in the flags means that the QoS byte and the [`Author`] follow the packet.
+//!
 //! Shared subscription messages use separate batches: a node passes each to one worker, and all
 //! other messages to every worker.
 
@@ -13,7 +15,7 @@ use thiserror::Error;
 
 use crate::codec::packet::Publish;
 use crate::codec::{Decoder, EncodeError};
-use crate::router::{FRAME_LIMITS, encode_at_rest};
+use crate::router::{Author, FRAME_LIMITS, encode_at_rest};
 use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Version of the format, the first byte of each batch.
@@ -51,6 +53,16 @@ pub struct Forwarded<'a> {
     pub number: u64,
     /// The target shared subscription group, if any.
     pub shared: Option<Shared<'a>>,
+    /// Its encoded [`Author`], or nothing.
+    author: &'a [u8],
+}
+
+impl<'a> Forwarded<'a> {
+    /// Its publisher, if a rule receives events about deliveries.
+    #[inline]
+    pub(crate) fn author(&self) -> Option<Author<'a>> {
+        if self.author.is_empty() { None } else { postcard::from_bytes(self.author).ok() }
+    }
 }
 
 /// The target of a shared subscription message.
@@ -133,6 +145,25 @@ pub fn encode_record(
         out.extend_from_slice(&expires_at.0.to_be_bytes());
     }
     encode_at_rest(publish, out).inspect_err(|_| out.truncate(start))
+}
+
+/// Adds the publisher to a record from [`encode_record`].
+#[cold]
+pub(crate) fn add_author(record: &mut Vec<u8>, author: Author<'_>) {
+    if let (Some(flags), Ok(bytes)) = (record.first_mut(), postcard::to_stdvec(&author)) {
+        let qos = *flags & QOS_BITS;
+        *flags |= QOS_BITS;
+        record.push(qos);
+        record.extend(bytes);
+    }
+}
+
+/// Splits the bytes after a packet into the QoS, the encoded author and the next records.
+#[cold]
+fn split_author(bytes: &[u8]) -> Option<(QoS, &[u8], &[u8])> {
+    let (qos, bytes) = bytes.split_first()?;
+    let (_, rest) = postcard::take_from_bytes::<Author<'_>>(bytes).ok()?;
+    Some((QoS::from_u8(*qos)?, &bytes[..bytes.len() - rest.len()], rest))
 }
 
 /// Appends a record to a batch, after the version byte if the batch is empty.
@@ -256,9 +287,13 @@ fn read_record<'a>(
         rest = tail;
     }
     let (mut publish, consumed) = decoder.publish(rest, ProtocolVersion::V5, &FRAME_LIMITS)?;
-    publish.qos = QoS::from_u8(flags & QOS_BITS)?;
+    let (qos, author, rest) = match QoS::from_u8(flags & QOS_BITS) {
+        Some(qos) => (qos, &[][..], rest.get(consumed..)?),
+        None => split_author(rest.get(consumed..)?)?,
+    };
+    publish.qos = qos;
     publish.retain = flags & RETAIN_BIT != 0;
-    Some((Forwarded { publish, expires_at, number, shared }, rest.get(consumed..)?))
+    Some((Forwarded { publish, expires_at, number, shared, author }, rest))
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ impl Kinds {
                 cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
                 data_dir: site.config.data_dir.clone(),
                 orphan_retention_seconds: site.config.limits.orphan_retention(),
+                emqx_compatibility: site.config.mqtt.emqx_compatibility,
                 readings: Default::default(),
                 rule_memory: integrations::RuleMemory::new(site.budget),
                 extensions: extensions.clone(),

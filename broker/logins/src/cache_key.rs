@@ -4,7 +4,7 @@ use broker_policy::{Action, PasswordHash};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
-use crate::request::{CredentialCheck, ProviderRequest, ProviderTraits};
+use crate::request::{CredentialCheck, Placeholders, ProviderRequest, ProviderTraits};
 
 /// Identifies equivalent requests. Valid only within this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,7 +39,7 @@ impl Keys {
         // An empty password would have the same key as a lookup, and hit its cached result.
         let has_password = question.password.as_ref().is_some_and(|password| !password.is_empty());
         let is_complete = !question.username.is_empty() && has_password;
-        (is_complete || proof == CredentialCheck::Token)
+        (is_complete || matches!(proof, CredentialCheck::Token | CredentialCheck::Connection))
             .then(|| self.query(question, proof != CredentialCheck::StoredHash))
     }
 
@@ -53,6 +53,7 @@ impl Keys {
         let token = client.password.as_ref().map_or(&[][..], |token| token.as_slice());
         let user = self.key(&[client.username.as_bytes(), client.client_id.as_bytes(), token]);
         let key = self.key(&[&user.0, &[action as u8], topic.as_bytes()]);
+        let key = self.with_placeholders(key, client.placeholders.as_deref());
         let question = ProviderRequest { access: Some((action, topic.into())), ..client.clone() };
         Query { question, key, user }
     }
@@ -69,15 +70,29 @@ impl Keys {
             self.key(&[question.username.as_bytes(), client_id.as_bytes(), password])
         };
         let key = key_with(password.map(|password| password.as_slice()).unwrap_or_default());
+        let placeholders = question
+            .placeholders
+            .clone()
+            .filter(|_| self.traits.proof == CredentialCheck::Connection);
+        let key = self.with_placeholders(key, placeholders.as_deref());
         // Clients with tokens often share one User Name, such as "jwt".
-        let is_user = password.is_none() || self.traits.proof == CredentialCheck::Token;
+        let is_user = password.is_none() && placeholders.is_none()
+            || self.traits.proof == CredentialCheck::Token;
         let question = ProviderRequest {
             username: question.username.clone(),
             client_id: client_id.to_owned(),
             password: password.cloned(),
             access: None,
+            placeholders,
         };
         Query { question, key, user: if is_user { key } else { key_with(&[]) } }
+    }
+
+    fn with_placeholders(&self, key: Key, placeholders: Option<&Placeholders>) -> Key {
+        let Some(placeholders) = placeholders else { return key };
+        let texts =
+            placeholders.iter().flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]);
+        self.key(&Vec::from_iter(std::iter::once(&key.0[..]).chain(texts)))
     }
 
     fn key(&self, parts: &[&[u8]]) -> Key {

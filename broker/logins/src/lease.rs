@@ -60,6 +60,7 @@ impl Lease {
             LoginResult::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
             LoginResult::User(user)
                 if user.stored_name != self.user.stored_name
+                    || user.attributes != self.user.attributes
                     || user.permissions != self.user.permissions =>
             {
                 Err(LoginEnd::Changed)

@@ -23,7 +23,8 @@ pub use chain::Chain;
 pub use lease::Lease;
 pub use login_result::{LoginResult, Permissions, Reply, UnusableIdentity, User};
 pub use request::{
-    CredentialCheck, Identity, ProviderRequest, ProviderResponse, ProviderTraits, Refusal,
+    CredentialCheck, Identity, Placeholders, ProviderRequest, ProviderResponse, ProviderTraits,
+    Refusal,
 };
 pub use scheduler::{Scheduler, SchedulerStats, Waiter};
 

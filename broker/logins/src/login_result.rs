@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use broker_config::ProviderConfig;
-use broker_policy::external_user::{ExternalUser, STORED_BYTES_MAX, is_open_group};
+use broker_policy::external_user::{
+    AuthorizationService, ExternalUser, STORED_BYTES_MAX, is_open_group,
+};
 use broker_policy::{Grants, PasswordHash, RefusalReason, realm};
 use mqtt_protocol::topic::validate_filter;
 
-use crate::request::Identity;
+use crate::request::{Identity, Placeholders};
 
 /// Maximum username length, large enough for a certificate subject.
 const NAME_BYTES_MAX: usize = 4 * 1024;
@@ -23,6 +25,8 @@ pub struct User {
     pub expires_at: Option<u64>,
     /// The permissions granted by the provider.
     pub permissions: Permissions,
+    /// The `client_attrs` placeholders of authorisation requests.
+    pub attributes: Placeholders,
 }
 
 /// Where a user's provider-granted permissions are stored.
@@ -61,7 +65,10 @@ impl User {
         identity: Identity,
         hash: Option<PasswordHash>,
     ) -> Result<Self, UnusableIdentity> {
-        Self::of_source(&source.name, &source.groups, identity, hash)
+        let service = source.authorization.as_ref().filter(|_| !identity.is_superuser);
+        let service =
+            service.map(|it| AuthorizationService { is_first: it.before_acls, will: None });
+        Self::build(&source.name, &source.groups, service, identity, hash)
     }
 
     /// Like [`Self::new`], with an explicit provider name and groups.
@@ -74,6 +81,16 @@ impl User {
         identity: Identity,
         hash: Option<PasswordHash>,
     ) -> Result<Self, UnusableIdentity> {
+        Self::build(source, own_groups, None, identity, hash)
+    }
+
+    fn build(
+        source: &str,
+        own_groups: &[String],
+        service: Option<AuthorizationService>,
+        identity: Identity,
+        hash: Option<PasswordHash>,
+    ) -> Result<Self, UnusableIdentity> {
         let Identity {
             name,
             mut groups,
@@ -83,6 +100,7 @@ impl User {
             is_superuser,
             is_asked,
             acl,
+            attributes,
         } = identity;
         if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
             return Err(UnusableIdentity::Name);
@@ -107,8 +125,13 @@ impl User {
             is_asked,
             acl,
             mount_point: None,
+            service,
         };
-        let mut permissions = if is_asked { Permissions::Remote } else { Permissions::Stored };
+        let mut permissions = if is_asked || user.service.is_some() {
+            Permissions::Remote
+        } else {
+            Permissions::Stored
+        };
         let mut stored_name = user.stored_name(&name);
         if stored_name.len() > STORED_BYTES_MAX {
             permissions = Permissions::Listed(Grants::of(&user));
@@ -118,7 +141,7 @@ impl User {
         if stored_name.len() > STORED_BYTES_MAX {
             return Err(UnusableIdentity::TooLarge);
         }
-        Ok(Self { stored_name, hash, expires_at, permissions })
+        Ok(Self { stored_name, hash, expires_at, permissions, attributes })
     }
 
     /// Whether the login has expired at this time.

@@ -1,6 +1,8 @@
 //! Request and response types for identity providers.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use broker_policy::external_user::Grant;
 use broker_policy::login_acl::LoginRule;
@@ -18,7 +20,12 @@ pub struct ProviderRequest {
     pub password: Option<Zeroizing<Vec<u8>>>,
     /// The action and topic to authorise for a connected user. [`ProviderResponse::Accepted`] allows it.
     pub access: Option<(Action, Box<str>)>,
+    /// The values of a request template's other placeholders. They identify the connection.
+    pub placeholders: Option<Arc<Placeholders>>,
 }
+
+/// Placeholder values by name.
+pub type Placeholders = BTreeMap<String, String>;
 
 impl fmt::Debug for ProviderRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,6 +52,8 @@ pub struct Identity {
     pub is_asked: bool,
     /// The login's own ACL, in order.
     pub acl: Vec<LoginRule>,
+    /// The `client_attrs` placeholders of authorisation requests.
+    pub attributes: Placeholders,
 }
 
 impl Identity {
@@ -118,6 +127,8 @@ pub enum CredentialCheck {
     Password,
     /// It verifies a token that identifies the user.
     Token,
+    /// It decides on any CONNECT, even one without a username or password.
+    Connection,
 }
 
 impl CredentialCheck {

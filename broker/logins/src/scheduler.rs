@@ -119,10 +119,12 @@ impl<W: Waiter> Scheduler<W> {
 
     /// Queues a request. Call [`Self::next_question`] afterwards.
     pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
-        let ProviderRequest { username, client_id, password, access } = &query.question;
+        let ProviderRequest { username, client_id, password, access, placeholders } =
+            &query.question;
         let bytes = WAITER_BYTES
             + username.len()
             + client_id.len()
+            + placeholders.iter().flat_map(|all| all.values()).map(String::len).sum::<usize>()
             + access.as_ref().map_or(0, |(_, topic)| topic.len())
             + password.as_ref().map_or(0, |password| password.len());
         let is_new = !self.requests.contains_key(&query.key);

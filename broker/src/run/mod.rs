@@ -295,6 +295,7 @@ async fn start(prepared: Box<Prepared>) -> Result<(Broker, mpsc::Receiver<()>), 
     })
     .await?;
     let mut shared = workers::shared(&config, clock, &tls, &cluster.meta, hub_sender, &handles)?;
+    shared.engine.node_name = facts.identity.name.as_str().into();
     shared.engine.node = facts.identity.node_id;
     let sys_tree = sys::place(&config, &mut shared);
     let commands = control_api_thread::place(&config, &mut shared);

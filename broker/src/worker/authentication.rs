@@ -166,17 +166,20 @@ pub(super) fn is_for_certificate_source(
 }
 
 /// Whether to query identity providers before applying `own`: for an unknown username, or a
-/// password without a username, which may be a token.
+/// password without a username, which may be a token. With `takes_any`, also without both.
 pub(super) fn is_for_password_sources(
     proofs: AuthMethods,
     realm: Option<&str>,
     request: &AuthRequest,
     own: &Decision,
+    takes_any: bool,
 ) -> bool {
     let named = request.username.as_ref().filter(|name| !name.is_empty());
     own.is_open()
         && proofs.checks_passwords()
-        && named.map_or(request.password.is_some(), |name| !has_record(realm, request, name))
+        && named.map_or(takes_any || request.password.is_some(), |name| {
+            !has_record(realm, request, name)
+        })
 }
 
 /// Whether to query extensions before applying `own`: for an unknown username, if the listener

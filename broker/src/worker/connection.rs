@@ -114,6 +114,9 @@ pub(super) fn open(
     slot: Option<ConnectionSlot>,
     place: ConnectionPermit,
 ) {
+    if worker.engine.borrow_mut().wants_details() {
+        worker.engine.borrow_mut().note_local_address(connection, transport.wire.local_address());
+    }
     let socket = Rc::new(Socket::new(connection, listener, transport, slot, place));
     worker.add_socket(&socket);
     match socket.descriptor().map(|it| worker.poller.watch(it, socket.token())) {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::TopicDecision;
+use broker_core::engine::{TopicDecision, TopicQuestion};
 use broker_core::types::{ClientId, ConnectionId};
 use broker_extension::{Field, Hook, HookOutput, Number};
 use broker_policy::external_user::{ExternalUser, LoginEnd, in_realm, with_will};
@@ -29,16 +29,16 @@ impl Worker {
     ) -> Result<Admitted, Refusal> {
         let client = policy.authorizer(Some(&user.username), client_id.as_str());
         let topic = self.engine.borrow().will_topic(connection);
-        let Some(topic) = topic.filter(|topic| client.is_asked(Action::Publish, topic)) else {
+        let Some(will) = topic.filter(|will| client.is_asked(Action::Publish, &will.topic)) else {
             return Ok(user);
         };
         let failed = (
             ReasonCode::ServerUnavailable,
             format!("extension {} has failed", user.extension).into(),
         );
-        let question = (Action::Publish, topic.into());
+        let question = (Action::Publish, will);
         let answer = self.authorise(connection, client_id, &user, question).await.ok_or(failed)?;
-        if let Some(name) = with_will(&user.username, &answer.topic).filter(|_| answer.is_allowed) {
+        if let Some(name) = with_will(&user.username, &answer.question.topic, answer.is_allowed) {
             user.username = in_realm(realm::split(Some(&user.username)).realm, &name);
         }
         Ok(user)
@@ -90,11 +90,11 @@ impl Worker {
         connection: ConnectionId,
         client_id: &ClientId,
         user: &Admitted,
-        (action, topic): (Action, Box<str>),
+        (action, question): (Action, TopicQuestion),
     ) -> Option<TopicDecision> {
         let mut event =
             self.event_of(Hook::Authorise, connection, client_id, Some(&user.username))?;
-        event.set(Field::Topic, Some(&*topic));
+        event.set(Field::Topic, Some(&*question.topic));
         event.set_number(Number::Action, Some(action as u8));
         for group in ExternalUser::of(&user.username)?.groups {
             event.append(Field::Groups, group.as_bytes());
@@ -107,6 +107,6 @@ impl Worker {
         let seconds =
             event.number(Number::Lifetime).map(|it| u32::try_from(it).unwrap_or(u32::MAX));
         let until = self.shared.now().plus_seconds(seconds.unwrap_or(LIFETIME_SECONDS));
-        Some(TopicDecision { topic, is_allowed, until })
+        Some(TopicDecision { question, is_allowed: Some(is_allowed), until })
     }
 }

@@ -4,9 +4,9 @@ use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use broker_core::engine::{AuthRequest, TopicDecision};
+use broker_core::engine::{AuthRequest, TopicDecision, TopicQuestion};
 use broker_core::types::ConnectionId;
-use broker_logins::Permissions;
+use broker_logins::{Permissions, Placeholders};
 use broker_policy::external_user::{LoginEnd, in_realm, with_will};
 use broker_policy::realm::name_of;
 use broker_policy::{Action, Grants, RefusalReason};
@@ -20,7 +20,7 @@ use broker_services::login::{Login, TopicChecks};
 /// The engine has at most one pending request per direction, so the queue never overflows.
 pub(super) const QUESTIONS_MAX: usize = 2;
 
-type Question = (Action, Vec<Box<str>>);
+type Question = (Action, Vec<TopicQuestion>);
 
 /// Sends the engine's authorisation requests for one connection.
 pub(super) type Questions = Sender<Question>;
@@ -44,6 +44,7 @@ impl Worker {
         listener: ListenerId,
         request: &AuthRequest,
         login: &Login,
+        placeholders: Option<&Placeholders>,
     ) -> Result<Option<Box<Topics>>, RefusalReason> {
         let grants = match login.permissions() {
             Permissions::Stored => return Ok(None),
@@ -55,26 +56,28 @@ impl Worker {
         let client_id = name_of(Some(name))
             .filter(|_| options.is_some_and(|options| options.username_as_client_id))
             .unwrap_or(request.client_id.as_str());
-        let checks = login.topic_checks(client_id);
+        let checks = login.topic_checks(client_id, placeholders);
         let mut topics =
             Box::new(Topics { stored_name: Arc::clone(name), grants, checks, will: None });
-        let Some(topic) = self.engine.borrow().will_topic(connection) else {
+        let Some(will) = self.engine.borrow().will_topic(connection) else {
             return Ok(Some(topics));
         };
         let client =
             request.policy.authorizer(Some(&in_realm(self.realm_of(listener), name)), client_id);
+        let topic = will.topic.clone();
         let is_allowed = match (&topics.grants, &topics.checks) {
-            _ if !client.is_asked(Action::Publish, &topic) => false,
-            (Some(grants), _) => grants.allow(&client, Action::Publish, &topic),
+            _ if !client.is_asked(Action::Publish, &topic) => Some(false),
+            (Some(grants), _) => Some(grants.allow(&client, Action::Publish, &topic)),
             (None, Some(checks)) => {
-                let answer = checks.decide(Action::Publish, topic.as_str().into()).await;
+                let answer = checks.decide(Action::Publish, will).await;
                 let answer = answer.map_err(|_| RefusalReason::SourceUnavailable)?;
-                topics.will = answer.is_allowed.then_some(answer);
-                topics.will.is_some()
+                let is_allowed = answer.is_allowed;
+                topics.will = (is_allowed != Some(false)).then_some(answer);
+                is_allowed
             }
-            (None, None) => false,
+            (None, None) => Some(false),
         };
-        if is_allowed && let Some(name) = with_will(name, &topic) {
+        if let Some(name) = with_will(name, &topic, is_allowed) {
             topics.stored_name = name;
         }
         Ok(Some(topics))

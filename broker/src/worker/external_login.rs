@@ -1,9 +1,12 @@
 //! Authenticates users with identity providers, and disconnects them when their logins end.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use broker_certificates::name::{common_name, subject_name};
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest};
-use broker_logins::ProviderRequest;
+use broker_logins::{Permissions, Placeholders, ProviderRequest};
 use broker_policy::external_user::{in_realm, mounted};
 use broker_policy::{RefusalReason, realm};
 use zeroize::Zeroizing;
@@ -28,11 +31,13 @@ impl Worker {
         for_extensions: Option<Box<broker_extension::Event>>,
     ) {
         let password = request.password.take().filter(|password| !password.is_empty());
+        let placeholders = self.placeholders_of(socket, &request);
         let question = ProviderRequest {
             username: request.username.as_deref().unwrap_or_default().to_owned(),
             client_id: request.client_id.as_str().to_owned(),
             password: password.map(|password| Zeroizing::new(password.into_vec())),
             access: None,
+            placeholders: placeholders.clone(),
         };
         // A slow provider must not stop the listeners from accepting other clients.
         socket.place.waits_for_client();
@@ -40,8 +45,14 @@ impl Worker {
         self.spawn_login(socket, async move {
             let login = async {
                 let login = worker.shared.logins.by_password(listener, question).await?;
-                let topics =
-                    Box::pin(worker.topics_of(connection, listener, &request, &login)).await?;
+                let topics = Box::pin(worker.topics_of(
+                    connection,
+                    listener,
+                    &request,
+                    &login,
+                    placeholders.as_deref(),
+                ))
+                .await?;
                 Ok((login, topics))
             };
             let login = login.await;
@@ -57,8 +68,68 @@ impl Worker {
         });
     }
 
+    /// Completes the CONNECT of a certificate's holder, after any authorisation of its will.
+    pub(super) fn admit_certificate(
+        self: &Rc<Self>,
+        socket: &Socket,
+        request: AuthRequest,
+        login: Result<Login, RefusalReason>,
+    ) {
+        let login = match login {
+            Ok(login) if *login.permissions() == Permissions::Remote => login,
+            other => {
+                return self.admit(
+                    socket,
+                    &request,
+                    other.map(|it| (it, None)),
+                    AuthMethod::Certificate,
+                );
+            }
+        };
+        let placeholders = self.placeholders_of(socket, &request);
+        socket.place.waits_for_client();
+        let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
+        self.spawn_login(socket, async move {
+            let topics =
+                worker.topics_of(connection, listener, &request, &login, placeholders.as_deref());
+            let login = Box::pin(topics).await.map(|topics| (login, topics));
+            let socket = worker.socket(connection).filter(|socket| socket.phase() == Phase::Open);
+            let Some(socket) = socket else { return };
+            socket.place.waits_for_broker();
+            worker.admit(&socket, &request, login, AuthMethod::Certificate);
+        });
+    }
+
+    /// The connection's values for request templates, if a provider has any.
+    fn placeholders_of(&self, socket: &Socket, request: &AuthRequest) -> Option<Arc<Placeholders>> {
+        self.shared.logins.uses_placeholders().then_some(())?;
+        static SERIAL: AtomicU64 = AtomicU64::new(0);
+        let address = self.engine.borrow().address_of(socket.connection);
+        let transport = socket.transport();
+        let certificate = transport.client_chain().first();
+        let values = [
+            // As in EMQX, connections never share a cached response.
+            ("connection", Some(SERIAL.fetch_add(1, Ordering::Relaxed).to_string())),
+            ("username", Some(request.username.as_deref().unwrap_or_default().to_owned())),
+            ("peerhost", address.map(|it| it.ip().to_canonical().to_string())),
+            ("peerport", address.map(|it| it.port().to_string())),
+            (
+                "proto_name",
+                Some(if request.version.is_v31() { "MQIsdp" } else { "MQTT" }.to_owned()),
+            ),
+            ("cert_common_name", certificate.and_then(common_name).map(|it| it.to_string())),
+            ("cert_subject", certificate.and_then(subject_name).map(|it| it.to_string())),
+        ];
+        Some(Arc::new(
+            values
+                .into_iter()
+                .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+                .collect(),
+        ))
+    }
+
     /// Completes an external user's CONNECT.
-    pub(super) fn admit(
+    fn admit(
         self: &Rc<Self>,
         socket: &Socket,
         request: &AuthRequest,

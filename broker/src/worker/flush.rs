@@ -234,14 +234,19 @@ impl Worker {
             && is_for_certificate_source(realm, &request, &certificate.name)
         {
             request.username = Some(Arc::clone(&certificate.name));
-            let login = logins.by_certificate(certificate).map(|login| (login, None));
-            return self.admit(&socket, &request, login, AuthMethod::Certificate);
+            return self.admit_certificate(&socket, request, logins.by_certificate(certificate));
         }
         ignore_given_name(proofs, self.shared.engine.mqtt.profile, &mut request);
         let decision = decide(proofs, realm, &request);
         let login = self.login_event(&socket, proofs, &request, &decision);
         if logins.serves(socket.listener)
-            && is_for_password_sources(proofs, realm, &request, &decision)
+            && is_for_password_sources(
+                proofs,
+                realm,
+                &request,
+                &decision,
+                logins.takes_any_client(socket.listener),
+            )
         {
             return self.ask_sources(&socket, request, decision, login);
         }

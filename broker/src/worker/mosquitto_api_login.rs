@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_config::Listener;
 use broker_core::engine::{AuthOutcome, AuthRequest};
 use broker_core::types::ProtocolVersion;
+use broker_core::types::QoS;
 use broker_logins::{Permissions, ProviderRequest};
 use broker_policy::external_user::in_realm;
 use broker_policy::{Action, PasswordHash, Policy, RefusalReason};
@@ -61,12 +62,20 @@ impl HttpLogins {
         let (proofs, request) = (AuthMethods::of(listener), request(&policy, credentials));
         let realm = listener.policy.as_ref().map(|policy| &*policy.realm);
         let decision = decide(proofs, realm, &request);
-        if self.sources.serves(id) && is_for_password_sources(proofs, realm, &request, &decision) {
+        if self.sources.serves(id)
+            && is_for_password_sources(
+                proofs,
+                realm,
+                &request,
+                &decision,
+                self.sources.takes_any_client(id),
+            )
+        {
             let question = ProviderRequest {
                 username: request.username.as_deref().unwrap_or_default().to_owned(),
                 client_id: Self::CLIENT_ID.to_owned(),
                 password: credentials.map(|own| own.password.clone()).filter(|own| !own.is_empty()),
-                access: None,
+                ..ProviderRequest::default()
             };
             match self.sources.by_password(id, question).await {
                 Err(RefusalReason::UnknownUser) => {}
@@ -124,12 +133,20 @@ async fn outside_may_read(
     let (username, client_id) = (in_realm(realm, login.stored_name()), HttpLogins::CLIENT_ID);
     policy.admits(Some(&username), client_id)?;
     let client = policy.authorizer(Some(&username), client_id);
-    Ok(match (login.permissions(), login.topic_checks(client_id)) {
+    Ok(match (login.permissions(), login.topic_checks(client_id, None)) {
+        // An HTTP service authorises subscriptions instead of deliveries.
+        (_, Some(checks)) if client.has_service() && client.is_asked(Action::Subscribe, topic) => {
+            let by_rules = client.allows_unasked(Action::Subscribe, topic, QoS::AtMostOnce, false);
+            let answer = checks.decide(Action::Subscribe, topic.into()).await;
+            answer.is_ok_and(|it| it.is_allowed.unwrap_or(by_rules))
+                && client.allows(Action::Receive, topic)
+        }
         _ if !client.is_asked(Action::Receive, topic) => client.allows(Action::Receive, topic),
         (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
-        (_, Some(checks)) => {
-            checks.decide(Action::Receive, topic.into()).await.is_ok_and(|answer| answer.is_allowed)
-        }
+        (_, Some(checks)) => checks
+            .decide(Action::Receive, topic.into())
+            .await
+            .is_ok_and(|answer| answer.is_allowed == Some(true)),
         (_, None) => false,
     })
 }

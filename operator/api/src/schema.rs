@@ -306,8 +306,8 @@ pub(crate) fn topics(_: &mut SchemaGenerator) -> Schema {
                 "in a topic %u and %c must be a whole level, as in fleet/%u/telemetry",
             ),
             (
-                r"!self.matches('^\\$(SYS|CONTROL)(/|$)')",
-                "topics below $SYS and $CONTROL can't be granted here: they are reserved for the broker",
+                r"!self.matches('^\\$CONTROL(/|$)')",
+                "topics below $CONTROL can't be granted here: they are reserved for the broker",
             ),
             (
                 r"!self.startsWith('$share/')",

@@ -43,6 +43,7 @@ same_variants! {
     cluster::Protocol => Protocol { Mqtt, Mqtts, Ws, Wss, Http, Https }
     cluster::WhenStale => WhenStale { Keep, Refuse }
     latest::ForwardedHeader => ForwardedHeader { XForwardedFor, Forwarded, XRealIp }
+    latest::TemplateMethod => TemplateMethod { Post, Get }
     extension::OnFailure => OnHookFailure { Refuse, Continue }
     integration::WhenFull => WhenFull { DropOldest, DropNewest }
     latest::CertificateField => CertificateField { CommonName, LastCommonName, Dns, Uri, Email }

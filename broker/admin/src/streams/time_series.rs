@@ -40,7 +40,8 @@ pub(super) async fn series(
             invalid(format!("value: must be an expression such as payload.temp: {}", error.message))
         })?;
         let now_ns = scan.time().date(scan.now).0.cast_signed().saturating_mul(1_000_000);
-        let context = Context { rule: "series", now_ns, seed: 0, schemas: Some(&schemas) };
+        let context =
+            Context { rule: "series", now_ns, schemas: Some(&schemas), ..Context::default() };
         sum_up(&scan, &ids, limit, |item| number(&rule.query, &context, item))
     });
     series.await?.map(Json)

@@ -129,7 +129,7 @@ impl<E: Environment> Records<E> {
         'attempt: for _ in 0..ATTEMPTS_MAX {
             let before = self.current();
             let (edit, value) = plan(&before);
-            self.check_replay(&edit.upserts)?;
+            self.check_features(&edit.upserts)?;
             let (mut after, mut serial) = (before.edited(&edit)?, before.serial());
             self.charge(&author, &before, &after)?;
             for step in after.records().edits_since(before.records(), edit.owner, step_bytes_max) {
@@ -167,7 +167,10 @@ impl<E: Environment> Records<E> {
     }
 
     /// A member that cannot decode a replay rule would have to stop at that log entry.
-    fn check_replay(&self, upserts: &[Record]) -> Result<(), RecordsError> {
+    fn check_features(&self, upserts: &[Record]) -> Result<(), RecordsError> {
+        if upserts.iter().any(Record::has_emqx_hash) {
+            RecordsError::unless_known(Feature::EmqxHashes, self.level())?;
+        }
         match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.names_replay())) {
             true => RecordsError::unless_known(Feature::ReplayRights, self.level()),
             false => Ok(()),

@@ -84,7 +84,7 @@ impl<E: Environment> Records<E> {
         author: Author<'_>,
         change: &PolicyChange,
     ) -> Result<u64, SyncError> {
-        self.check_replay(&change.upserts)?;
+        self.check_features(&change.upserts)?;
         if !change.upserts.iter().all(Record::is_known_to_older_brokers)
             || change.removals.iter().any(|key| key.kind() == RecordKind::Other)
         {

@@ -111,6 +111,12 @@ pub enum Feature {
     DeviceRegistry,
     /// The state publishes an event when a durable session ends.
     SessionEvents,
+    /// A client record may have an `$emqx$` password hash.
+    EmqxHashes,
+    /// A stored user name may defer authorisation to an HTTP service. Older brokers would ignore it.
+    HttpAuthorizers,
+    /// Forwarded and queued messages can name their publisher, for delivery events.
+    MessageAuthors,
 }
 
 impl Feature {
@@ -132,6 +138,9 @@ impl Feature {
             | Self::PacedFilters => 7,
             Self::ReplayRights | Self::Streams | Self::IdempotencyKeys | Self::BoundedSearches => 8,
             Self::LoginAcls
+            | Self::EmqxHashes
+            | Self::HttpAuthorizers
+            | Self::MessageAuthors
             | Self::Orphans
             | Self::StateChecksums
             | Self::LogGaps

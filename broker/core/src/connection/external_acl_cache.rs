@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use broker_policy::authorizer::after_group;
 use broker_policy::{Action, Authorizer, Grants};
 
-use crate::types::Millis;
+use crate::codec::packet::Publish;
+use crate::types::{Millis, QoS};
 
 /// Cache size limit per connection. On overflow, decisions are dropped and requested again.
 const BYTES_MAX: usize = 32 * 1024;
@@ -13,24 +14,94 @@ const BYTES_MAX: usize = 32 * 1024;
 /// Overhead per decision, excluding its topic.
 const ANSWER_BYTES: usize = 48;
 
+/// A topic or filter to authorise. Only an HTTP service is told the packet's QoS and RETAIN flag.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicQuestion {
+    /// The topic or filter.
+    pub topic: Box<str>,
+    /// The QoS of the message or subscription.
+    pub qos: QoS,
+    /// The message's RETAIN flag.
+    pub retain: bool,
+}
+
+impl From<&str> for TopicQuestion {
+    fn from(topic: &str) -> Self {
+        Self { topic: topic.into(), qos: QoS::AtMostOnce, retain: false }
+    }
+}
+
+/// A [`TopicQuestion`] that borrows its topic.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Access<'a> {
+    action: Action,
+    topic: &'a str,
+    qos: QoS,
+    retain: bool,
+}
+
+impl<'a> Access<'a> {
+    pub(crate) fn publish(client: &Authorizer, publish: &Publish<'a>) -> Self {
+        Self::of(client, Action::Publish, publish.topic, publish.qos, publish.retain)
+    }
+
+    pub(crate) fn subscribe(client: &Authorizer, filter: &'a str, qos: QoS) -> Self {
+        Self::of(client, Action::Subscribe, filter, qos, false)
+    }
+
+    pub(crate) const fn receive(topic: &'a str) -> Self {
+        Self { action: Action::Receive, topic, qos: QoS::AtMostOnce, retain: false }
+    }
+
+    fn of(client: &Authorizer, action: Action, topic: &'a str, qos: QoS, retain: bool) -> Self {
+        match client.has_service() {
+            true => Self { action, topic, qos, retain },
+            false => Self { action, ..Self::receive(topic) },
+        }
+    }
+
+    /// The deferred checks of a subscription: as written, and without `$share/GROUP/`. An HTTP
+    /// service gets only the latter.
+    pub(crate) fn of_filter(
+        client: &Authorizer,
+        filter: &'a str,
+        qos: QoS,
+    ) -> impl Iterator<Item = Self> {
+        let (is_asked, real) =
+            (|it: &&str| client.is_asked(Action::Subscribe, it), after_group(filter));
+        let filters = match Some(filter).filter(is_asked) {
+            None => [None, None],
+            Some(_) if client.has_service() => [Some(real.unwrap_or(filter)), None],
+            written => [written, real.filter(is_asked)],
+        };
+        filters.map(|it| Some(Self::subscribe(client, it?, qos))).into_iter().flatten()
+    }
+
+    pub(crate) fn question(self) -> TopicQuestion {
+        TopicQuestion { topic: self.topic.into(), qos: self.qos, retain: self.retain }
+    }
+}
+
 /// An identity provider's decision on one topic or filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDecision {
-    /// The topic or filter.
-    pub topic: Box<str>,
-    /// Whether access is allowed.
-    pub is_allowed: bool,
+    /// What was asked.
+    pub question: TopicQuestion,
+    /// Whether access is allowed; `None` leaves that to the ACLs and default access.
+    pub is_allowed: Option<bool>,
     /// Expiry time. The decision always applies to the operation that requested it.
     pub until: Millis,
 }
+
+/// The decisions for one action, QoS and RETAIN flag, with their expiry times.
+type Decisions = HashMap<Box<str>, (Option<bool>, Millis)>;
 
 /// A connection's cached decisions and pending requests (one per direction).
 #[derive(Debug, Default)]
 pub(crate) struct TopicAuthCache {
     /// Permissions granted at login, which make requests unnecessary.
     grants: Option<Grants>,
-    /// By action.
-    answers: [HashMap<Box<str>, (bool, Millis)>; Action::ALL.len()],
+    answers: Vec<((Action, QoS, bool), Decisions)>,
     bytes: usize,
     /// Whether an outgoing message awaits a decision.
     holds_delivery: bool,
@@ -46,41 +117,73 @@ impl TopicAuthCache {
         &self,
         now: Millis,
         client: &Authorizer,
-        action: Action,
-        topic: &str,
+        access: Access<'_>,
     ) -> Option<bool> {
+        let Access { action, topic, qos, retain } = access;
         if let Some(grants) = &self.grants {
             return Some(grants.allow(client, action, topic));
         }
-        let (is_allowed, until) = self.answers[action as usize].get(topic)?;
-        (now <= *until).then_some(*is_allowed)
+        let (_, decisions) = self.answers.iter().find(|(key, _)| *key == (action, qos, retain))?;
+        let (is_allowed, until) = decisions.get(topic)?;
+        (now <= *until).then(|| {
+            is_allowed.unwrap_or_else(|| client.allows_unasked(action, topic, qos, retain))
+        })
     }
 
-    /// Records a request. Returns `false` if a delivery already waits for one. A blocked packet is not
-    /// retried before the response, so its request is always new.
-    pub(crate) fn opens(&mut self, action: Action) -> bool {
-        action != Action::Receive || !std::mem::replace(&mut self.holds_delivery, true)
+    /// Records a request for a delivery. Returns `false` if one is already pending.
+    pub(crate) fn holds_delivery(&mut self) -> bool {
+        !std::mem::replace(&mut self.holds_delivery, true)
     }
 
-    /// Whether a subscription is refused as written, or for the real filter behind `$share/GROUP/`.
-    pub(crate) fn refuses_filter(&self, client: &Authorizer, filter: &str) -> bool {
-        let refuses =
-            |it: &str| self.answer(Millis(0), client, Action::Subscribe, it) == Some(false);
-        // Grants resolve the prefix themselves.
-        let real = after_group(filter).filter(|_| self.grants.is_none());
-        refuses(filter)
-            || real.is_some_and(|it| client.is_asked(Action::Subscribe, it) && refuses(it))
+    /// Whether a subscription is refused, by a decision of any age; `None` if one is missing.
+    pub(crate) fn refuses_filter(
+        &self,
+        client: &Authorizer,
+        filter: &str,
+        qos: QoS,
+    ) -> Option<bool> {
+        // Grants resolve `$share/GROUP/` themselves.
+        let checks =
+            Access::of_filter(client, filter, qos).take(if self.grants.is_some() { 1 } else { 2 });
+        let mut is_refused = Some(false);
+        for access in checks {
+            match self.answer(Millis(0), client, access) {
+                Some(false) => return Some(true),
+                Some(true) => {}
+                None => is_refused = None,
+            }
+        }
+        is_refused
     }
 
     /// Caches the decisions and completes the pending request.
-    pub(crate) fn learn(&mut self, now: Millis, action: Action, answers: Vec<TopicDecision>) {
+    pub(crate) fn learn(
+        &mut self,
+        now: Millis,
+        client: &Authorizer,
+        action: Action,
+        answers: Vec<TopicDecision>,
+    ) {
         self.holds_delivery &= action != Action::Receive;
+        // For a delivery, an HTTP service is asked about the subscriptions.
+        let action = if action == Action::Receive && client.has_service() {
+            Action::Subscribe
+        } else {
+            action
+        };
         if self.bytes > BYTES_MAX {
             (self.answers, self.bytes) = Default::default();
         }
-        for TopicDecision { topic, is_allowed, until } in answers {
-            let bytes = ANSWER_BYTES + topic.len();
-            if self.answers[action as usize].insert(topic, (is_allowed, until.max(now))).is_none() {
+        for TopicDecision { question: TopicQuestion { topic, qos, retain }, is_allowed, until } in
+            answers
+        {
+            let (key, bytes) = ((action, qos, retain), ANSWER_BYTES + topic.len());
+            let at =
+                self.answers.iter().position(|(known, _)| *known == key).unwrap_or_else(|| {
+                    self.answers.push((key, Decisions::new()));
+                    self.answers.len() - 1
+                });
+            if self.answers[at].1.insert(topic, (is_allowed, until.max(now))).is_none() {
                 self.bytes += bytes;
             }
         }

@@ -17,8 +17,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub(crate) use auth_exchange::{AuthExchange, ExchangeStep};
-pub(crate) use external_acl_cache::TopicAuthCache;
-pub use external_acl_cache::TopicDecision;
+pub(crate) use external_acl_cache::{Access, TopicAuthCache};
+pub use external_acl_cache::{TopicDecision, TopicQuestion};
 pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
 pub(crate) use inbound_alias::TopicAliases;

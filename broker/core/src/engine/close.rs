@@ -40,6 +40,7 @@ impl Engine {
         }
         self.connections.remove(connection);
         self.callers.remove(&connection);
+        self.details.remove(connection);
         self.counters.connections = self.connections.len() as u64;
     }
 
@@ -113,6 +114,7 @@ impl Engine {
             self.redispatch(now, unsent);
             self.depart(now, id, slot, will);
         }
+        self.announce_disconnect(now);
     }
 
     /// Marks the session as offline.

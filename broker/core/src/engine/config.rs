@@ -21,6 +21,8 @@ pub struct EngineConfig {
     pub seed: u64,
     /// The engine's node.
     pub node: NodeId,
+    /// The broker's name in topics.
+    pub node_name: Arc<str>,
     /// The engine's worker index on its node, which other workers use as its destination.
     pub worker: u8,
     /// `[mqtt]`.
@@ -64,6 +66,7 @@ impl Default for EngineConfig {
         Self {
             seed: 0,
             node: NodeId(0),
+            node_name: "dunlin".into(),
             worker: 0,
             mqtt: Mqtt { keep_alive_max_seconds: 0, ..Mqtt::default() },
             sessions: Sessions {

@@ -46,6 +46,7 @@ impl Engine {
         let certificate_name = connection.certificate_name.clone();
         let certificate_valid_from = connection.certificate_valid_from.into();
         let refusal = connection.refusal;
+        self.note_connect_properties(id, connect);
         match self.pending_connect(now, id, connect, refusal) {
             Ok(pending) if self.deliveries().begin_exchange(id, connect, &pending) => {
                 self.connections.set_stage(id, Stage::Authenticating(Box::new(pending)));
@@ -118,7 +119,12 @@ impl Engine {
             wants_site: connect.asks_for_site(),
             wants_response_information: connect.properties.request_response_information
                 == Some(true),
-            session_expiry_seconds: asked_expiry_seconds(connect),
+            session_expiry_seconds: match self.config.sessions.mqtt3_expiry_seconds {
+                seconds @ 1.. if !connect.version.is_v5() => {
+                    seconds.min(asked_expiry_seconds(connect))
+                }
+                _ => asked_expiry_seconds(connect),
+            },
             will: will(connect, self.listeners().options_of(slot_of(id)), &self.config)?,
             policy: Arc::clone(&self.policy),
             given_username: connect.user_name.map(Arc::from),

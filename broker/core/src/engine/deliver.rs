@@ -140,7 +140,7 @@ impl Deliveries<'_> {
             if is_behind {
                 self.drop_message(target.session, DropReason::SlowConsumer);
                 let (publish, cause) = (outgoing.publish, DropCause::SlowConsumer);
-                self.emit_undelivered(now, target.session, publish, cause);
+                self.emit_undelivered(now, target.session, publish, outgoing.author(), cause);
             } else if self.outputs().send_publish(now, slot, outgoing, header, ids)
                 == Sent::TooLarge
             {
@@ -213,6 +213,7 @@ impl Deliveries<'_> {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(self.counters, session, publish.qos, &delivery);
         let bytes = delivery.message.bytes() as u64;
+        let named = self.durable.wants_authors().then(|| delivery.message.clone());
         if let Some(limits) = limits
             && session.queue.push(Delivery { since: Since::at(now), ..delivery }, limits)
         {
@@ -222,7 +223,13 @@ impl Deliveries<'_> {
             self.outputs().tap(move |tap| tap.queued(slot, publish));
         } else {
             self.drop_message(slot, DropReason::QueueFull);
-            self.emit_undelivered(now, slot, publish, DropCause::QueueFull);
+            self.emit_undelivered(
+                now,
+                slot,
+                publish,
+                named.as_ref().and_then(|it| it.author()),
+                DropCause::QueueFull,
+            );
         }
     }
 
@@ -254,7 +261,13 @@ impl Deliveries<'_> {
         let resend = session.in_flight.resend(state.send_window, |delivery| {
             let topic = delivery.message.topic();
             if is_recheck_due && !authorizer.allows(Action::Receive, topic)
-                || !state.source_allows(now, authorizer, Action::Receive, topic, self.effects)?
+                || !state.source_lets_receive(
+                    now,
+                    authorizer,
+                    &session.subscriptions,
+                    topic,
+                    self.effects,
+                )?
             {
                 *denied += 1;
                 return Some(true);
@@ -385,7 +398,7 @@ impl Outputs<'_> {
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
         self.counters.payload_bytes_sent += publish.payload.len() as u64;
         self.tap(move |tap| tap.delivered(slot, outgoing, header));
-        self.emit_delivered(now, slot, publish, header);
+        self.emit_delivered(now, slot, outgoing, header);
         Sent::Yes
     }
 
@@ -430,7 +443,10 @@ impl Outputs<'_> {
     ) -> Sent {
         let Some(publish) = delivery.message.publish() else { return Sent::TooLarge };
         let (qos, retain) = (delivery.qos, delivery.retain);
-        let mut outgoing = Outgoing::new(&publish, delivery.message.expires_at());
+        let mut outgoing = match self.durable.wants_authors() {
+            true => Outgoing::again(&publish, &delivery.message),
+            false => Outgoing::new(&publish, delivery.message.expires_at()),
+        };
         outgoing.share.clone_from(&delivery.share);
         let header = PublishHeader { dup, qos, retain, packet_id };
         self.send_publish(now, connection, &mut outgoing, header, delivery.ids())

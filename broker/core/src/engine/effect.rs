@@ -51,7 +51,7 @@ pub enum Effect {
         /// The action to authorise.
         action: Action,
         /// One topic, or the filters of one SUBSCRIBE.
-        topics: Vec<Box<str>>,
+        topics: Vec<super::TopicQuestion>,
     },
     /// Start enhanced authentication, then call [`exchanged`](super::Engine::exchanged).
     BeginExchange {

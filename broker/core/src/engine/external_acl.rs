@@ -12,15 +12,18 @@ use broker_policy::{Action, Authorizer, Grants};
 use super::{Effect, Engine};
 use crate::codec::packet::{Publish, Subscribe};
 use crate::connection::{
-    Connection, ConnectionSlot, PauseReason, TopicAuthCache, TopicDecision, slot_of,
+    Access, Connection, ConnectionSlot, PauseReason, TopicAuthCache, TopicDecision, TopicQuestion,
+    slot_of,
 };
 use crate::engine::hooks::ruled_subscriptions;
+use crate::engine::listener_restrictions::ListenerRules as _;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::TracedDrop;
 use crate::hooks::HookResult;
-use crate::session::{Delivery, Session, SessionSlot};
-use crate::types::{ConnectionId, Millis};
+use crate::session::{Delivery, Session, SessionSlot, Subscription, Subscriptions};
+use crate::topic::matches;
+use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
     /// Delegates topics that no ACL allows to the client's identity provider, using `grants` or
@@ -31,12 +34,13 @@ impl Engine {
         }
     }
 
-    /// The effective will topic of a client that awaits CONNACK.
+    /// The effective will topic and flags of a client that awaits CONNACK.
     #[must_use]
-    pub fn will_topic(&self, connection: ConnectionId) -> Option<String> {
+    pub fn will_topic(&self, connection: ConnectionId) -> Option<TopicQuestion> {
         let will = self.connections.get(connection)?.stage.pending()?.will.as_ref()?;
         let topic = will.message.topic();
-        Some(self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()))
+        let topic = self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()).into();
+        Some(TopicQuestion { topic, qos: will.message.qos(), retain: will.message.retain() })
     }
 
     /// Completes [`Effect::Ask`] with a decision per topic, and resumes the blocked work.
@@ -53,7 +57,8 @@ impl Engine {
         let (Some(asked), Some(session)) = (&mut connection.asked, connection.session) else {
             return;
         };
-        asked.learn(now, action, answers);
+        let Some(client) = self.sessions.get(session).map(|it| &it.authorizer) else { return };
+        asked.learn(now, client, action, answers);
         match action {
             Action::Receive => {
                 self.pump(now, session);
@@ -87,26 +92,24 @@ impl Engine {
     ) -> Handled {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
-        let topics: Vec<Box<str>> = ruled_subscriptions(subscribe, hook_results)
+        let filters: Vec<(String, QoS)> = ruled_subscriptions(subscribe, hook_results)
             .take(self.config.sessions.subscriptions_max as usize)
             .flatten()
             .map(|one| {
-                self.config
-                    .own_filter(listener, one.filter)
-                    .map_or_else(|| one.filter.into(), String::into_boxed_str)
-            })
-            .filter(|filter| client.is_asked(Action::Subscribe, filter))
-            .flat_map(|filter| {
-                let real = after_group(&filter).filter(|it| client.is_asked(Action::Subscribe, it));
-                let real = real.map(Box::<str>::from);
-                std::iter::once(filter).chain(real)
+                let filter = self.config.own_filter(listener, one.filter);
+                (
+                    filter.unwrap_or_else(|| one.filter.into()),
+                    one.options.qos.min(listener.qos_max()),
+                )
             })
             .collect();
-        let asked = self.connections.get_mut(id).and_then(|state| state.asked.as_mut());
-        let Some(asked) = asked else { return Ok(()) };
-        if topics.iter().all(|one| asked.answer(now, client, Action::Subscribe, one).is_some()) {
+        let checks =
+            || filters.iter().flat_map(|(filter, qos)| Access::of_filter(client, filter, *qos));
+        let asked = self.connections.get(id).and_then(|state| state.asked.as_ref());
+        if asked.is_none_or(|asked| checks().all(|it| asked.answer(now, client, it).is_some())) {
             return Ok(());
         }
+        let topics = checks().map(Access::question).collect();
         // Request all filters, because a cached decision may expire before the others arrive.
         self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
         Err(Interrupt::Blocked(PauseReason::Authorisation))
@@ -114,31 +117,54 @@ impl Engine {
 }
 
 impl Connection {
-    /// The provider's decision, or `true` if none is needed. `None`: a request is pending.
+    /// The provider's decision on a deferred PUBLISH. `None`: a request is pending.
     #[cold]
-    pub(super) fn source_allows(
-        &mut self,
+    pub(super) fn source_lets_publish(
+        &self,
         now: Millis,
         client: &Authorizer,
-        action: Action,
-        topic: &str,
+        publish: &Publish<'_>,
         effects: &mut Vec<Effect>,
     ) -> Option<bool> {
-        let Some(asked) = self.asked.as_mut().filter(|_| client.is_asked(action, topic)) else {
-            return Some(true);
-        };
-        let answer = asked.answer(now, client, action, topic);
-        if answer.is_none() && asked.opens(action) {
-            effects.push(Effect::Ask { connection: self.id, action, topics: vec![topic.into()] });
+        let access = Access::publish(client, publish);
+        let answer = self.asked.as_ref()?.answer(now, client, access);
+        if answer.is_none() {
+            let topics = vec![access.question()];
+            effects.push(Effect::Ask { connection: self.id, action: Action::Publish, topics });
         }
         answer
     }
 
+    /// The provider's decision on a delivery, or `true` if none is needed. `None`: a request is pending.
+    #[cold]
+    pub(super) fn source_lets_receive(
+        &mut self,
+        now: Millis,
+        client: &Authorizer,
+        subscriptions: &Subscriptions<Subscription>,
+        topic: &str,
+        effects: &mut Vec<Effect>,
+    ) -> Option<bool> {
+        let Some(asked) = &mut self.asked else { return Some(true) };
+        let answer = asked.lets_receive(now, client, subscriptions, topic);
+        answer
+            .map_err(|topics| {
+                if asked.holds_delivery() {
+                    effects.push(Effect::Ask {
+                        connection: self.id,
+                        action: Action::Receive,
+                        topics,
+                    });
+                }
+            })
+            .ok()
+    }
+
     /// Whether the identity provider denied a filter of the current SUBSCRIBE.
-    pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str) -> bool {
-        self.asked.as_ref().is_some_and(|asked| {
-            client.is_asked(Action::Subscribe, filter) && asked.refuses_filter(client, filter)
-        })
+    pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str, qos: QoS) -> bool {
+        self.asked
+            .as_ref()
+            .is_some_and(|asked| asked.refuses_filter(client, filter, qos) == Some(true))
     }
 }
 
@@ -178,9 +204,9 @@ impl Deliveries<'_> {
         else {
             return Some(true);
         };
-        let client = &self.sessions.get(connection.session?)?.authorizer;
+        let Session { authorizer, subscriptions, .. } = self.sessions.get(connection.session?)?;
         let is_allowed =
-            connection.source_allows(now, client, Action::Receive, topic, self.effects)?;
+            connection.source_lets_receive(now, authorizer, subscriptions, topic, self.effects)?;
         self.counters.dropped.receive_denied += u64::from(!is_allowed);
         Some(is_allowed)
     }
@@ -190,9 +216,43 @@ impl TopicAuthCache {
     /// Whether a new message must wait, behind earlier ones or for the provider's approval.
     #[cold]
     pub(super) fn stops(&self, now: Millis, session: &Session, topic: &str) -> bool {
-        let client = &session.authorizer;
         !session.queue.is_empty()
-            || client.is_asked(Action::Receive, topic)
-                && self.answer(now, client, Action::Receive, topic) != Some(true)
+            || self.lets_receive(now, &session.authorizer, &session.subscriptions, topic)
+                != Ok(true)
+    }
+
+    /// The provider's decision on a delivery, or the questions that it must answer first.
+    ///
+    /// An HTTP service never authorises deliveries, but must have allowed a matching subscription.
+    /// That covers resumed sessions, and subscriptions whose ACL has been removed.
+    #[cold]
+    pub(super) fn lets_receive(
+        &self,
+        now: Millis,
+        client: &Authorizer,
+        subscriptions: &Subscriptions<Subscription>,
+        topic: &str,
+    ) -> Result<bool, Vec<TopicQuestion>> {
+        if !client.has_service() {
+            return match client.is_asked(Action::Receive, topic) {
+                true => self
+                    .answer(now, client, Access::receive(topic))
+                    .ok_or_else(|| vec![topic.into()]),
+                false => Ok(true),
+            };
+        }
+        let (mut is_refused, mut questions) = (false, Vec::new());
+        for Subscription { filter, options, .. } in subscriptions.iter() {
+            if !matches(after_group(filter).unwrap_or(filter), topic) {
+                continue;
+            }
+            match self.refuses_filter(client, filter, options.qos) {
+                Some(false) if client.allows(Action::Subscribe, filter) => return Ok(true),
+                Some(_) => is_refused = true,
+                None => questions
+                    .extend(Access::of_filter(client, filter, options.qos).map(Access::question)),
+            }
+        }
+        if questions.is_empty() { Ok(!is_refused) } else { Err(questions) }
     }
 }

@@ -3,10 +3,9 @@
 
 use std::collections::VecDeque;
 
+use super::outgoing::Outgoing;
 use super::{Destination, Engine};
-use crate::codec::packet::Publish;
-use crate::forward_batch_format::{Address, Shared, encode_record, push_record};
-use crate::types::Millis;
+use crate::forward_batch_format::{Address, Shared, add_author, encode_record, push_record};
 
 /// The size at which a new batch starts: half the maximum peer frame. A single message may be
 /// larger.
@@ -33,16 +32,12 @@ pub(super) struct Forwards {
 
 impl Forwards {
     /// Appends a message to each destination's batch. Returns the number of destinations.
-    pub(super) fn push(
-        &mut self,
-        publish: &Publish<'_>,
-        expires_at: Millis,
-        number: u64,
-        destinations: u64,
-    ) -> u32 {
+    pub(super) fn push(&mut self, outgoing: &Outgoing<'_>, destinations: u64) -> u32 {
+        let (&Outgoing { publish, expires_at, number, .. }, author) = (outgoing, outgoing.author());
         let address = Address::Everybody { number };
         // Fast path: encode in place for a single destination with an open batch.
         if destinations.is_power_of_two()
+            && author.is_none()
             && let Some(Batches { last, .. }) = self.batches.get_mut(destinations.ilog2() as usize)
             && let start @ 1.. = last.len()
             && encode_record(publish, expires_at, address, last).is_ok()
@@ -56,6 +51,7 @@ impl Forwards {
         if encode_record(publish, expires_at, address, &mut self.record).is_err() {
             return 0;
         }
+        author.into_iter().for_each(|author| add_author(&mut self.record, author));
         let mut left = destinations;
         while left != 0 {
             let index = left.trailing_zeros() as usize;
@@ -69,15 +65,16 @@ impl Forwards {
     /// Appends a message for one group member at a destination. Returns whether it succeeded.
     pub(super) fn push_shared(
         &mut self,
-        publish: &Publish<'_>,
-        expires_at: Millis,
+        outgoing: &Outgoing<'_>,
         shared: Shared<'_>,
         destination: Destination,
     ) -> bool {
+        let Outgoing { publish, expires_at, .. } = *outgoing;
         self.record.clear();
         if encode_record(publish, expires_at, Address::Group(shared), &mut self.record).is_err() {
             return false;
         }
+        outgoing.author().into_iter().for_each(|author| add_author(&mut self.record, author));
         let index = usize::from(destination.get());
         batches_of(&mut self.shared, index).push(&self.record, &mut self.spare);
         self.pending |= 1 << destination.get();

@@ -62,6 +62,7 @@ mod output_buffers;
 mod policy_update;
 mod publish;
 mod publish_frame_cache;
+mod queue_prefix;
 pub(crate) mod random;
 mod rate_limit;
 mod reason;
@@ -113,7 +114,9 @@ pub use sys::SysValue;
 pub use timeline::RejectedClient;
 
 use crate::connection::Connections;
-pub use crate::connection::{AuthMethod, ConnectionOrigin, RateLimit, TopicDecision};
+pub use crate::connection::{
+    AuthMethod, ConnectionOrigin, RateLimit, TopicDecision, TopicQuestion,
+};
 use crate::incremental_scan::Scan;
 use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;
@@ -129,6 +132,7 @@ pub struct Engine {
     retained: Arc<dyn RetainedSource>,
     connections: Connections,
     callers: http_callers::Callers,
+    details: events::ConnectionDetails,
     sessions: Sessions,
     router: Router,
     gating: validation::ValidationState,
@@ -193,6 +197,7 @@ impl Engine {
         let router = Router::new(config.seed, here).with_durability(rules);
         Self {
             random: random::Random::new(config.seed),
+            details: events::ConnectionDetails::default(),
             listener_limits: rate_limit::ListenerLimits::new(&config.listener_rates),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),

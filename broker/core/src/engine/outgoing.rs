@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::durable::DurableRecipients;
 use crate::codec::packet::Publish;
-use crate::router::Message;
 pub(super) use crate::router::seconds_left;
+use crate::router::{Author, Message};
 use crate::session::{Delivery, Since};
 use crate::types::{Millis, QoS, SubscriptionId};
 
@@ -20,6 +20,8 @@ pub(super) struct Outgoing<'a> {
     pub(super) number: u64,
     /// Allocated when the first session needs to store the message.
     kept: Option<Arc<Message>>,
+    /// Whether `kept` may name the publisher, for the events about deliveries.
+    has_author: bool,
     /// The recipients that the replicated state delivers to.
     pub(super) for_state: DurableRecipients,
     /// Whether a delivery hook applies.
@@ -48,6 +50,7 @@ impl<'a> Outgoing<'a> {
             share: None,
             number: 0,
             kept: None,
+            has_author: false,
             for_state,
             exit: HookStage::Unknown,
             frames_key: 0,
@@ -62,7 +65,22 @@ impl<'a> Outgoing<'a> {
     /// Wraps a stored message. `publish` is its decoded form.
     pub(super) fn again(publish: &'a Publish<'a>, message: &Arc<Message>) -> Self {
         let kept = Some(Arc::clone(message));
-        Self { kept, ..Self::new(publish, message.expires_at()) }
+        Self { kept, has_author: true, ..Self::new(publish, message.expires_at()) }
+    }
+
+    /// Names the publisher in all copies of the message.
+    #[cold]
+    pub(super) fn set_author(&mut self, author: Option<Author<'_>>) {
+        let message = author.and_then(|_| Message::new(self.publish, self.expires_at).ok());
+        if let Some(message) = message {
+            (self.kept, self.has_author) =
+                (Some(Arc::new(message.by(author.map(Author::plain)))), true);
+        }
+    }
+
+    #[inline]
+    pub(super) fn author(&self) -> Option<Author<'_>> {
+        self.kept.as_ref().filter(|_| self.has_author)?.author()
     }
 
     pub(super) fn kept(&mut self) -> Option<Arc<Message>> {

@@ -229,8 +229,8 @@ impl Engine {
         self.order_packet(id, packet)?;
         match packet {
             Packet::Connect(connect) => self.handle_connect(now, id, connect),
-            Packet::Subscribe(subscribe) => self.handle_subscribe(now, id, subscribe)?,
-            Packet::Unsubscribe(unsubscribe) => self.handle_unsubscribe(now, id, unsubscribe)?,
+            Packet::Subscribe(subscribe) => self.receive_subscribe(now, id, subscribe)?,
+            Packet::Unsubscribe(unsubscribe) => self.receive_unsubscribe(now, id, unsubscribe)?,
             Packet::PingReq => {
                 self.outputs().send(slot_of(id), &Packet::PingResp);
             }
@@ -262,6 +262,7 @@ impl Engine {
         let is_normal = disconnect.reason_code == ReasonCode::Success;
         let will = if is_normal { WillAction::Dropped } else { WillAction::Published };
         self.note_goodbye(now, id, disconnect.reason_code);
+        self.note_disconnect_properties(id, disconnect);
         self.emit_disconnected(now, id, || "normal".to_owned());
         self.hang_up(now, id, will);
         Ok(())

@@ -2,6 +2,7 @@
 //!
 //! Spec: MQTT 5.0 sections 3.8 to 3.11.
 
+use broker_config::OnDenial;
 use broker_policy::Action;
 
 use super::events::Event;
@@ -85,6 +86,7 @@ impl Engine {
             false => Ok(()),
         };
         let served = asked
+            .and_then(|()| self.disconnect_if_filter_denied(session, subscribe, &hook_results))
             .and_then(|()| self.open_readers(now, (id, session), [sent, subscribe], &hook_results));
         if served.is_err() && !hook_results.is_empty() {
             self.connections.hooked_client(slot_of(id)).hook_results =
@@ -134,6 +136,29 @@ impl Engine {
             self.wait_for(seq, Waiting::SubAck { connection: id, answer });
         } else {
             self.sync_retained(now, id, *answer);
+        }
+        Ok(())
+    }
+
+    /// Applies `mqtt.on_denial` before any filter of the packet is added.
+    fn disconnect_if_filter_denied(
+        &mut self,
+        slot: SessionSlot,
+        subscribe: &Subscribe<'_>,
+        hook_results: &[HookResult],
+    ) -> Handled {
+        if self.config.mqtt.on_denial != OnDenial::Disconnect
+            || self.sessions.get(slot).is_none_or(|it| it.client_id.is_http())
+        {
+            return Ok(());
+        }
+        let count_max = self.config.sessions.subscriptions_max as usize;
+        for filter in ruled_subscriptions(subscribe, hook_results).take(count_max).flatten() {
+            if let Err(code @ ReasonCode::NotAuthorized) =
+                self.deliveries().check_subscription(slot, &filter, None)
+            {
+                return Err(code.into());
+            }
         }
         Ok(())
     }
@@ -344,7 +369,7 @@ impl Deliveries<'_> {
         let qos = filter.options.qos.min(listener.qos_max());
         let is_refused = self.sessions.get(slot).is_some_and(|session| {
             let connection = self.connections.of(session);
-            connection.is_some_and(|state| state.source_refuses(&session.authorizer, text))
+            connection.is_some_and(|state| state.source_refuses(&session.authorizer, text, qos))
         });
         if is_refused || !self.sessions.may_subscribe(slot, text, qos) {
             self.counters.subscriptions_denied += 1;

@@ -47,6 +47,11 @@ pub struct Author<'a> {
 }
 
 impl Author<'_> {
+    /// The same client with its plain username, which is enough for events and much shorter.
+    pub(crate) fn plain(self) -> Self {
+        Self { username: broker_policy::realm::name_of(self.username), ..self }
+    }
+
     /// Whether this client could connect and publish the message now.
     #[must_use]
     pub fn may_publish(self, policy: &Policy, publish: &Publish<'_>) -> bool {
@@ -99,6 +104,11 @@ impl Message {
             Some(name) => Self { frame: [&self.frame, &name[..]].concat().into(), ..self },
             None => self,
         }
+    }
+
+    /// Its recorded publisher.
+    pub(crate) fn author(&self) -> Option<Author<'_>> {
+        split(&self.frame)?.1
     }
 
     /// Whether its recorded publisher may no longer publish it. Permissions decided by an identity

@@ -3,12 +3,13 @@
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 
-use broker_config::{ProviderConfig, ProviderKind};
-use broker_logins::{CredentialCheck, ProviderRequest, ProviderResponse, ProviderTraits};
+use broker_config::{ProviderConfig, ProviderKind, TemplatePurpose};
+use broker_logins::{CredentialCheck, Identity, ProviderRequest, ProviderResponse, ProviderTraits};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use crate::http_service::Service;
+use crate::http_template::TemplatedService;
 use crate::jwt::Jwt;
 use crate::password_file::PasswordFile;
 use crate::sql::Sql;
@@ -40,6 +41,29 @@ pub(crate) fn text_password(question: &ProviderRequest) -> Option<&str> {
     str::from_utf8(question.password.as_ref()?).ok()
 }
 
+/// The user of a client that is accepted under the username that it sent.
+pub(crate) fn claimed(username: &str) -> Identity {
+    // `%u` never matches this name, because it has a wildcard.
+    Identity::named(if username.is_empty() { "#unnamed" } else { username })
+}
+
+/// Accepts every client.
+struct AcceptAll;
+
+impl ProviderClient for AcceptAll {
+    fn concerns(&self, _: &ProviderRequest) -> bool {
+        true
+    }
+
+    fn ask<'a>(
+        &'a self,
+        question: &'a ProviderRequest,
+        _: u64,
+    ) -> BoxFuture<'a, Result<ProviderResponse>> {
+        Box::pin(async { Ok(ProviderResponse::Accepted(claimed(&question.username))) })
+    }
+}
+
 /// An identity provider that this broker cannot use.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("authentication {name:?}: {advice}")]
@@ -66,20 +90,47 @@ impl Driver {
             .map_err(|failure| SetupError { name: source.name.clone(), advice: failure.text() })
     }
 
+    /// Creates the client of the provider's HTTP authoriser, if it has one.
+    ///
+    /// # Errors
+    /// The URL is malformed.
+    pub fn for_authorization(source: &ProviderConfig) -> Result<Option<Self>, SetupError> {
+        let service = source.authorization.as_ref().map(|service| {
+            TemplatedService::new(
+                &service.request,
+                TemplatePurpose::Authorization,
+                source.requests_max,
+            )
+        });
+        let error =
+            |failure: Failure| SetupError { name: source.name.clone(), advice: failure.text() };
+        Ok(service.transpose().map_err(error)?.map(|it| Self::of(CredentialCheck::Connection, it)))
+    }
+
     fn of_kind(source: &ProviderConfig) -> Result<Option<Self>> {
-        use CredentialCheck::{Password, StoredHash, Token};
+        use CredentialCheck::{Connection, Password, StoredHash, Token};
         let ProviderConfig { timeout, requests_max, .. } = *source;
+        let scheme = source.hash_scheme.clone();
         Ok(Some(match &source.kind {
+            ProviderKind::AcceptAll => Self::of(Connection, AcceptAll),
+            ProviderKind::HttpTemplate(http) => Self::of(
+                Connection,
+                TemplatedService::new(http, TemplatePurpose::Authentication, requests_max)?,
+            ),
             ProviderKind::Certificates(_) => return Ok(None),
             ProviderKind::Jwt(jwt) => Self::of(Token, Jwt::new(jwt, source)?),
             ProviderKind::Http(http) => Self::of(Password, Service::new(http, requests_max)?),
             ProviderKind::File(file) => {
                 Self::of(StoredHash, PasswordFile::new(file, requests_max)?)
             }
-            ProviderKind::Postgresql(sql) => Self::of(StoredHash, Sql::postgresql(sql, timeout)?),
-            ProviderKind::Mysql(sql) => Self::of(StoredHash, Sql::mysql(sql, timeout)?),
+            ProviderKind::Postgresql(sql) => {
+                Self::of(StoredHash, Sql::postgresql(sql, timeout)?.with_hash_scheme(scheme))
+            }
+            ProviderKind::Mysql(sql) => {
+                Self::of(StoredHash, Sql::mysql(sql, timeout)?.with_hash_scheme(scheme))
+            }
             ProviderKind::Redis(redis) => {
-                if_built!("redis", Self::of(StoredHash, crate::redis::Redis::new(redis)))?
+                if_built!("redis", Self::of(StoredHash, crate::redis::Redis::new(redis, scheme)))?
             }
             ProviderKind::Ldap(ldap) => if_built!(
                 "ldap",
@@ -92,7 +143,9 @@ impl Driver {
     }
 
     fn of(proof: CredentialCheck, client: impl ProviderClient + 'static) -> Self {
-        let traits = ProviderTraits { proof, uses_client_id: proof == CredentialCheck::Password };
+        let uses_client_id =
+            matches!(proof, CredentialCheck::Password | CredentialCheck::Connection);
+        let traits = ProviderTraits { proof, uses_client_id };
         Self { client: Box::new(client), traits }
     }
 

@@ -25,6 +25,7 @@ macro_rules! if_built {
 
 mod driver;
 mod http_service;
+mod http_template;
 mod jwt;
 #[cfg(feature = "ldap")]
 mod ldap;

@@ -23,12 +23,13 @@ const SETS: [(&str, u8); 4] =
 pub(crate) struct Redis {
     config: RedisSource,
     servers: RedisServers,
+    hash_scheme: Option<String>,
 }
 
 impl Redis {
-    pub(crate) fn new(config: &RedisSource) -> Self {
+    pub(crate) fn new(config: &RedisSource, hash_scheme: Option<String>) -> Self {
         let servers = RedisServers::new(config.servers(), config.connections_max, None);
-        Self { config: config.clone(), servers }
+        Self { config: config.clone(), servers, hash_scheme }
     }
 
     async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
@@ -145,7 +146,11 @@ impl ProviderClient for Redis {
             if entry.0.is_empty() {
                 return Ok(ProviderResponse::NotMine);
             }
-            let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
+            let mut answer = entry.answer(
+                &question.username,
+                self.config.salt_encoding,
+                self.hash_scheme.as_deref(),
+            )?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(&key, identity).await?;
                 if self.config.layout == RedisLayout::Hash && pattern.contains("mqtt_user:") {

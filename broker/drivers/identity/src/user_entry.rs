@@ -84,13 +84,25 @@ impl Entry {
     }
 
     /// Builds the response for a provider that stores password hashes.
-    pub(crate) fn answer(&self, username: &str, salt: SaltEncoding) -> Result<ProviderResponse> {
+    pub(crate) fn answer(
+        &self,
+        username: &str,
+        salt: SaltEncoding,
+        scheme: Option<&str>,
+    ) -> Result<ProviderResponse> {
         if self.is_disabled()? {
             return Ok(ProviderResponse::Refused(Refusal::Disabled));
         }
         let name = if self.0.contains_key("password_hash") { "password_hash" } else { "password" };
         let hash = self.field(name, "text", Value::as_str)?.unwrap_or_default();
         let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
+        let is_hex =
+            !hash.trim().is_empty() && hash.trim().bytes().all(|it| it.is_ascii_hexdigit());
+        if let Some(scheme) = scheme.filter(|_| is_hex) {
+            let hash = PasswordHash::from_emqx(scheme, hash.trim(), own_salt.trim_end().as_bytes());
+            let hash = hash.map_err(|error| Failure::User(error.to_string()))?;
+            return Ok(ProviderResponse::Hash(hash, self.identity(username)?));
+        }
         salted_answer(hash, own_salt, salt, self.identity(username)?)
     }
 }

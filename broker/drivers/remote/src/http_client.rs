@@ -63,6 +63,19 @@ impl Endpoint {
         sender.ready().await?;
         Ok(sender.send_request(request.map(Full::new)).await?)
     }
+
+    async fn fetch(
+        &self,
+        connection: &mut Connection,
+        request: Request<Bytes>,
+    ) -> Result<(StatusCode, Bytes)> {
+        let (head, body) = self.send(connection, request).await?.into_parts();
+        let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
+        Ok((
+            head.status,
+            body.map_err(|error| Failure::of(&*error).at("response body"))?.to_bytes(),
+        ))
+    }
 }
 
 /// Fetches a document over a dedicated connection.
@@ -106,11 +119,31 @@ impl Protocol for Endpoint {
     ) -> Result<Self::Reply> {
         let mut request = request.clone();
         *request.uri_mut() = self.target.clone();
-        let (head, body) = self.send(connection, request).await?.into_parts();
-        let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
-        Ok((
-            head.status,
-            body.map_err(|error| Failure::of(&*error).at("response body"))?.to_bytes(),
-        ))
+        self.fetch(connection, request).await
+    }
+}
+
+/// A server whose requests each have their own path and query.
+pub struct TemplatedEndpoint(pub Endpoint);
+
+impl Protocol for TemplatedEndpoint {
+    type Connection = Connection;
+    type Request = Request<Bytes>;
+    type Reply = (StatusCode, Bytes);
+
+    fn address(&self) -> &str {
+        self.0.address()
+    }
+
+    async fn connect(&self) -> Result<Self::Connection> {
+        self.0.connect().await
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Self::Connection,
+        request: &Self::Request,
+    ) -> Result<Self::Reply> {
+        self.0.fetch(connection, request.clone()).await
     }
 }

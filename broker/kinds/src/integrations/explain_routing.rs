@@ -74,7 +74,13 @@ impl Integrations {
         if let Some(name) = named.find(|name| schemas.get(name).is_none()) {
             return (Outcome::Queued, format!("queued until schema {name:?} exists"));
         }
-        let context = Context { rule: &record.name, now_ns, seed: 0, schemas: Some(&schemas) };
+        let context = Context {
+            rule: &record.name,
+            now_ns,
+            seed: 0,
+            schemas: Some(&schemas),
+            emqx_compatibility: self.site.emqx_compatibility,
+        };
         let node = self.site.name_of(stamp.node);
         match with_sql_message(stamp, message, &node, |message| query.run(message, &context)) {
             None => unknown(),

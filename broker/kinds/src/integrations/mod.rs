@@ -55,6 +55,7 @@ pub(crate) struct IntegrationEnv {
     pub(crate) cluster_name: Option<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) orphan_retention_seconds: u32,
+    pub(crate) emqx_compatibility: bool,
     pub(crate) readings: ParseCache,
     pub(crate) schemas: crate::schemas::ActiveSchemas,
     pub(crate) extensions: crate::extensions::ActiveExtensions,

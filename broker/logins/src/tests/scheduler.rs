@@ -34,7 +34,7 @@ fn query_of(
         username: username.into(),
         client_id: client_id.into(),
         password,
-        access: None,
+        ..ProviderRequest::default()
     };
     Keys::new([7; 64], ProviderTraits { proof, uses_client_id }).login(&question).unwrap()
 }

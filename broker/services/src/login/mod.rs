@@ -49,6 +49,18 @@ impl Logins {
         self.sources.iter().any(|source| source.remote_for(listener).is_some())
     }
 
+    /// Whether a provider of this listener decides on clients without a username or password.
+    pub fn takes_any_client(&self, listener: ListenerId) -> bool {
+        self.sources.iter().filter_map(|it| it.remote_for(listener)).any(|it| it.takes_any_client())
+    }
+
+    /// Whether a request may need the [placeholders](ProviderRequest::placeholders) of a connection.
+    pub fn uses_placeholders(&self) -> bool {
+        self.configs().any(|it| {
+            it.authorization.is_some() || matches!(it.kind, ProviderKind::HttpTemplate(_))
+        })
+    }
+
     /// Whether any username may be a token, because a provider accepts opaque tokens there.
     pub fn takes_any_name_as_token(&self) -> bool {
         self.configs().any(|source| {
@@ -69,7 +81,7 @@ impl Logins {
         for source in &self.sources {
             let Some(remote) = source.remote_for(listener) else { continue };
             let Some(query) = remote.login_query(&question) else { continue };
-            self.check_level(Feature::OutsideIdentities)?;
+            self.check_provider_level(source)?;
             let password = question.password.as_ref().map(|password| password.as_slice());
             let Reply { finding, asked_at } =
                 remote.log_in(&query, password.unwrap_or_default()).await;
@@ -97,14 +109,21 @@ impl Logins {
         &self,
         certificate: Box<ExternalCertificate>,
     ) -> Result<Login, RefusalReason> {
-        self.check_level(Feature::OutsideIdentities)?;
         let source = self.source(certificate.source()).ok_or(RefusalReason::UnknownUser)?;
+        self.check_provider_level(source)?;
         let identity =
             Identity { expires_at: certificate.expires_at, ..Identity::named(&*certificate.name) };
         let user = User::new(&source.config, identity, None)
             .map_err(|_| RefusalReason::UnusableIdentity)?;
         source.count_accepted();
         Ok(Login::new(source, user, source.clock.now().0, Evidence::Certificate(certificate)))
+    }
+
+    fn check_provider_level(&self, source: &Provider) -> Result<(), RefusalReason> {
+        self.check_level(match source.service {
+            Some(_) => Feature::HttpAuthorizers,
+            None => Feature::OutsideIdentities,
+        })
     }
 
     /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
@@ -173,7 +192,7 @@ impl Logins {
     pub fn forget(&self, name: &str) {
         self.sources
             .iter()
-            .flat_map(|source| &source.remote)
+            .flat_map(|source| source.remotes())
             .for_each(|remote| remote.forget(name));
     }
 
@@ -181,7 +200,9 @@ impl Logins {
     pub fn failing(&self) -> BTreeMap<String, String> {
         let sources = self.sources.iter();
         sources
-            .filter_map(|one| Some((one.config.name.clone(), one.remote.as_ref()?.failure()?)))
+            .filter_map(|one| {
+                Some((one.config.name.clone(), one.remotes().find_map(|it| it.failure())?))
+            })
             .collect()
     }
 

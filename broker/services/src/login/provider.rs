@@ -30,6 +30,8 @@ pub(super) struct Provider {
     pub(super) clock: Clock,
     /// `None` for certificates, which TLS verifies.
     pub(super) remote: Option<Arc<Remote>>,
+    /// The HTTP authoriser of its users.
+    pub(super) service: Option<Arc<Remote>>,
     /// Whether each listener uses this provider.
     listeners: Vec<bool>,
     /// The number of connections by stored user name.
@@ -43,11 +45,13 @@ impl Provider {
         clock: Clock,
         listeners: Vec<bool>,
         remote: Option<Arc<Remote>>,
+        service: Option<Arc<Remote>>,
     ) -> Self {
         Self {
             config,
             clock,
             remote,
+            service,
             listeners,
             connections: Mutex::default(),
             counts: Mutex::default(),
@@ -56,6 +60,10 @@ impl Provider {
 
     pub(super) fn remote_for(&self, listener: ListenerId) -> Option<&Arc<Remote>> {
         self.remote.as_ref().filter(|_| self.listeners.get(usize::from(listener.0)) == Some(&true))
+    }
+
+    pub(super) fn remotes(&self) -> impl Iterator<Item = &Arc<Remote>> {
+        self.remote.iter().chain(&self.service)
     }
 
     pub(super) fn enter(&self, stored_name: &Arc<str>) {
@@ -96,7 +104,8 @@ impl Provider {
     }
 
     pub(super) fn read(&self) -> ProviderStats {
-        let load = self.remote.as_ref().map(|remote| remote.load()).unwrap_or_default();
+        let load =
+            self.remotes().fold(SchedulerStats::default(), |sum, remote| sum + remote.load());
         ProviderStats { load, ..*lock(&self.counts) }
     }
 }

@@ -50,7 +50,7 @@ impl Waiter for Asker {
 
 /// A driver behind its cache, limits and circuit breaker.
 pub(super) struct Remote {
-    config: Arc<ProviderConfig>,
+    pub(super) config: Arc<ProviderConfig>,
     /// The name in logs, which also covers a web service that a password file delegates to.
     logged_name: String,
     driver: Arc<Driver>,
@@ -89,6 +89,11 @@ impl Remote {
             })
         };
         with(driver.decides_topics().then(|| with(None)))
+    }
+
+    /// Whether the provider decides on clients without a username or password.
+    pub(super) fn takes_any_client(&self) -> bool {
+        self.driver.traits().proof == CredentialCheck::Connection
     }
 
     /// Builds a query that identifies a connected client by its token, or else by `name`.

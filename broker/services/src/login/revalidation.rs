@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::Millis;
-use broker_logins::{Key, Lease, LoginResult, Permissions, Query, Reply, User};
+use broker_logins::{
+    Key, Lease, LoginResult, Permissions, Placeholders, ProviderRequest, Query, Reply, User,
+};
 use broker_policy::external_user::LoginEnd;
 use broker_policy::realm::name_of;
 use tokio::time::{sleep_until, timeout};
@@ -53,7 +55,29 @@ impl Login {
     }
 
     /// The per-topic authoriser, if the identity provider authorises this user's topics.
-    pub fn topic_checks(&self, client_id: &str) -> Option<TopicChecks> {
+    pub fn topic_checks(
+        &self,
+        client_id: &str,
+        placeholders: Option<&Placeholders>,
+    ) -> Option<TopicChecks> {
+        if let (Some(service), Permissions::Remote) = (&self.source.service, self.permissions()) {
+            let mut all = placeholders.cloned().unwrap_or_default();
+            all.extend(self.lease.user().attributes.clone());
+            let name = name_of(Some(self.stored_name()))?;
+            // A token or certificate determines the username, whatever CONNECT contained.
+            let has_own_name = match &self.evidence {
+                Evidence::Answer { remote, .. } => !remote.takes_any_client(),
+                Evidence::Certificate(_) => true,
+            };
+            all.extend(has_own_name.then(|| ("username".to_owned(), name.to_owned())));
+            let client = service.client(&ProviderRequest::default(), name, client_id);
+            let client = ProviderRequest { placeholders: Some(Arc::new(all)), ..client };
+            return Some(TopicChecks {
+                source: Arc::clone(&self.source),
+                remote: Arc::clone(service),
+                client,
+            });
+        }
         let (Evidence::Answer { remote, again, .. }, Permissions::Remote) =
             (&self.evidence, self.permissions())
         else {

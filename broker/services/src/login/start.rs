@@ -43,19 +43,25 @@ impl Logins {
         feature_level: watch::Receiver<u16>,
     ) -> Result<Self, LoginError> {
         let drivers = config.authentication.iter().map(|one| {
-            Driver::new(one).map_err(|source| LoginError::Setup { name: one.name.clone(), source })
+            let drivers = || Ok([Driver::new(one)?, Driver::for_authorization(one)?]);
+            drivers().map_err(|source| LoginError::Setup { name: one.name.clone(), source })
         });
         let drivers = drivers.collect::<Result<Vec<_>, _>>()?;
-        let needs_thread = drivers.iter().any(Option::is_some);
+        let needs_thread = drivers.iter().flatten().any(Option::is_some);
         let shared = needs_thread.then(|| start_thread(clock, passwords)).transpose()?;
-        let sources = config.authentication.iter().zip(drivers).map(|(source, driver)| {
-            let listeners = config.listeners.iter().map(|listener| listener.asks(source)).collect();
-            let source = Arc::new(source.clone());
-            let remote = driver
-                .zip(shared.as_ref())
-                .map(|(driver, shared)| Remote::new(&source, driver, shared));
-            Arc::new(Provider::new(source, clock, listeners, remote))
-        });
+        let sources =
+            config.authentication.iter().zip(drivers).map(|(source, [login, service])| {
+                let listeners =
+                    config.listeners.iter().map(|listener| listener.asks(source)).collect();
+                let source = Arc::new(source.clone());
+                let remote = |config, driver: Option<_>| {
+                    Some(Remote::new(&config, driver?, shared.as_ref()?))
+                };
+                let service =
+                    source.for_authorization().and_then(|it| remote(Arc::new(it), service));
+                let remote = remote(Arc::clone(&source), login);
+                Arc::new(Provider::new(source, clock, listeners, remote, service))
+            });
         let feature_level = config.cluster.is_some().then_some(feature_level);
         Ok(Self { sources: sources.collect(), feature_level })
     }

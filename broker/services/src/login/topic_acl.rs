@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::engine::TopicDecision;
+use broker_core::engine::{TopicDecision, TopicQuestion};
 use broker_core::types::Millis;
 use broker_logins::{LoginResult, ProviderRequest, Reply};
 use broker_policy::external_user::LoginEnd;
@@ -36,27 +36,37 @@ impl TopicChecks {
     ///
     /// # Errors
     /// The connection must close, because treating an outage as a denial would lose a message.
-    pub async fn decide(&self, action: Action, topic: Box<str>) -> Result<TopicDecision, LoginEnd> {
-        let config = &self.source.config;
-        let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &topic)).await;
+    pub async fn decide(
+        &self,
+        action: Action,
+        question: TopicQuestion,
+    ) -> Result<TopicDecision, LoginEnd> {
+        let config = &self.remote.config;
+        let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &question)).await;
         let Reply { finding, asked_at } = reply.map_err(|_| LoginEnd::Unconfirmed)?;
         let (is_allowed, kept) = match finding {
             LoginResult::Refused(RefusalReason::CredentialExpired) => {
                 return Err(LoginEnd::Expired);
             }
-            LoginResult::User(_) => (true, config.cache),
-            _ => (false, config.refusal_cache),
+            LoginResult::User(_) => (Some(true), config.cache),
+            LoginResult::NotMine if config.authorization.is_some() => (None, config.cache),
+            _ => (Some(false), config.refusal_cache),
         };
         let until = Millis(asked_at).plus(u64::try_from(kept.as_millis()).unwrap_or_default());
-        Ok(TopicDecision { topic, is_allowed, until })
+        Ok(TopicDecision { question, is_allowed, until })
     }
 
     /// Retries until the provider responds, and probes its health after each failure. A topic that
     /// keeps failing on a healthy provider is denied, or it would block its client forever.
     /// Successful probes also keep the circuit breaker closed.
-    async fn insist(&self, action: Action, topic: &str) -> Reply {
+    async fn insist(&self, action: Action, question: &TopicQuestion) -> Reply {
+        let mut client = self.client.clone();
+        if let Some(placeholders) = client.placeholders.as_mut().map(Arc::make_mut) {
+            placeholders.insert("qos".to_owned(), question.qos.as_u8().to_string());
+            placeholders.insert("retain".to_owned(), question.retain.to_string());
+        }
         let [query, probe] =
-            [topic, PROBE].map(|topic| self.remote.access_query(&self.client, action, topic));
+            [&*question.topic, PROBE].map(|topic| self.remote.access_query(&client, action, topic));
         let mut failures = 0;
         loop {
             let reply = self.remote.ask(&query, 0).await;
@@ -77,12 +87,13 @@ impl TopicChecks {
 
     /// Reauthorises a will's topic whenever the decision expires, until the connection must close.
     pub async fn will_refused(&self, mut answer: TopicDecision) -> LoginEnd {
-        while answer.is_allowed {
-            match self.source.config.cache.is_zero() {
+        let at_login = answer.is_allowed;
+        while answer.is_allowed == at_login {
+            match self.remote.config.cache.is_zero() {
                 true => sleep(UNCACHED).await,
                 false => sleep_until(self.source.clock.instant_of(answer.until).into()).await,
             }
-            answer = match self.decide(Action::Publish, answer.topic).await {
+            answer = match self.decide(Action::Publish, answer.question).await {
                 Ok(answer) => answer,
                 Err(end) => return end,
             };

@@ -65,9 +65,10 @@ mod validate_listener_test;
 mod validate_test;
 
 pub use authentication::{
-    CertificateSource, FileSource, GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource,
-    LdapFlavor, LdapSource, ProviderConfig, ProviderKind, RawProvider, RedisLayout, RedisSource,
-    SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX, SaltEncoding, SqlSource, TokenFrom,
+    ATTRIBUTE_PREFIX, CertificateSource, FileSource, GroupNames, HttpAuthorization, HttpRequest,
+    HttpResponse, HttpSource, HttpTemplate, JwtSource, LdapFlavor, LdapSource, ProviderConfig,
+    ProviderKind, RawProvider, RedisLayout, RedisSource, SERVICE_ACCOUNT_PROVIDER, SOURCES_MAX,
+    SaltEncoding, SqlSource, TemplateMethod, TemplatePurpose, TokenFrom, replace_placeholders,
 };
 pub use certificate_identity::{CertificateField, CertificateIdentity};
 pub use config::{
@@ -106,7 +107,7 @@ pub use listener::{
 pub use listener_error::ListenerError;
 pub use listener_options::{ListenerHttp, ListenerLimits, ListenerMqtt};
 pub use log::{Log, LogFormat, LogLevel};
-pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
+pub use mqtt::{Mqtt, OnDenial, Profile, SharedSubscriptionStrategy};
 pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
 pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use outbound_connection::{RemoteTls, Secret, TlsMode, host_and_port};

@@ -51,6 +51,10 @@ const BUDGET_UNKNOWN: u64 = 4 << 30;
 pub struct Sessions {
     /// Maximum Session Expiry Interval, in seconds; longer requests are capped.
     pub expiry_max_seconds: u32,
+    /// The expiry of MQTT 3 persistent sessions, which cannot request one, in seconds. 0 (default):
+    /// `expiry_max_seconds`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mqtt3_expiry_seconds: u32,
     /// Maximum in-flight QoS 1 and 2 messages to a client.
     pub inflight_max: u16,
     /// Maximum queued messages per session.
@@ -109,6 +113,7 @@ impl Default for Sessions {
     fn default() -> Self {
         Self {
             expiry_max_seconds: 168 * 3_600,
+            mqtt3_expiry_seconds: 0,
             inflight_max: 1_024,
             queued_messages_max: 10_000,
             queued_bytes_max: 64 * 1024 * 1024,

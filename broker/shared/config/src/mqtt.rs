@@ -64,6 +64,13 @@ pub struct Mqtt {
     /// The behaviour where the MQTT specification allows a choice.
     #[serde(skip_serializing_if = "is_default")]
     pub profile: Profile,
+    /// What happens when an ACL denies a PUBLISH or SUBSCRIBE; default: `reject`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub on_denial: OnDenial,
+    /// Whether to publish EMQX's `$SYS/brokers/NODE/clients/ID/connected` and `disconnected` topics,
+    /// and serve `POST /api/v5/publish` on HTTP listeners.
+    #[serde(skip_serializing_if = "is_default")]
+    pub emqx_compatibility: bool,
 }
 
 impl Default for Mqtt {
@@ -82,6 +89,8 @@ impl Default for Mqtt {
             shared_subscription_strategy: SharedSubscriptionStrategy::default(),
             upgrade_outgoing_qos: false,
             profile: Profile::default(),
+            on_denial: OnDenial::default(),
+            emqx_compatibility: false,
         }
     }
 }
@@ -122,6 +131,21 @@ pub enum Profile {
     Dunlin,
     /// Responses to clients match Mosquitto's.
     Mosquitto,
+}
+
+/// What happens when an ACL denies a PUBLISH or SUBSCRIBE.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum OnDenial {
+    /// The message or subscription is rejected, and the connection stays open.
+    #[default]
+    Reject,
+    /// The connection is closed with 0x87, like EMQX's `deny_action = disconnect`.
+    Disconnect,
+    /// A PUBLISH closes the connection and a SUBSCRIBE is rejected, as in HiveMQ.
+    DisconnectPublisher,
 }
 
 /// How a shared subscription selects a member; the same on all brokers of a cluster. Connected

@@ -76,6 +76,22 @@ pub struct ExternalUser {
     /// The mount point of the client's listener, if the login has an ACL.
     #[serde(skip_serializing_if = "is_default")]
     pub mount_point: Option<String>,
+    /// The HTTP service that authorises the user. Brokers below feature level 9 would ignore it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub service: Option<AuthorizationService>,
+}
+
+/// How an HTTP service takes part in authorising a user's publishes and subscriptions. It may
+/// leave a decision to the ACLs and default access.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct AuthorizationService {
+    /// Whether it decides before the ACLs. Otherwise it decides if no ACL matches.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_first: bool,
+    /// The will topic unless the service denied it, and whether the service allowed it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub will: Option<(String, bool)>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -172,12 +188,22 @@ impl ExternalUser {
 }
 
 /// Adds a will topic that the provider [authorised](ExternalUser::is_asked) to a stored username, so
-/// any broker can publish the will. `None` if no grant can match exactly this topic.
-pub fn with_will(username: &str, topic: &str) -> Option<Arc<str>> {
-    let grant = Grant { acl_type: AclType::PublishClientSend, topic: topic.to_owned() };
-    let user = ExternalUser { grants: vec![grant], ..ExternalUser::of(username)? };
+/// any broker can publish the will. `None` if it was denied, or no grant can match exactly this topic.
+/// `is_allowed` is `None` if the provider left the decision to the ACLs.
+pub fn with_will(username: &str, topic: &str, is_allowed: Option<bool>) -> Option<Arc<str>> {
+    let mut user = ExternalUser::of(username)?;
+    match (&mut user.service, is_allowed) {
+        (Some(service), None | Some(true)) => {
+            service.will = Some((topic.to_owned(), is_allowed.is_some()));
+        }
+        (None, Some(true)) if !has_placeholder(topic) => {
+            user.grants =
+                vec![Grant { acl_type: AclType::PublishClientSend, topic: topic.to_owned() }];
+        }
+        _ => return None,
+    }
     let stored = user.stored_name(realm::name_of(Some(username))?);
-    (!has_placeholder(topic) && stored.len() <= STORED_BYTES_MAX).then_some(stored)
+    (stored.len() <= STORED_BYTES_MAX).then_some(stored)
 }
 
 /// The stored name on a listener with this mount point; `None` if it is unchanged.

@@ -159,8 +159,8 @@ fn a_stored_name_holds_a_thousand_topics() {
 fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will() {
     let policy = Policy::default();
     let ann = ExternalUser { is_asked: true, ..said(&[]) }.stored_name("ann");
-    let permissions =
-        policy.authorizer(Some(&crate::external_user::with_will(&ann, "gone").unwrap()), "c");
+    let permissions = policy
+        .authorizer(Some(&crate::external_user::with_will(&ann, "gone", Some(true)).unwrap()), "c");
     for (action, topic, is_asked, is_allowed) in [
         (Action::Publish, "a", true, false),
         (Action::Publish, "gone", true, true),
@@ -173,7 +173,7 @@ fn a_source_is_asked_about_what_no_rule_allows_and_about_the_topic_of_the_will()
         assert_eq!(found, (is_asked, is_allowed), "{action:?} {topic}");
     }
     assert!(!permissions.explain(Action::Receive, "a").is_allowed);
-    assert_eq!(crate::external_user::with_will(&ann, "gone/%u"), None);
+    assert_eq!(crate::external_user::with_will(&ann, "gone/%u", Some(true)), None);
 }
 
 #[test]

@@ -69,7 +69,10 @@ impl Policy {
     /// The roles of a stored username, in evaluation order.
     pub fn roles_of(&self, username: &str) -> Vec<Role> {
         let source = self.rule_source(Some(username), self.strangers(Some(username)));
-        let (RuleSource::Roles(entries) | RuleSource::Asked(entries)) = source else {
+        let (RuleSource::Roles(entries)
+        | RuleSource::Asked(entries)
+        | RuleSource::Service(entries, _)) = source
+        else {
             return Vec::new();
         };
         let roles = entries.iter().filter_map(|entry| match &*entry.record {
@@ -115,7 +118,11 @@ impl Policy {
             (Some(_), Some(_)) => RuleSource::UnknownUser,
             (None, Some(_)) => ExternalUser::of(username).map_or(RuleSource::UnknownUser, |said| {
                 let roles = self.ordered_roles_of_external_user(user, &said);
-                if said.is_asked { RuleSource::Asked(roles) } else { RuleSource::Roles(roles) }
+                match said.service {
+                    Some(service) => RuleSource::Service(roles, service),
+                    None if said.is_asked => RuleSource::Asked(roles),
+                    None => RuleSource::Roles(roles),
+                }
             }),
         }
     }

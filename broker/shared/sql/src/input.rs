@@ -83,6 +83,8 @@ pub struct Context<'a> {
     pub seed: u128,
     /// The schemas available to SQL functions.
     pub schemas: Option<&'a dyn Codecs>,
+    /// Whether a `FOREACH` without `DO` selects all fields, as in EMQX, instead of only the element.
+    pub emqx_compatibility: bool,
 }
 
 /// The fields of every message and event.

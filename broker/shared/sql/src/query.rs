@@ -141,7 +141,7 @@ impl Query {
                 let fields = std::mem::take(&mut scope.places[Place::Columns as usize]);
                 Ok(vec![Row::new(0, fields, &scope.input, None)])
             }
-            Some(each) => each.run(&mut scope),
+            Some(each) => each.run(&mut scope, context.emqx_compatibility),
         }
     }
 
@@ -208,12 +208,16 @@ impl Each {
         }
     }
 
-    fn run(&self, scope: &mut Scope) -> Result<Vec<Row>> {
+    fn run(&self, scope: &mut Scope, selects_all_by_default: bool) -> Result<Vec<Row>> {
         let named = &scope.places[Place::Columns as usize].clone();
         let items = self.items(scope).or_else(|error| fail(error.message().at("FOREACH")))?;
-        let outer = self.columns.is_empty().then(|| scope.input.all(named)).transpose()?;
+        let columns = match &self.columns[..] {
+            [] if selects_all_by_default => &[Column::All],
+            columns => columns,
+        };
+        let outer = columns.is_empty().then(|| scope.input.all(named)).transpose()?;
         let meter = Rc::clone(&scope.input.meter);
-        let selects_all = self.columns.iter().any(|column| matches!(column, Column::All));
+        let selects_all = columns.iter().any(|column| matches!(column, Column::All));
         let mut rows = Vec::new();
         for item in items.iter() {
             scope.places[Place::Item as usize] = item.clone();
@@ -226,7 +230,7 @@ impl Each {
                 scope.input.walker().put(&mut fields, &self.item.0, meter.read(item.clone())?)?;
             }
             scope.places[Place::Do as usize] = fields;
-            select(scope, &self.columns, Place::Do)?;
+            select(scope, columns, Place::Do)?;
             let mut fields = std::mem::take(&mut scope.places[Place::Do as usize]);
             let unselected = outer.clone().map(|outer| Unselected { item: fields.clone(), outer });
             if unselected.is_some() && matches!(item, Value::Map(_)) {

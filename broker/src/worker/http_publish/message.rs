@@ -29,7 +29,7 @@ pub(super) mod header {
 }
 
 /// Maximum line size excluding the payload. Parsed properties use many times their length.
-const LINE_PROPERTY_BYTES_MAX: usize = 16 * 1024;
+pub(super) const LINE_PROPERTY_BYTES_MAX: usize = 16 * 1024;
 
 /// A message that is to be published.
 #[derive(Debug, Clone, Default)]
@@ -39,11 +39,11 @@ pub(super) struct Message {
     pub(super) response_topic: Option<String>,
     pub(super) correlation_data: Option<Vec<u8>>,
     pub(super) qos: QoS,
-    retain: bool,
-    content_type: Option<String>,
-    expiry_seconds: Option<u32>,
-    is_utf8: bool,
-    user_properties: Vec<(String, String)>,
+    pub(super) retain: bool,
+    pub(super) content_type: Option<String>,
+    pub(super) expiry_seconds: Option<u32>,
+    pub(super) is_utf8: bool,
+    pub(super) user_properties: Vec<(String, String)>,
 }
 
 /// A line of a batch.
@@ -262,6 +262,6 @@ pub(super) fn unescape(what: &str, text: &[u8]) -> Result<String, HttpOutcome> {
         .map_err(|_| HttpOutcome::bad(format!("{what} is not UTF-8: é is %C3%A9")))
 }
 
-fn from_base64(what: &str, text: &[u8]) -> Result<Vec<u8>, HttpOutcome> {
+pub(super) fn from_base64(what: &str, text: &[u8]) -> Result<Vec<u8>, HttpOutcome> {
     STANDARD.decode(text).map_err(|_| HttpOutcome::bad(format!("{what} must be base64")))
 }

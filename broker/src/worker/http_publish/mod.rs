@@ -13,6 +13,7 @@
 //! | `response` | statuses, headers and bodies |
 
 mod client;
+mod emqx_api;
 mod message;
 mod pipe;
 mod request;

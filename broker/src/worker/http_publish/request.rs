@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
+use super::emqx_api;
 use super::message::{Message, unescape};
 use super::response::HttpOutcome;
 use crate::worker::Credentials;
@@ -26,11 +27,14 @@ pub(super) enum Operation {
     Batch(Message),
     /// The retained message of a topic.
     Retained(String),
+    /// One message or an array of them, in EMQX's format.
+    Emqx { is_bulk: bool },
 }
 
 /// The method allowed for a path.
 pub(super) fn method_of(path: &str) -> Option<&'static str> {
     match path {
+        emqx_api::PATH | emqx_api::BULK_PATH => Some("POST"),
         _ if path == "/topics" || path.starts_with("/topics/") => Some("POST"),
         _ => path.starts_with("/retained/").then_some("GET"),
     }
@@ -43,7 +47,7 @@ pub(super) fn is_health_check(head: &Parts) -> bool {
 }
 
 /// Rejects invalid requests before authentication.
-pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
+pub(super) fn screen(head: &Parts, has_emqx_api: bool) -> Result<(), HttpOutcome> {
     // Browsers attach stored passwords and certificates to cross-origin requests.
     if head.headers.contains_key(ORIGIN)
         || head.headers.get("sec-fetch-site").is_some_and(|site| site != "none")
@@ -51,6 +55,10 @@ pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
         let text =
             "web pages may not use this listener: use MQTT over WebSocket, or send no Origin";
         return Err(HttpOutcome::new(StatusCode::FORBIDDEN, text));
+    }
+    if head.uri.path().starts_with(emqx_api::PATH) && !has_emqx_api {
+        let text = "EMQX's API is disabled: set mqtt.emqx_compatibility, or use POST /topics/TOPIC";
+        return Err(HttpOutcome::new(StatusCode::NOT_FOUND, text));
     }
     let routes = "use POST /topics/TOPIC, POST /topics or GET /retained/TOPIC";
     match method_of(head.uri.path()) {
@@ -72,6 +80,9 @@ pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
 
 /// Reads a [screened](screen) request. The path is not normalised: `a//b` and `a/../b` are topics.
 pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
+    if let path @ (emqx_api::PATH | emqx_api::BULK_PATH) = head.uri.path() {
+        return Ok(Operation::Emqx { is_bulk: path == emqx_api::BULK_PATH });
+    }
     let topic = head.uri.path().splitn(3, '/').nth(2);
     let topic = topic.map(|topic| unescape("the topic", topic.as_bytes())).transpose()?;
     let (mut message, mut reply) = (Message::default(), None);

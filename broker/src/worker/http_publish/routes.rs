@@ -18,6 +18,7 @@ use ring::digest::{Context, SHA256};
 use tokio::time::{Instant, timeout_at};
 
 use super::client::MemoryClient;
+use super::emqx_api;
 use super::message::{Message, check_topic};
 use super::pipe::Wanted;
 use super::request::{self, Operation};
@@ -71,7 +72,7 @@ pub(super) async fn carry_out(
     };
     let asked = request::read(head);
     let bytes_max = match asked {
-        Ok(Operation::Batch(_)) => BATCH_BYTES_MAX,
+        Ok(Operation::Batch(_) | Operation::Emqx { .. }) => BATCH_BYTES_MAX,
         _ => limits.packet_bytes_max,
     };
     // The body of a bad request is read too, so that the connection can serve the next one.
@@ -101,6 +102,7 @@ pub(super) async fn carry_out(
             }
         }
         Operation::Batch(defaults) => call.publish_batch(link, &defaults, body).await,
+        Operation::Emqx { is_bulk } => call.publish_for_emqx(link, &body, is_bulk).await,
         Operation::Retained(topic) => {
             call.subscribe(link, &topic, Wanted::Retained).await?;
             let text = "this topic has no retained message that the user may receive";
@@ -200,6 +202,33 @@ impl Call<'_> {
         Ok(response::of_batch(&numbers, &answers))
     }
 
+    /// As in EMQX, one invalid message rejects the whole request.
+    async fn publish_for_emqx(
+        &self,
+        link: &MemoryClient,
+        body: &[u8],
+        is_bulk: bool,
+    ) -> Result<Response, HttpOutcome> {
+        let entries = emqx_api::entries(body, is_bulk)?;
+        if entries.len() > BATCH_LINES_MAX {
+            let text = format!("a request may have at most {BATCH_LINES_MAX} messages: split it");
+            return Err(HttpOutcome::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+        }
+        let (mut packets, mut id, mut parsed) = (Vec::new(), PacketId::MIN, 0);
+        for (number, entry) in (1..).zip(entries) {
+            packets.push(self.prepare(emqx_api::message(entry)?, number, id)?);
+            (id, parsed) = (id.next(), parsed + entry.get().len());
+            if parsed > STEP_BYTES {
+                parsed = 0;
+                tokio::task::yield_now().await;
+            }
+        }
+        let id = random()?;
+        let answers = link.publish(packets).await;
+        self.shared.count_messages(&answers);
+        Ok(emqx_api::response(&answers, is_bulk, id))
+    }
+
     /// Publishes a message with a Response Topic, and waits for the reply there.
     async fn ask_device(
         &self,
@@ -243,7 +272,7 @@ impl Call<'_> {
         wanted: Wanted,
     ) -> Result<(), HttpOutcome> {
         check_topic(topic, self.limits.topic_levels_max)?;
-        if ["$share/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
+        if ["$share/", "$queue/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
             return Err(HttpOutcome::bad("groups and streams require MQTT: specify a plain topic"));
         }
         link.subscribe(topic, wanted).await

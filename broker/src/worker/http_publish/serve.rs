@@ -209,7 +209,7 @@ impl Connection {
                 false => HttpOutcome::new(StatusCode::OK, "OK"),
             });
         }
-        request::screen(head)?;
+        request::screen(head, self.worker.shared.engine.mqtt.emqx_compatibility)?;
         let proof = request::single(&head.headers, "authorization")?;
         let proof = proof.map(|proof| routes::hash(&[proof.as_bytes()]));
         match self.login.take().filter(|(last, link)| *last == proof && link.caller().is_ok()) {

@@ -69,6 +69,11 @@ impl RawSocket {
         self.kernel()?.peer_addr().ok()?.as_socket()
     }
 
+    /// The address that the peer has connected to.
+    pub(in crate::worker) fn local_address(&self) -> Option<SocketAddr> {
+        self.kernel()?.local_addr().ok()?.as_socket()
+    }
+
     /// Reads available data. Only an in-memory client needs a waker.
     pub(in crate::worker) fn try_read(
         &self,

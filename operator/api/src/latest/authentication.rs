@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::{HttpAuthorization, HttpTemplate};
 use crate::cluster::authentication::{
     HttpSource, JwtSource, LdapSource, RedisSource, SqlSource, UsernameFrom,
 };
@@ -16,9 +17,10 @@ use crate::schema;
     {"rule": "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + \
          (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + \
          (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + \
-         (has(self.certificates) ? 1 : 0) == 1",
+         (has(self.certificates) ? 1 : 0) + (has(self.httpTemplate) ? 1 : 0) + \
+              (has(self.acceptAll) && self.acceptAll ? 1 : 0) == 1",
      "message": "an identity provider requires exactly one of jwt, http, postgresql, mysql, redis, \
-         ldap and certificates: use a separate entry for each"},
+         ldap, certificates, httpTemplate and acceptAll: use a separate entry for each"},
     {"rule": "self.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
      "message": "an identity provider's name consists of lower-case letters, digits and - between them"},
     {"rule": "!has(self.postgresql) || self.postgresql.query.contains('$1')",
@@ -88,6 +90,20 @@ pub struct IdentitySource {
     /// Client certificates issued by an external CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificateSource>,
+    /// A web service that was written for EMQX.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http_template: Option<HttpTemplate>,
+    /// Accepts every client without checking a password, unless it uses an MqttUser's username.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_all: bool,
+    /// For databases with EMQX's hexadecimal hashes: the digest algorithm, and `prefix`, `suffix`,
+    /// `none` or the number of PBKDF2 iterations, as in `md5:suffix` or `sha256:4096`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "schema::text::<32>")]
+    pub hash_scheme: Option<String>,
+    /// A web service that authorises this provider's users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<HttpAuthorization>,
 }
 
 /// Client certificates issued by an external CA.

@@ -11,6 +11,7 @@ mod console;
 mod enrolment;
 mod exposure;
 mod extension;
+mod http_template;
 mod integration;
 mod listener;
 mod schema;
@@ -31,6 +32,7 @@ pub use exposure::{
     ForwardedHeader, GatewayRef, IpFamily, IpFamilyPolicy, ListenerService, Proxy, TrafficPolicy,
 };
 pub use extension::{MqttExtension, MqttExtensionSpec};
+pub use http_template::{HttpAuthorization, HttpTemplate, TemplateMethod};
 pub use integration::{MqttBridge, MqttBridgeSpec, MqttRule, MqttRuleSpec, WhenFull};
 pub use listener::Listener;
 pub use schema::{JsonOptions, MqttSchema, MqttSchemaSpec, PayloadEncoding};

@@ -16,9 +16,9 @@ use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
 use crate::policy::{
-    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, OWNED_RECORDS_LEVEL,
-    OwningCluster, PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams,
-    UserCredential, UserInput,
+    CompiledPolicy, Compiler, DATED_CERTIFICATES_LEVEL, EnforcedRecords, OwningCluster,
+    PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, Teams, UserCredential,
+    UserInput,
 };
 
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
@@ -83,10 +83,8 @@ pub struct Driver {
     is_dated: bool,
     /// Whether an MqttAcl has the action `Replay`.
     names_replay: bool,
-    /// Whether a user has a password hash that needs feature level 4.
-    has_foreign_hashes: bool,
-    /// Why the compiled policy lacks those hashes, if it does.
-    holds_back_hashes: Option<ProblemReason>,
+    /// The feature levels that password hashes need, and why the compiled policy lacks those hashes.
+    hash_levels: BTreeMap<u32, Option<ProblemReason>>,
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
@@ -118,8 +116,7 @@ impl Driver {
             knows_dates: false,
             is_dated: false,
             names_replay: false,
-            has_foreign_hashes: false,
-            holds_back_hashes: None,
+            hash_levels: BTreeMap::new(),
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
@@ -152,12 +149,14 @@ impl Driver {
             };
             users = users.into_iter().map(undated).collect();
         }
-        self.has_foreign_hashes = users.iter().any(|user| user.credential.has_foreign_hash());
-        self.holds_back_hashes = self.why_hashes_wait();
-        if let Some(reason) = self.holds_back_hashes {
+        self.hash_levels.clear();
+        for user in &mut users {
+            let Some(level) = user.credential.hash_level() else { continue };
+            let why =
+                self.hash_levels.entry(level).or_insert_with(|| self.integrations.why_below(level));
             // Such brokers would refuse the whole change, revocations included.
-            for user in users.iter_mut().filter(|user| user.credential.has_foreign_hash()) {
-                user.credential = UserCredential::HeldBack(reason);
+            if let Some(reason) = *why {
+                user.credential = UserCredential::HeldBack(reason, level);
             }
         }
         self.home = OwningCluster {
@@ -307,11 +306,10 @@ impl Driver {
 
     fn is_held_back_differently(&self) -> bool {
         self.compiler.holds_back_replay != self.why_replay_waits()
-            || self.holds_back_hashes != self.why_hashes_wait()
-    }
-
-    fn why_hashes_wait(&self) -> Option<ProblemReason> {
-        self.integrations.why_below(OWNED_RECORDS_LEVEL).filter(|_| self.has_foreign_hashes)
+            || self
+                .hash_levels
+                .iter()
+                .any(|(level, why)| self.integrations.why_below(*level) != *why)
     }
 
     fn why_replay_waits(&self) -> Option<ProblemReason> {

@@ -99,6 +99,27 @@ fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::Raw
         ldap: spec.ldap.as_ref().map(|spec| ldap(spec, files)),
         certificates: spec.certificates.as_ref().map(|spec| certificates(spec, files)),
         file: None,
+        http_template: spec.http_template.as_ref().map(|spec| template(spec, files)),
+        accept_all: spec.accept_all,
+        hash_scheme: spec.hash_scheme.clone(),
+        authorization: spec.authorization.as_ref().map(|spec| config::HttpAuthorization {
+            request: template(&spec.request, files),
+            before_acls: spec.before_acls,
+            cache_seconds: spec.cache.as_deref().map(seconds),
+        }),
+    }
+}
+
+fn template(spec: &latest::HttpTemplate, files: &mut SecretFiles) -> config::HttpTemplate {
+    let mut secret =
+        |at: &Option<_>, key| Some(from_file(files.key(at.as_ref()?, key, Content::Text)));
+    config::HttpTemplate {
+        method: spec.method.to_config(),
+        url: spec.url.clone(),
+        query: secret(&spec.query_secret_ref, "query"),
+        body: secret(&spec.body_secret_ref, "body").or_else(|| spec.body.clone().map(Secret::Text)),
+        headers: headers(&spec.headers, files),
+        tls: tls(&spec.tls, files),
     }
 }
 

@@ -19,6 +19,8 @@ const ORPHANS_LEVEL: u32 = 9;
 
 /// The feature level required for `brokerConfig.devices`.
 const DEVICES_LEVEL: u32 = 9;
+/// The feature level required for the settings that emulate EMQX.
+const EMQX_LEVEL: u32 = 9;
 
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
@@ -57,6 +59,7 @@ impl ValidatedCluster {
         let devices = self.hold_back_devices(history);
         let proxies = self.hold_back_proxies(history);
         let accounts = self.hold_back_service_accounts(history);
+        let emqx = self.hold_back_emqx(history);
         level_4
             .or(enrolment)
             .or(certificates)
@@ -68,6 +71,33 @@ impl ValidatedCluster {
             .or(devices)
             .or(proxies)
             .or(accounts)
+            .or(emqx)
+    }
+
+    /// Defers the first such provider with all later ones, which could accept clients that it rejects.
+    fn hold_back_emqx(&mut self, history: &History) -> Option<Problem> {
+        const KEYS: [(&str, &str); 3] = [
+            ("mqtt", "on_denial"),
+            ("mqtt", "emqx_compatibility"),
+            ("sessions", "mqtt3_expiry_seconds"),
+        ];
+        let first = self.authentication.iter().position(|it| {
+            it.http_template.is_some()
+                || it.accept_all
+                || it.hash_scheme.is_some()
+                || it.authorization.is_some()
+        });
+        let is_set = |(table, key): &(&str, &str)| {
+            self.broker_config.get(*table).is_some_and(|it| it.get(key).is_some())
+        };
+        let mut used = Vec::from_iter(KEYS.into_iter().filter(is_set).map(|(_, key)| key));
+        used.extend(first.map(|_| "httpTemplate, acceptAll, hashScheme or authorization"));
+        let problem = self.too_old(history, EMQX_LEVEL, &used).filter(|_| !used.is_empty())?;
+        self.authentication.truncate(first.unwrap_or(usize::MAX));
+        for (table, key) in KEYS {
+            self.broker_config.get_mut(table).and_then(|it| it.as_object_mut()?.remove(key));
+        }
+        Some(problem)
     }
 
     fn hold_back_devices(&mut self, history: &History) -> Option<Problem> {

@@ -99,6 +99,16 @@ impl OtherObjects<'_> {
     }
 }
 
+impl DesiredRecords {
+    /// Why objects would not be applied, by the keys of their records.
+    #[must_use]
+    pub fn problems(self) -> BTreeMap<RecordKey, Problem> {
+        let mut compiler = Compiler::default();
+        compiler.want(self);
+        compiler.facts.into_iter().filter_map(|(key, facts)| Some((key, facts.problem?))).collect()
+    }
+}
+
 /// Whether the brokers support a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {

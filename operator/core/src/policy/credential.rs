@@ -8,9 +8,11 @@ use broker_policy::{Digest, PasswordError, PasswordHash};
 use jiff::Timestamp;
 use operator_api::latest::MqttUser;
 
-use super::{Problem, ProblemReason, UserCredential};
+use super::{OWNED_RECORDS_LEVEL, Problem, ProblemReason, UserCredential};
 
 const SALT_BYTES: usize = 16;
+/// The feature level required for `$emqx$` password hashes.
+const EMQX_HASHES_LEVEL: u32 = 9;
 /// The feature level required for certificate cut-off dates. An older broker would drop the date,
 /// and never reach the desired revision.
 pub const DATED_CERTIFICATES_LEVEL: u32 = 3;
@@ -46,10 +48,14 @@ impl UserCredential {
         first.or_else(known).map_or(Self::Certificate, Self::CertificateSince)
     }
 
-    /// Whether it is a password hash that brokers below feature level 4 can't read.
+    /// The feature level that brokers need to read its password hash, unless all can.
     #[must_use]
-    pub fn has_foreign_hash(&self) -> bool {
-        matches!(self, Self::Password(hash, _) if !hash.is_mosquitto_form())
+    pub fn hash_level(&self) -> Option<u32> {
+        match self {
+            Self::Password(hash, _) if hash.is_emqx_form() => Some(EMQX_HASHES_LEVEL),
+            Self::Password(hash, _) if !hash.is_mosquitto_form() => Some(OWNED_RECORDS_LEVEL),
+            _ => None,
+        }
     }
 
     /// Removes the cut-off date, which accepts all certificates with the username.

@@ -135,7 +135,7 @@ pub enum UserCredential {
     /// certificates from the cluster's own CA remain accepted.
     Pinned(broker_policy::Digest, Box<Self>),
     /// A password hash that the brokers can't read yet. The user can't connect.
-    HeldBack(ProblemReason),
+    HeldBack(ProblemReason, u32),
     /// Not issued yet, or not found: the user has a record, but can't connect.
     Missing,
 }

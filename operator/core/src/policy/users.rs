@@ -146,9 +146,9 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
                 client.certificates_since = Some(since);
             }
         }
-        &UserCredential::HeldBack(reason) => problems.push(Problem::new(
+        &UserCredential::HeldBack(reason, level) => problems.push(Problem::new(
             reason,
-            "this kind of password hash needs feature level 4: upgrade all brokers",
+            format!("this kind of password hash needs feature level {level}: upgrade all brokers"),
         )),
         UserCredential::Missing => problems.push(Problem::new(
             ProblemReason::CredentialsMissing,

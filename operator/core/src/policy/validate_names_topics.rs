@@ -16,8 +16,8 @@ const GROUP_MAX: usize = 63;
 const OUTSIDE_GROUP_MAX: usize = 256;
 /// Reserved username prefixes.
 const RESERVED_USERNAMES: [&str; 2] = ["dunlin:", "$"];
-/// First topic levels that are reserved for the broker.
-const RESERVED_LEVELS: [&str; 2] = ["$SYS", "$CONTROL"];
+/// The topic prefix of the dynamic security API.
+const CONTROL: &str = "$CONTROL";
 
 /// Checks a username.
 ///
@@ -100,9 +100,9 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
     validate_filter(topic).map_err(|error| format!("{topic:?}: {error}"))?;
     let mut levels = topic.split('/');
     let first = topic.split('/').next().unwrap_or_default();
-    if RESERVED_LEVELS.iter().any(|reserved| first.starts_with(reserved)) {
+    if first.starts_with(CONTROL) {
         return Err(format!(
-            "{topic:?}: topics below $SYS and $CONTROL are reserved for the broker and cannot be \
+            "{topic:?}: topics below $CONTROL are reserved for the broker and cannot be \
              granted here; remove it"
         ));
     }

@@ -45,6 +45,9 @@ pub(in crate::ctl) struct TestArgs {
     /// A user property. May be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     property: Vec<String>,
+    /// Evaluate the rule as a cluster with mqtt.emqx_compatibility does.
+    #[arg(long)]
+    emqx_compatibility: bool,
 }
 
 pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
@@ -77,6 +80,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<CommandOutput> {
         now_ns: nanos.try_into()?,
         seed: nanos.unsigned_abs(),
         schemas: Some(&schemas),
+        emqx_compatibility: args.emqx_compatibility,
     };
     let trial = rule.try_sample(&sample, &context).map_err(|error| match error {
         SampleError::Topic => anyhow!("--{error}"),

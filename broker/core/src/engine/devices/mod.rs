@@ -103,6 +103,7 @@ fn report_of(session: &Session, change: DeviceChange) -> Option<DeviceReport> {
         client_id: client_id.clone(),
         username: shared.or_else(|| name.map(Arc::from)),
         change,
+        event_fields: None,
     })
 }
 
@@ -169,8 +170,10 @@ impl Engine {
             self.durable.devices.reconciler.suspect(now);
             return true;
         }
-        self.durable.devices.pending.push(report);
-        if self.durable.wants_client_events() {
+        let has_event = self.durable.wants_client_events();
+        let event_fields = has_event.then(|| self.connection_fields(id).to_string());
+        self.durable.devices.pending.push(DeviceReport { event_fields, ..report });
+        if has_event {
             self.propose_device_reports();
         }
         true
@@ -194,7 +197,7 @@ impl Engine {
         let is_shutdown = reason == "server_shutting_down";
         let change =
             DeviceChange::Disconnected { connection, last_seen, at, reason, may_be_unknown };
-        let Some(report) = report_of(session, change) else { return false };
+        let Some(mut report) = report_of(session, change) else { return false };
         let (client_id, username) = (report.client_id.as_str(), report.username.as_deref());
         if self.durable.devices.disk_low_since.is_some_and(|since| since <= connection.connected_at)
             && self.durable.store().is_some_and(|it| !it.devices().is_live(client_id, username))
@@ -205,6 +208,7 @@ impl Engine {
             self.deliveries().note_refusal(slot, RefusalKind::TakenOver, None, |_| String::new());
         }
         if self.durable.wants_client_events() {
+            report.event_fields = Some(self.connection_fields(id).to_string());
             // This report may wait for the will, and must not delay earlier ones.
             self.propose_device_reports();
             self.durable.devices.is_urgent = true;

@@ -145,7 +145,12 @@ impl Engine {
         {
             let (client_id, username) = (ClientId::new(client_id), who.username.map(Arc::from));
             let change = refused(Some(now), kind, None, reason);
-            self.durable.devices.push_refusal(DeviceReport { client_id, username, change });
+            self.durable.devices.push_refusal(DeviceReport {
+                client_id,
+                username,
+                change,
+                event_fields: None,
+            });
         }
     }
 
@@ -178,7 +183,12 @@ impl Engine {
         {
             let (client_id, username) = (client_id.clone(), device.username.map(Arc::from));
             let change = refused(None, kind, None, "");
-            self.durable.devices.push_refusal(DeviceReport { client_id, username, change });
+            self.durable.devices.push_refusal(DeviceReport {
+                client_id,
+                username,
+                change,
+                event_fields: None,
+            });
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::engine::reason::of_limit;
 use crate::engine::split_borrows::{Deliveries, Proposals};
 use crate::feed::Stamp;
 use crate::forward_batch_format::Forwarded;
-use crate::router::{Message, Route};
+use crate::router::{Author, Message, Route};
 use crate::session::SessionSlot;
 use crate::state::{
     ALL_SHARDS, DelayForm, Drops, MessageForm, Operation, PublisherForm, SessionRef, StampedForm,
@@ -141,7 +141,11 @@ impl Proposals<'_> {
             false => expiry(now, publish),
         };
         let message = kept.map(|it| it.expiring_at(expires_at));
-        let message = message.or_else(|| Message::new(publish, expires_at).ok());
+        let author =
+            slot.filter(|_| self.durable.wants_authors()).and_then(|it| self.sessions.author(it));
+        let message = message.or_else(|| {
+            Some(Message::new(publish, expires_at).ok()?.by(author.map(Author::plain)))
+        });
         let Some(message) = message else { return Proposed { proposal: None, is_full } };
         let publisher = key.as_ref().map(|(client_id, attachment)| PublisherForm {
             session: SessionRef { client_id, attachment: *attachment },
@@ -300,7 +304,7 @@ impl DurablePart {
         if !for_state.is_empty()
             && let Ok(message) = Message::new(&forwarded.publish, forwarded.expires_at)
         {
-            self.propose_left(&message, for_state);
+            self.propose_left(&message.by(forwarded.author()), for_state);
         }
     }
 

@@ -75,15 +75,22 @@ impl Engine {
         keep_alive_seconds: u16,
     ) {
         self.emit_connack(now, id, Attempt::Pending(pending), ReasonCode::Success);
-        if self.report_connected(now, id, pending) {
-            return;
-        }
-        let Some(stamp) = self.stamp_of_open(now, Event::Connected, id) else { return };
         let expiry = pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds);
-        let mut fields = terms(pending.clean_start, keep_alive_seconds, expiry);
-        fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
-        fields["connected_at"] = json!(self.durable.date(now).0);
-        self.emit_of_connection(Event::Connected, id, stamp, fields);
+        let terms = || terms(pending.clean_start, keep_alive_seconds, expiry);
+        if !self.report_connected(now, id, pending)
+            && let Some(stamp) = self.stamp_of_open(now, Event::Connected, id)
+        {
+            let mut fields = terms();
+            fields["is_bridge"] = json!(self.connections.get(id).map(|state| state.is_bridge));
+            fields["connected_at"] = json!(self.durable.date(now).0);
+            self.emit_of_connection(Event::Connected, id, stamp, fields);
+        }
+        self.details.forget_packet(id);
+        if self.config.mqtt.emqx_compatibility
+            && let Some(announcement) = self.client_announcement(now, id, "connected", terms())
+        {
+            self.announce_client(now, announcement);
+        }
     }
 
     /// Emits the disconnected event before a close, unless the client was never accepted.
@@ -97,9 +104,16 @@ impl Engine {
             && self.connections.get(id).is_some_and(|state| state.is_open());
         let stamp = self.stamp_of_open(now, Event::Disconnected, id);
         let has_registry = self.durable.device_registry(&self.config).is_some();
-        let Some(reason) = (is_hooked || has_registry || stamp.is_some()).then(reason) else {
+        let is_announced = self.config.mqtt.emqx_compatibility;
+        let Some(reason) =
+            (is_hooked || has_registry || is_announced || stamp.is_some()).then(reason)
+        else {
             return;
         };
+        if is_announced {
+            let fields = json!({"reason": reason, "disconnected_at": self.durable.date(now).0});
+            self.details.farewell = self.client_announcement(now, id, "disconnected", fields);
+        }
         if is_hooked {
             self.call_disconnect_hooks(now, id, &reason);
         }
@@ -121,7 +135,10 @@ impl Engine {
     ) {
         let Some(stamp) = self.stamp_of_client(now, event, slot) else { return };
         let Subscription { filter, options, .. } = subscription;
-        self.durable.emit(event, stamp, json!({"topic": &**filter, "qos": options.qos.as_u8()}));
+        let mut fields = json!({"topic": &**filter, "qos": options.qos.as_u8()});
+        let name = if event == Event::Subscribed { "sub_props" } else { "unsub_props" };
+        fields[name] = self.take_filter_properties(slot, subscription);
+        self.durable.emit(event, stamp, fields);
         self.offer_events_of(slot);
     }
 
@@ -158,6 +175,11 @@ impl Engine {
         let version = self.connections.version(slot_of(id));
         fields["proto_name"] = json!(if version.is_v31() { "MQIsdp" } else { "MQTT" });
         fields["proto_ver"] = json!(version.level());
+        if let (Value::Object(fields), Value::Object(more)) =
+            (&mut fields, self.connection_fields(id))
+        {
+            fields.extend(more);
+        }
         self.durable.emit(event, stamp, fields);
         // The disconnect event follows the will.
         if event != Event::Disconnected {

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::Event;
 use super::client::snake_case;
-use super::message::{has_loop_guard, message_fields};
+use super::details::{reason_string, user_properties};
+use super::message::{has_loop_guard, message_fields, with_author};
+use super::{Event, without_nulls};
 use crate::codec::PublishHeader;
 use crate::codec::packet::{Publish, PublishAck};
 use crate::connection::ConnectionSlot;
 use crate::engine::durable::DurablePart;
+use crate::engine::outgoing::Outgoing;
 use crate::engine::publish::CONTROL_PREFIX;
 use crate::engine::split_borrows::Outputs;
 use crate::engine::sys::is_of_broker;
@@ -58,13 +60,13 @@ impl Outputs<'_> {
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
-        publish: &Publish<'_>,
+        outgoing: &Outgoing<'_>,
         header: PublishHeader,
     ) {
         if self.durable.has_feeds()
             && (self.durable.wants(Event::Delivered) || self.durable.wants(Event::Acked))
         {
-            self.describe_delivery(now, slot, publish, header);
+            self.describe_delivery(now, slot, outgoing, header);
         }
     }
 
@@ -73,16 +75,20 @@ impl Outputs<'_> {
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
-        publish: &Publish<'_>,
+        outgoing: &Outgoing<'_>,
         PublishHeader { dup, qos, retain, packet_id }: PublishHeader,
     ) {
+        let publish = outgoing.publish;
         // A command's response may hold credentials.
         let is_internal = is_of_broker(publish.topic) || publish.topic.starts_with(CONTROL_PREFIX);
         if is_internal || has_loop_guard(publish) || !self.durable.has_room_for_events() {
             return;
         }
         let fields = || {
-            let mut fields = message_fields(&Publish { qos, retain, ..*publish });
+            let mut fields = with_author(
+                message_fields(&Publish { qos, retain, ..*publish }),
+                outgoing.author(),
+            );
             fields["flags"]["dup"] = dup.into();
             fields["packet_id"] = json!(packet_id.map(PacketId::get));
             fields
@@ -119,6 +125,10 @@ impl Outputs<'_> {
             let mut fields =
                 serde_json::from_str(&text).unwrap_or_else(|_| json!({"packet_id": packet_id}));
             fields["reason_code"] = snake_case(&format!("{:?}", ack.reason_code)).into();
+            fields["puback_props"] = without_nulls(json!({
+                "User-Property": user_properties(ack.user_properties),
+                "Reason-String": reason_string(ack.reason_string),
+            }));
             self.emit_to(now, slot, Event::Acked, fields);
         }
     }

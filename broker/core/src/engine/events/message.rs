@@ -14,7 +14,7 @@ use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::TracedDrop;
 use crate::feed::Stamp;
 use crate::message_store::StoredMessage;
-use crate::router::Message;
+use crate::router::{Author, Message};
 use crate::session::SessionSlot;
 use crate::state::{DropCause, Selection, UNDELIVERED_TOPIC, Undelivered};
 use crate::types::Millis;
@@ -75,6 +75,7 @@ impl Deliveries<'_> {
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
+        author: Option<Author<'_>>,
         loss: DropCause,
     ) {
         self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Undelivered(loss)));
@@ -82,7 +83,7 @@ impl Deliveries<'_> {
             self.note_refusal(slot, RefusalKind::QueueFull, Some(publish.topic), |_| String::new());
         }
         if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_loss(stamp, publish, loss);
+            self.emit_loss(stamp, publish, author, loss);
         }
     }
 
@@ -98,7 +99,7 @@ impl Deliveries<'_> {
         if let Some(stamp) = self.outputs().event_stamp(now, Event::DeliveryDropped, slot)
             && let Some(publish) = message.publish()
         {
-            self.emit_loss(stamp, &publish, DropCause::Expired);
+            self.emit_loss(stamp, &publish, message.author(), DropCause::Expired);
         }
     }
 
@@ -177,11 +178,17 @@ impl Deliveries<'_> {
             && let Ok(message) = message.load()
             && let Some(publish) = message.publish()
         {
-            self.emit_loss(stamp, &publish, loss);
+            self.emit_loss(stamp, &publish, message.author(), loss);
         }
     }
 
-    fn emit_loss(&mut self, stamp: Stamp, publish: &Publish<'_>, loss: DropCause) {
+    fn emit_loss(
+        &mut self,
+        stamp: Stamp,
+        publish: &Publish<'_>,
+        author: Option<Author<'_>>,
+        loss: DropCause,
+    ) {
         if !self.durable.has_room_for_events() || has_loop_guard(publish) {
             return;
         }
@@ -190,7 +197,11 @@ impl Deliveries<'_> {
             DropCause::SlowConsumer => "qos0_msg",
             DropCause::Expired => "expired",
         };
-        self.durable.emit(Event::DeliveryDropped, stamp, fields(publish, reason));
+        self.durable.emit(
+            Event::DeliveryDropped,
+            stamp,
+            with_author(fields(publish, reason), author),
+        );
     }
 }
 
@@ -217,6 +228,13 @@ fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {
 fn fields(publish: &Publish<'_>, reason: &str) -> Value {
     let mut fields = message_fields(publish);
     fields["reason"] = reason.into();
+    fields
+}
+
+pub(super) fn with_author(mut fields: Value, author: Option<Author<'_>>) -> Value {
+    if let Some(Author { client_id, username }) = author.map(Author::plain) {
+        (fields["from_clientid"], fields["from_username"]) = (json!(client_id), json!(username));
+    }
     fields
 }
 

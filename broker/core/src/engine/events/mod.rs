@@ -3,17 +3,21 @@
 
 mod client;
 mod delivery;
+mod details;
 mod message;
+mod sys_topics;
 
 use serde_json::{Value, json};
 
 pub(super) use client::{Attempt, disconnect_reason, snake_case};
+pub(super) use details::ConnectionDetails;
 pub(crate) use message::failure_event;
 pub use message::{LOOP_GUARD_PROPERTY, needs_loop_guard};
 
 use super::Engine;
 use super::durable::DurablePart;
 use super::split_borrows::Outputs;
+use crate::cluster_state::Feature;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
@@ -97,6 +101,16 @@ impl DurablePart {
             && [Connected, Disconnected, ConnAck, Subscribed, Unsubscribed, SessionEnded]
                 .into_iter()
                 .any(|it| self.wants(it))
+    }
+
+    /// Whether messages must name their publisher, for the events about their delivery.
+    #[inline]
+    pub(super) fn wants_authors(&mut self) -> bool {
+        self.has_feeds()
+            && [Event::Delivered, Event::Acked, Event::DeliveryDropped]
+                .into_iter()
+                .any(|it| self.wants(it))
+            && self.store().is_some_and(|it| it.has_feature(Feature::MessageAuthors))
     }
 
     #[cold]

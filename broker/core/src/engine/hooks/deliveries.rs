@@ -155,6 +155,7 @@ impl Engine {
         };
         let Some(publish) = message.publish() else { return };
         let mut outgoing = Outgoing::new(&publish, message.expires_at());
+        outgoing.set_author(held.message.author());
         (outgoing.share, outgoing.exit) =
             (held.share.clone().filter(|it| ReaderTag::is(it)), HookStage::Released);
         let is_sent = if let Some((reason, lost)) = loss {

@@ -105,8 +105,7 @@ impl DryRun<'_> {
         connection: &Connection,
         qos: QoS,
     ) -> Option<DeliveryOutcome> {
-        let (client, topic) = (&session.authorizer, self.publish.topic);
-        let config = &self.engine.config;
+        let (config, topic) = (&self.engine.config, self.publish.topic);
         let Some(mount_bytes) = mount_bytes(config, connection.listener, topic) else {
             return Some(DeliveryOutcome::OutsideMountPoint);
         };
@@ -115,11 +114,14 @@ impl DryRun<'_> {
         if frame.is_none_or(|frame| frame.packet_bytes() > connection.packet_bytes_max as usize) {
             return Some(DeliveryOutcome::TooLarge);
         }
-        let asked =
-            connection.asked.as_ref().filter(|_| client.is_asked(Action::Receive, topic))?;
-        match asked.answer(self.now, client, Action::Receive, topic) {
-            Some(is_allowed) => (!is_allowed).then_some(DeliveryOutcome::SourceDenies),
-            None => Some(DeliveryOutcome::SourceIsAsked),
+        match connection.asked.as_ref()?.lets_receive(
+            self.now,
+            &session.authorizer,
+            &session.subscriptions,
+            topic,
+        ) {
+            Ok(is_allowed) => (!is_allowed).then_some(DeliveryOutcome::SourceDenies),
+            Err(_) => Some(DeliveryOutcome::SourceIsAsked),
         }
     }
 

@@ -150,13 +150,7 @@ impl Engine {
             return Some(false);
         }
         if connection.asked.is_some() && client.is_asked(Action::Publish, topic) {
-            return connection.source_allows(
-                now,
-                client,
-                Action::Publish,
-                topic,
-                &mut self.effects,
-            );
+            return connection.source_lets_publish(now, client, publish, &mut self.effects);
         }
         if !Self::may_publish(client, topic) {
             return Some(false);

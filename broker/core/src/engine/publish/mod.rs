@@ -11,6 +11,7 @@ pub(super) use admit::{AdmitResult, expiry};
 pub(super) use route::{Publisher, Scope};
 
 use broker_admin_api::TraceVerdict;
+use broker_config::OnDenial;
 
 use super::{Engine, Profile, ProposalId};
 use crate::codec::ReasonCode;
@@ -140,6 +141,7 @@ impl Engine {
             self.outputs().tap(move |tap| tap.declined(session, publish, outcome.reason_code));
             if !is_reported {
                 self.emit_dropped(now, session, publish, outcome.reason_code);
+                self.disconnect_if_denied(id, outcome.reason_code)?;
             }
         }
         let own_copy = before.map(|before| (before, self.connections.output_bytes(slot)));
@@ -151,6 +153,17 @@ impl Engine {
             connection.output.move_up(after, before);
         }
         Ok(())
+    }
+}
+
+impl Engine {
+    /// Applies `mqtt.on_denial` to a rejected PUBLISH. An HTTP caller always gets its response.
+    #[cold]
+    fn disconnect_if_denied(&self, id: ConnectionId, reason_code: ReasonCode) -> Handled {
+        let disconnects = reason_code == ReasonCode::NotAuthorized
+            && self.config.mqtt.on_denial != OnDenial::Reject
+            && !self.callers.contains_key(&id);
+        if disconnects { Err(reason_code.into()) } else { Ok(()) }
     }
 }
 

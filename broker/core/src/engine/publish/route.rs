@@ -78,6 +78,9 @@ impl Engine {
             let mut route = self.router.take_route(forwarded.publish.topic, &self.sessions);
             let mut outgoing =
                 Outgoing::new(&forwarded.publish, forwarded.expires_at).numbered(forwarded.number);
+            if let Some(author) = forwarded.author() {
+                outgoing.set_author(Some(author));
+            }
             match forwarded.shared {
                 None => self.deliver_here(now, &mut outgoing, &route),
                 Some(shared) => {
@@ -146,6 +149,9 @@ impl Engine {
         // A stale replica may be missing a feed as well as a session.
         let is_fed = is_fed || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
+        if self.durable.wants_authors() {
+            outgoing.set_author(self.sessions.author(session));
+        }
         outgoing.for_state =
             unknown.unwrap_or_else(|| DurableRecipients::of_shards(route.durable.shards));
         let is_wanted =
@@ -275,14 +281,13 @@ impl Engine {
         route: &Route,
     ) -> bool {
         let publish = outgoing.publish;
-        let number = self.handovers.number_of(publish.qos);
-        outgoing.number = number;
+        outgoing.number = self.handovers.number_of(publish.qos);
         if !route.targets.is_empty() || !route.denied.is_empty() {
             self.deliveries().deliver_to_all(now, outgoing, publisher.session(), route);
         }
         let remote = route.remote_for(publish.qos);
         if remote != 0 {
-            let count = self.forwards.push(publish, outgoing.expires_at, number, remote);
+            let count = self.forwards.push(outgoing, remote);
             self.counters.forwards_sent += u64::from(count);
         }
         let mut is_wanted = !route.targets.is_empty()
@@ -318,7 +323,13 @@ impl Deliveries<'_> {
         if outgoing.expires_at <= now && !route.targets.is_empty() {
             self.counters.dropped.expired += route.targets.len() as u64;
             for target in &route.targets {
-                self.emit_undelivered(now, target.session, outgoing.publish, DropCause::Expired);
+                self.emit_undelivered(
+                    now,
+                    target.session,
+                    outgoing.publish,
+                    outgoing.author(),
+                    DropCause::Expired,
+                );
             }
             return;
         }

@@ -94,9 +94,7 @@ impl Engine {
         let (destination, _) = places().find(|(_, count)| !is_after(*count))?;
         let shared = Shared { filter: &tag, position, hops: 0, turns_kept: 0 };
         match destination {
-            Some(to) => {
-                _ = self.forwards.push_shared(outgoing.publish, outgoing.expires_at, shared, to)
-            }
+            Some(to) => _ = self.forwards.push_shared(outgoing, shared, to),
             None => self.offer_declined(declined.at, outgoing, shared, group),
         }
         Some(())

@@ -306,8 +306,7 @@ impl Sharing<'_> {
             Choice::There(destination, position) => {
                 let turns_kept = if hops == 0 { self.report_turns(group, destination) } else { 0 };
                 let shared = Shared { filter: &group.key, position, hops, turns_kept };
-                let (publish, expires_at) = (outgoing.publish, outgoing.expires_at);
-                if self.forwards.push_shared(publish, expires_at, shared, destination) {
+                if self.forwards.push_shared(outgoing, shared, destination) {
                     self.counters.forwards_sent += 1;
                 }
             }

@@ -163,7 +163,7 @@ impl Engine {
         let denial = session.authorizer.stream_denial(stream, group.as_deref(), group.is_some());
         let next = match group {
             _ if denial.is_some() => WaitFor::Denied(Action::Subscribe),
-            _ if !session.authorizer.allows_subscription(filter, reader.state.options.qos) => {
+            _ if !session.authorizer.allows_stream_filter(filter, reader.state.options.qos) => {
                 WaitFor::Denied(Action::Subscribe)
             }
             None => self.replay(&mut turn, &mut reader),

@@ -203,7 +203,7 @@ impl Proposals<'_> {
         let Selection { stream, group, filter, .. } = &state.selection;
         let is_past = id <= state.past_id;
         let needs_replay = is_past || group.is_some();
-        if permissions.allows_subscription(filter, state.options.qos)
+        if permissions.allows_stream_filter(filter, state.options.qos)
             && permissions.stream_denial(stream, group.as_deref(), needs_replay).is_none()
             && (!needs_replay || permissions.allows(Action::Replay, filter))
         {

@@ -132,7 +132,10 @@ impl Engine {
         let (name, is_member) = (address.stream, address.group.is_some());
         let is_replay = is_member || start != Start::New;
         let client = self.sessions.get(slot).map(|session| &session.authorizer);
-        if client.is_some_and(|it| it.stream_denial(name, address.group, is_replay).is_some()) {
+        if client.is_some_and(|it| {
+            it.stream_denial(name, address.group, is_replay).is_some()
+                || !it.allows_stream_filter(&filter, options.qos)
+        }) {
             self.counters.subscriptions_denied += 1;
             self.deliveries().tell_denied(slot, Action::Subscribe, text);
             return Err((ReasonCode::NotAuthorized, "an ACL denies this stream or group".into()));

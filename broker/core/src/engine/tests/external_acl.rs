@@ -18,7 +18,8 @@ pub(super) fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     rig.send(id, &Packet::Connect(connect));
     rig.answers.authenticate = true;
     rig.engine.leave_topics_to_source(id, None);
-    let (username, proof) = (with_will(&ann.stored_name("ann"), "gone"), AuthMethod::Source);
+    let (username, proof) =
+        (with_will(&ann.stored_name("ann"), "gone", Some(true)), AuthMethod::Source);
     rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
     rig.settle();
     id
@@ -47,8 +48,11 @@ pub(super) fn answer(
         rig.effects.drain(..).filter(|one| matches!(one, Effect::Ask { .. })).collect();
     let [Effect::Ask { connection, .. }] = asked[..] else { panic!("{asked:?}") };
     assert_eq!(asked, [Effect::Ask { connection, action, topics: vec![topic.into()] }]);
-    let answer =
-        TopicDecision { topic: topic.into(), is_allowed, until: rig.now.plus(kept_millis) };
+    let answer = TopicDecision {
+        question: topic.into(),
+        is_allowed: Some(is_allowed),
+        until: rig.now.plus(kept_millis),
+    };
     rig.wait(1);
     rig.engine.answered(rig.now, connection, action, vec![answer]);
     rig.settle();
@@ -215,8 +219,11 @@ fn a_shared_subscription_needs_permission_as_written_and_for_its_real_filter() {
         let request = rig.effects.drain(..).find(|it| matches!(it, Effect::Ask { .. }));
         let Some(Effect::Ask { topics, .. }) = request else { panic!("no request") };
         let until = rig.now;
-        let decide =
-            |topic: Box<str>| TopicDecision { is_allowed: &*topic != refused, topic, until };
+        let decide = |question: crate::engine::TopicQuestion| TopicDecision {
+            is_allowed: Some(&*question.topic != refused),
+            question,
+            until,
+        };
         rig.engine.answered(until, ann, Filter, topics.into_iter().map(decide).collect());
         rig.settle();
         assert!(rig.received(ann)[1].contains(code), "{refused}");

@@ -108,7 +108,7 @@ impl Applier<'_> {
                     }
                     return true;
                 }
-                self.take_offline(client_id, reason, at, Some(last_seen));
+                self.take_offline(client_id, reason, at, Some((last_seen, report)));
             }
             DeviceChange::Refused { at, kind, ref topic, ref rule } => {
                 let is_minor = |entry: &Entry<'_>| {
@@ -176,18 +176,24 @@ impl Applier<'_> {
         };
         table.put(&entry);
         drop(table);
-        self.announce_presence(&entry, options);
+        self.announce_presence(&entry, options, options.and(report.event_fields.as_deref()));
         true
     }
 
     /// Does nothing unless the device is online.
-    fn take_offline(&mut self, client_id: &str, reason: &str, at: Millis, seen: Option<Millis>) {
+    fn take_offline(
+        &mut self,
+        client_id: &str,
+        reason: &str,
+        at: Millis,
+        reported: Option<(Millis, &DeviceReport)>,
+    ) {
         let mut table = self.store.devices.lock();
         let packed = table.get(client_id).cloned();
         let online = packed.as_ref().and_then(|it| it.entry()).filter(|it| it.owner.is_some());
         let Some(online) = online else { return };
         table.head.sequence += 1;
-        let last_seen = seen.unwrap_or_else(|| table.last_seen(&online).min(at));
+        let last_seen = reported.map_or_else(|| table.last_seen(&online).min(at), |(seen, _)| seen);
         let entry = Entry {
             owner: None,
             last_seen,
@@ -197,7 +203,11 @@ impl Applier<'_> {
         };
         table.put(&entry);
         drop(table);
-        self.announce_presence(&entry, None);
+        self.announce_presence(
+            &entry,
+            None,
+            reported.and_then(|(_, it)| it.event_fields.as_deref()),
+        );
     }
 
     /// Schedules the disconnect of these workers' devices.

@@ -41,6 +41,8 @@ pub struct DeviceReport {
     /// Without realm or identity provider.
     pub(crate) username: Option<Arc<str>>,
     pub(crate) change: DeviceChange,
+    /// Further fields of its event as a JSON object, if a rule receives client events.
+    pub(crate) event_fields: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

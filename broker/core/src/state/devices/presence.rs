@@ -72,8 +72,13 @@ impl ReplicatedState {
 
 impl Applier<'_> {
     /// Tells rules and subscribers that a device has gone online or offline.
-    pub(super) fn announce_presence(&mut self, entry: &Entry<'_>, options: Option<ConnectOptions>) {
-        self.offer_event(entry, options);
+    pub(super) fn announce_presence(
+        &mut self,
+        entry: &Entry<'_>,
+        options: Option<ConnectOptions>,
+        more: Option<&str>,
+    ) {
+        self.offer_event(entry, options, more);
         let (topic, mut route) = (topic_of(entry.client_id), DurableRoute::default());
         self.store.sessions().route(&topic, &mut route);
         // The local flag only decides about messages for this broker's workers.
@@ -91,7 +96,12 @@ impl Applier<'_> {
         }
     }
 
-    fn offer_event(&mut self, entry: &Entry<'_>, options: Option<ConnectOptions>) {
+    fn offer_event(
+        &mut self,
+        entry: &Entry<'_>,
+        options: Option<ConnectOptions>,
+        more: Option<&str>,
+    ) {
         let disconnect = entry.disconnect.filter(|_| entry.owner.is_none());
         let topic = if disconnect.is_some() { DISCONNECTED_TOPIC } else { CONNECTED_TOPIC };
         if !self.store.feeds().want(topic) {
@@ -122,6 +132,11 @@ impl Applier<'_> {
             ("proto_ver", json!(connection.protocol_level)),
         ] {
             fields[name] = value;
+        }
+        if let (Some(fields), Some(Ok(serde_json::Value::Object(more)))) =
+            (fields.as_object_mut(), more.map(serde_json::from_str))
+        {
+            fields.extend(more);
         }
         let stamp = Stamp {
             username: entry.username.map(str::to_owned),

@@ -52,6 +52,7 @@ impl<P: Protocol<Request = Query, Reply = Vec<Row>>> Database for Pool<P> {
 pub(crate) struct Sql {
     config: SqlSource,
     database: Box<dyn Database>,
+    hash_scheme: Option<String>,
 }
 
 impl Sql {
@@ -73,7 +74,12 @@ impl Sql {
         Self {
             config: config.clone(),
             database: Box::new(Pool::new(server, config.connections_max)),
+            hash_scheme: None,
         }
+    }
+
+    pub(crate) fn with_hash_scheme(self, hash_scheme: Option<String>) -> Self {
+        Self { hash_scheme, ..self }
     }
 
     async fn rows(&self, text: &str, username: &str, access: Option<u8>) -> Result<Vec<Row>> {
@@ -128,7 +134,11 @@ impl ProviderClient for Sql {
                 rows.truncate(1);
             }
             let Some(entry) = merge(rows)? else { return Ok(ProviderResponse::NotMine) };
-            let mut answer = entry.answer(&question.username, self.config.salt_encoding)?;
+            let mut answer = entry.answer(
+                &question.username,
+                self.config.salt_encoding,
+                self.hash_scheme.as_deref(),
+            )?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(identity).await?;
             }

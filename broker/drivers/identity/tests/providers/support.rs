@@ -40,8 +40,12 @@ pub(crate) async fn ask(
     now: u64,
 ) -> ProviderResponse {
     let password = password.map(|password| password.as_bytes().to_vec().into());
-    let question =
-        ProviderRequest { username: user.into(), client_id: "c1".into(), password, access: None };
+    let question = ProviderRequest {
+        username: user.into(),
+        client_id: "c1".into(),
+        password,
+        ..ProviderRequest::default()
+    };
     tokio::time::timeout(DEADLINE, driver.ask(&question, now)).await.unwrap()
 }
 

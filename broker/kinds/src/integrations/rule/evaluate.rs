@@ -35,6 +35,7 @@ pub(super) struct EvalContext<'a> {
     pub(super) reading: Result<Arc<SharedInput>, String>,
     /// `None` if the SQL uses none.
     pub(super) schemas: Option<&'a Schemas>,
+    pub(super) emqx_compatibility: bool,
 }
 
 /// A compiled rule.
@@ -75,7 +76,7 @@ impl Evaluator {
     }
 
     fn rows(&self, queued: &Queued, occasion: EvalContext<'_>) -> Result<Vec<Row>, Sensitive> {
-        let EvalContext { node, now_ns, reading, schemas } = occasion;
+        let EvalContext { node, now_ns, reading, schemas, emqx_compatibility } = occasion;
         let Queued { stamp, message, .. } = queued;
         if self.letters.is_own(stamp) {
             return Ok(Vec::new());
@@ -86,7 +87,13 @@ impl Evaluator {
             );
         }
         let schemas = schemas.map(|schemas| schemas as _);
-        let context = Context { rule: &self.letters.key.name, now_ns, seed: self.seed, schemas };
+        let context = Context {
+            rule: &self.letters.key.name,
+            now_ns,
+            seed: self.seed,
+            schemas,
+            emqx_compatibility,
+        };
         let (reading, query) = (reading?, &self.rule.query);
         let rows =
             with_sql_message(stamp, message, node, |it| query.run_among(&reading, it, &context));

@@ -260,7 +260,12 @@ impl Running<'_> {
                  the broker more memory, or simplify the rule"
             ))
         };
-        self.evaluator.add(batch, queued, EvalContext { node, now_ns, reading, schemas });
+        let emqx_compatibility = site.emqx_compatibility;
+        self.evaluator.add(
+            batch,
+            queued,
+            EvalContext { node, now_ns, reading, schemas, emqx_compatibility },
+        );
     }
 
     /// Whether the message belongs to a new `FROM` that another broker has declared first.

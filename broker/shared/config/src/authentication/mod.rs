@@ -1,6 +1,7 @@
 //! `[[authentication]]`: the external identity providers, in query order. Pure.
 
 mod database;
+mod http_template;
 mod jwt_http;
 mod ldap;
 mod validate;
@@ -14,6 +15,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use database::{RedisLayout, RedisSource, SaltEncoding, SqlSource};
+pub use http_template::{
+    ATTRIBUTE_PREFIX, HttpAuthorization, HttpTemplate, TemplateMethod, TemplatePurpose,
+    replace_placeholders,
+};
 pub use jwt_http::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 pub use ldap::{GroupNames, LdapFlavor, LdapSource};
 pub(crate) use validate::sources;
@@ -65,6 +70,16 @@ pub struct RawProvider {
     pub certificates: Option<CertificateSource>,
     /// A mosquitto-go-auth password file.
     pub file: Option<FileSource>,
+    /// A web service that was written for EMQX.
+    pub http_template: Option<HttpTemplate>,
+    /// Accepts every client without checking a password, unless it uses a built-in user's name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub accept_all: bool,
+    /// For databases with EMQX's hexadecimal hashes: the digest algorithm, and `prefix`, `suffix`,
+    /// `none` or the number of PBKDF2 iterations, as in `md5:suffix` or `sha256:4096`.
+    pub hash_scheme: Option<String>,
+    /// A web service that authorises this provider's users.
+    pub authorization: Option<HttpAuthorization>,
 }
 
 /// The validated settings of an identity provider.
@@ -92,6 +107,19 @@ pub struct ProviderConfig {
     pub continue_on_refusal: bool,
     /// The provider type and its settings.
     pub kind: ProviderKind,
+    /// The scheme of a database's hexadecimal hashes.
+    pub hash_scheme: Option<String>,
+    /// A web service that authorises this provider's users.
+    pub authorization: Option<HttpAuthorization>,
+}
+
+impl ProviderConfig {
+    /// The settings for the requests of [`Self::authorization`].
+    pub fn for_authorization(&self) -> Option<Self> {
+        let cache =
+            Duration::from_secs(self.authorization.as_ref()?.cache_seconds.unwrap_or(60).into());
+        Some(Self { cache, refusal_cache: cache, ..self.clone() })
+    }
 }
 
 /// An identity provider's type, with its settings.
@@ -113,6 +141,10 @@ pub enum ProviderKind {
     Certificates(CertificateSource),
     /// A mosquitto-go-auth password file.
     File(FileSource),
+    /// A web service that was written for EMQX.
+    HttpTemplate(HttpTemplate),
+    /// Every username, without a password check.
+    AcceptAll,
 }
 
 impl ProviderKind {
@@ -127,6 +159,8 @@ impl ProviderKind {
             Self::Ldap(_) => "ldap",
             Self::Certificates(_) => "certificates",
             Self::File(_) => "file",
+            Self::HttpTemplate(_) => "http_template",
+            Self::AcceptAll => "accept_all",
         }
     }
 }

@@ -1,14 +1,17 @@
 //! Validation of `[[authentication]]`. Pure.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
+use serde_json::{Map, Value};
+
 use super::{
-    HttpSource, JwtSource, LdapSource, ProviderConfig, ProviderKind, RawProvider, RedisSource,
-    SqlSource,
+    HttpAuthorization, HttpSource, HttpTemplate, JwtSource, LdapSource, ProviderConfig,
+    ProviderKind, RawProvider, RedisSource, SqlSource, TemplatePurpose,
 };
 use crate::listener::{Authentication, Listener};
 use crate::name::is_label;
-use crate::outbound_connection::{RemoteTls, scheme_and_host};
+use crate::outbound_connection::{RemoteTls, Secret, scheme_and_host};
 use crate::validate_helpers::{Checked, EntryError, KeyError, Table};
 
 /// Maximum identity providers per broker.
@@ -87,13 +90,17 @@ impl TryFrom<RawProvider> for ProviderConfig {
             raw.ldap.map(ProviderKind::Ldap),
             raw.certificates.map(ProviderKind::Certificates),
             raw.file.map(ProviderKind::File),
+            raw.http_template.map(ProviderKind::HttpTemplate),
+            raw.accept_all.then_some(ProviderKind::AcceptAll),
         ];
         let mut kinds = kinds.into_iter().flatten();
         let (Some(kind), None) = (kinds.next(), kinds.next()) else {
-            let advice = "set exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
+            let advice = "set exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates, file, http_template and accept_all";
             return Err(KeyError::new("its kind", advice));
         };
         table.inner(kind.name()).kind(&kind)?;
+        table.hash_scheme(raw.hash_scheme.as_deref(), &kind)?;
+        raw.authorization.iter().try_for_each(|it| table.authorization(it, &kind))?;
         let cache = raw.cache_seconds.unwrap_or(60);
         Ok(Self {
             name: raw.name,
@@ -109,6 +116,8 @@ impl TryFrom<RawProvider> for ProviderConfig {
             listeners: raw.listeners,
             continue_on_refusal: raw.continue_on_refusal,
             kind,
+            hash_scheme: raw.hash_scheme,
+            authorization: raw.authorization,
         })
     }
 }
@@ -131,6 +140,10 @@ impl Table {
         match kind {
             ProviderKind::Jwt(jwt) => self.jwt(jwt),
             ProviderKind::Http(http) => self.http(http),
+            ProviderKind::HttpTemplate(http) => {
+                self.template(http, TemplatePurpose::Authentication)
+            }
+            ProviderKind::AcceptAll => Ok(()),
             ProviderKind::Postgresql(sql) => self.sql(sql, Some(&sql.query), "$1"),
             ProviderKind::Mysql(sql) => self.sql(sql, Some(&sql.query), "?"),
             ProviderKind::Redis(redis) => self.redis(redis),
@@ -210,6 +223,74 @@ impl Table {
         self.url("acl_url", http.acl_url.as_deref(), &http.tls)?;
         self.header_names(http.headers.keys())?;
         self.connections(None, &http.tls)
+    }
+
+    fn template(&self, template: &HttpTemplate, purpose: TemplatePurpose) -> Checked {
+        let (origin, _) = template.split_url();
+        self.need(!origin.contains('$'), "url", "use placeholders only in the path and query")?;
+        self.url("url", Some(origin), &template.tls)?;
+        self.header_names(template.headers.keys())?;
+        fn text(secret: &Secret) -> Option<&str> {
+            if let Secret::Text(text) = secret { Some(text.as_str()) } else { None }
+        }
+        let body = template.body.as_ref().and_then(text);
+        let is_object = |body| serde_json::from_str::<Map<String, Value>>(body).is_ok();
+        self.need(body.is_none_or(is_object), "body", "must be a JSON object")?;
+        let headers = template.headers.values().map(|value| ("headers", text(value)));
+        let query = template.query.as_ref().and_then(text);
+        let parts = [("url", Some(&*template.url)), ("query", query), ("body", body)];
+        for (key, part) in parts.into_iter().chain(headers) {
+            if let Err(name) = purpose.render(part.unwrap_or_default(), |_| String::new()) {
+                return self.need(
+                    false,
+                    key,
+                    &format!("remove the unknown placeholder ${{{name}}}"),
+                );
+            }
+        }
+        self.tls(&template.tls)
+    }
+
+    fn authorization(&self, service: &HttpAuthorization, kind: &ProviderKind) -> Checked {
+        let has_own = match kind {
+            ProviderKind::Http(http) => http.acl_url.is_some(),
+            ProviderKind::Jwt(jwt) => jwt.service.as_ref().is_some_and(|it| it.acl_url.is_some()),
+            ProviderKind::File(file) => file.superuser.is_some(),
+            ProviderKind::Postgresql(sql) | ProviderKind::Mysql(sql) => sql.acl_query.is_some(),
+            ProviderKind::Redis(redis) => redis.acls,
+            ProviderKind::Ldap(ldap) => ldap.acl_topic_attribute.is_some(),
+            _ => false,
+        };
+        self.need(
+            !has_own,
+            "authorization",
+            "remove it, or the provider's mosquitto-go-auth ACL settings",
+        )?;
+        let table = self.inner("authorization");
+        table.range("cache_seconds", service.cache_seconds, 0, DAY_SECONDS)?;
+        table.inner("request").template(&service.request, TemplatePurpose::Authorization)
+    }
+
+    fn hash_scheme(&self, scheme: Option<&str>, kind: &ProviderKind) -> Checked {
+        const DIGESTS: [&str; 8] =
+            ["md4", "md5", "ripemd160", "sha", "sha224", "sha256", "sha384", "sha512"];
+        let Some(scheme) = scheme else { return Ok(()) };
+        let is_database = matches!(kind.name(), "postgresql" | "mysql" | "redis");
+        self.need(
+            is_database,
+            "hash_scheme",
+            "remove it: only postgresql, mysql and redis use it",
+        )?;
+        let is_valid = scheme.split_once(':').is_some_and(|(digest, mode)| {
+            DIGESTS.contains(&digest)
+                && (["prefix", "suffix", "none"].contains(&mode)
+                    || mode.parse::<NonZeroU32>().is_ok())
+        });
+        let advice = format!(
+            "write one of {}, a colon, and prefix, suffix, none or the PBKDF2 iterations",
+            DIGESTS.join(", ")
+        );
+        self.need(is_valid, "hash_scheme", &advice)
     }
 
     fn sql(&self, sql: &SqlSource, query: Option<&str>, placeholder: &str) -> Checked {

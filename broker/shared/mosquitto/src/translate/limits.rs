@@ -32,6 +32,8 @@ impl Translator<'_> {
         let packet_bytes_max = asked.unwrap_or(PACKET_BYTES_MAX).min(PACKET_BYTES_PROTOCOL);
         Mqtt {
             message_expiry_max_seconds: 0,
+            on_denial: defaults.on_denial,
+            emqx_compatibility: false,
             packet_bytes_max,
             receive_maximum: inflight(config),
             topic_alias_maximum: topic_aliases(&config.listeners[0], "max_topic_alias"),

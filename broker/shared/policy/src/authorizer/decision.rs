@@ -15,6 +15,8 @@ pub(super) enum AclDecision {
         by_rules: bool,
         /// Whether to allow provisionally. The provider is queried before anything is delivered.
         for_now: bool,
+        /// Whether an Allow in the login's ACL makes the query unnecessary.
+        yields_to_login: bool,
     },
     /// No rule matches a `$CONTROL` topic.
     ControlTopic,

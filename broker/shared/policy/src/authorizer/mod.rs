@@ -7,6 +7,7 @@
 
 mod decision;
 mod decision_cache;
+mod deferral;
 mod dollar_prefix_acls;
 mod explanation;
 mod external_user_grants;
@@ -209,10 +210,16 @@ impl Authorizer {
     fn decide(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
         let verdict = self.rules.decide(action, topic, &self.identity);
         let Some(acl) = &self.acl else { return verdict };
-        match acl.decide(action, shared_subscription::real_filter(action, topic), flags) {
-            Some((rank, allow)) if !allow || matches!(verdict, AclDecision::Default { .. }) => {
-                AclDecision::Login { rank, allow }
+        let real = shared_subscription::real_filter(action, topic);
+        let Some((rank, allow)) = acl.decide(action, real, flags) else { return verdict };
+        match verdict {
+            _ if !allow => AclDecision::Login { rank, allow },
+            AclDecision::Default { .. } => AclDecision::Login { rank, allow },
+            // Whether the service is queried must not depend on the flags.
+            AclDecision::Asked { yields_to_login: true, for_now, .. } if acl.reads_flags => {
+                AclDecision::Asked { by_rules: true, for_now, yields_to_login: true }
             }
+            AclDecision::Asked { yields_to_login: true, .. } => AclDecision::Login { rank, allow },
             _ => verdict,
         }
     }
@@ -220,6 +227,26 @@ impl Authorizer {
     /// Whether this decision is deferred to the client's identity provider.
     pub fn is_asked(&self, action: Action, topic: &str) -> bool {
         matches!(self.decide(action, topic, ANY_FLAGS), AclDecision::Asked { .. })
+    }
+
+    /// Whether an [HTTP service](crate::external_user::AuthorizationService) authorises the client.
+    pub fn has_service(&self) -> bool {
+        self.rules.has_service()
+    }
+
+    /// The decision if the provider leaves it to the ACLs and default access.
+    pub fn allows_unasked(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
+        match self.decide(action, topic, login_acl::flags(qos, retain)) {
+            AclDecision::Asked { by_rules, .. } => by_rules,
+            verdict => verdict.is_allowed(),
+        }
+    }
+
+    /// Whether the client may read a stream with this filter. An HTTP service cannot grant that
+    /// alone, because it is not queried again when the reader resumes.
+    pub fn allows_stream_filter(&self, filter: &str, qos: QoS) -> bool {
+        self.allows_subscription(filter, qos)
+            && (!self.has_service() || self.allows_unasked(Action::Subscribe, filter, qos, false))
     }
 
     /// Returns the decision with the role and ACL, or the default, that determined it.

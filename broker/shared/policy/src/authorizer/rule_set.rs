@@ -10,7 +10,7 @@ use super::trie::{Search, Trie, UNRANKED};
 use super::{Action, Identity, dollar_prefix_acls, shared_subscription};
 use crate::bad_placeholders::corrected_denial;
 use crate::digest::Digest;
-use crate::external_user::{EVERYTHING_ROLE, SOURCE_ROLE};
+use crate::external_user::AuthorizationService;
 use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
 use crate::team;
@@ -18,7 +18,7 @@ use mqtt_protocol::topic::{has_wildcard, matches};
 
 /// The only `$SYS` topic that clients may publish to. Bridges report their state on it.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/+/state";
-const CONTROL: &str = "$CONTROL";
+pub(super) const CONTROL: &str = "$CONTROL";
 
 /// The compiled rules shared by clients with the same ordered roles and default access.
 #[derive(Debug)]
@@ -55,10 +55,11 @@ pub(crate) struct RuleSet {
     names_matter: [bool; Action::ALL.len()],
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Basis {
     Roles,
     Asked,
+    Service(Box<AuthorizationService>),
     UnknownUser,
     AnonymousRefused,
 }
@@ -78,10 +79,11 @@ impl RuleSet {
         let (basis, roles) = match source {
             RuleSource::Roles(roles) => (Basis::Roles, roles),
             RuleSource::Asked(roles) => (Basis::Asked, roles),
+            RuleSource::Service(roles, service) => (Basis::Service(service.into()), roles),
             RuleSource::UnknownUser => (Basis::UnknownUser, Vec::new()),
             RuleSource::AnonymousRefused => (Basis::AnonymousRefused, Vec::new()),
         };
-        let mut compiled = Self::as_written(key, basis, roles, default_access);
+        let mut compiled = Self::as_written(key, basis.clone(), roles, default_access);
         if compiled.correct_denials() {
             let uncorrected = Self::as_written(key, basis, compiled.roles.clone(), default_access);
             compiled.uncorrected = Some(Arc::new(uncorrected));
@@ -275,41 +277,22 @@ impl RuleSet {
 
     #[inline(always)]
     fn decide_as(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
-        match self.basis {
+        match &self.basis {
             Basis::Roles => self.decide_by_rules(action, topic, identity),
             Basis::Asked => self.decide_or_ask(action, topic, identity),
+            Basis::Service(service) => self.decide_with_service(service, action, topic, identity),
             Basis::UnknownUser => AclDecision::UnknownUser,
             Basis::AnonymousRefused => AclDecision::AnonymousRefused,
         }
     }
 
-    /// Defers to the identity provider unless a policy ACL allows the action. A will grant or the
-    /// absence of an ACL file does not count.
-    #[cold]
-    fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
-        let verdict = self.decide_by_rules(action, topic, identity);
-        let (is_settled, is_will) = match verdict {
-            AclDecision::Rule { rank, allow } => {
-                let role = self.roles[self.rules[rank as usize].role].key.name();
-                let is_will = role.starts_with(SOURCE_ROLE);
-                (allow && !is_will && !role.ends_with(EVERYTHING_ROLE), is_will)
-            }
-            AclDecision::Default { .. } => (false, false),
-            _ => (true, false),
-        };
-        let is_never_asked = matches!(action, Action::Unsubscribe | Action::Replay);
-        if is_settled
-            || is_never_asked
-            || shared_subscription::real_filter(action, topic).starts_with(CONTROL)
-        {
-            return verdict;
-        }
-        let by_rules = verdict.is_allowed();
-        AclDecision::Asked { by_rules, for_now: is_will || action != Action::Publish }
-    }
-
     #[inline(always)]
-    fn decide_by_rules(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
+    pub(super) fn decide_by_rules(
+        &self,
+        action: Action,
+        topic: &str,
+        identity: &Identity,
+    ) -> AclDecision {
         if action == Action::Publish && is_reserved(topic) {
             return AclDecision::ReservedTopic;
         }
@@ -376,6 +359,15 @@ impl RuleSet {
             && (is_first
                 || shared_subscription::needs_no_priority(group, denial)
                 || role.name == other.name && group.priority >= denial.priority)
+    }
+
+    pub(super) const fn has_service(&self) -> bool {
+        matches!(self.basis, Basis::Service(_))
+    }
+
+    /// The name of the role that has the rule with this rank.
+    pub(super) fn role_name(&self, rank: u32) -> &str {
+        self.roles[self.rules[rank as usize].role].key.name()
     }
 
     /// The ACL with this rank, and its role.
@@ -445,7 +437,7 @@ impl RuleSet {
     }
 
     fn explain_rule(&self, rank: u32) -> Because {
-        let role = self.roles[self.rules[rank as usize].role].key.name().to_owned();
+        let role = self.role_name(rank).to_owned();
         match self.acl(rank) {
             Some((_, acl)) => Because::Acl { role, acl: acl.clone() },
             None => Because::WildcardSubscription { role },

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::rule_set::RuleSet;
 use crate::digest::Digest;
+use crate::external_user::AuthorizationService;
 use crate::record::DefaultAccess;
 use crate::record_set::Entry;
 
@@ -14,6 +15,8 @@ pub(crate) enum RuleSource {
     Roles(Vec<Arc<Entry>>),
     /// These roles' Allow ACLs apply. The user's identity provider decides the rest.
     Asked(Vec<Arc<Entry>>),
+    /// These roles, and an HTTP service before or after them.
+    Service(Vec<Arc<Entry>>, AuthorizationService),
     /// No permissions: the user does not exist.
     UnknownUser,
     /// No permissions: anonymous clients are rejected.
@@ -34,6 +37,13 @@ impl RuleSource {
         match self {
             Self::Roles(roles) | Self::Asked(roles) => {
                 bytes.push(if matches!(self, Self::Roles(_)) { 0 } else { 3 });
+                roles.iter().for_each(|role| bytes.extend(role.digest.as_bytes()));
+            }
+            Self::Service(roles, service) => {
+                bytes.push(4);
+                bytes.extend(
+                    Digest::of(&serde_json::to_vec(service).unwrap_or_default()).as_bytes(),
+                );
                 roles.iter().for_each(|role| bytes.extend(role.digest.as_bytes()));
             }
             Self::UnknownUser => bytes.push(1),

@@ -4,6 +4,7 @@
 mod argon2id;
 mod crypt;
 mod digest;
+mod emqx;
 pub(crate) mod encoding;
 mod pbkdf2_foreign;
 mod pbkdf2_sha512;
@@ -89,8 +90,8 @@ impl PasswordHash {
         Form::parse(text).map(|_| Self(text.into()))
     }
 
-    /// Like [`parse`](Self::parse), but also accepts bcrypt, Argon2i, Argon2d, SHA-512-crypt, and
-    /// PBKDF2 in the Django, passlib, PHC and mosquitto-go-auth formats.
+    /// Like [`parse`](Self::parse), but also accepts bcrypt, Argon2i, Argon2d, SHA-512-crypt,
+    /// `$emqx$`, and PBKDF2 in the Django, passlib, PHC and mosquitto-go-auth formats.
     ///
     /// # Errors
     /// The hash has an unknown format, is malformed, or is too costly to verify.
@@ -121,6 +122,20 @@ impl PasswordHash {
             None => digest::with_salt(text, salt).unwrap_or_else(|| text.to_owned()),
         };
         Form::parse_outside(&text).map(|_| ()).map(|()| Self(text.into()))
+    }
+
+    /// Combines one of EMQX's hexadecimal hashes with its salt and scheme. The scheme is a digest
+    /// algorithm and `prefix`, `suffix`, `none` or a number of PBKDF2 iterations, as in `md5:suffix`.
+    ///
+    /// # Errors
+    /// The scheme is unknown or too costly, or the hash does not fit it.
+    pub fn from_emqx(scheme: &str, hash: &str, salt: &[u8]) -> Result<Self, PasswordError> {
+        Self::parse_any(&emqx::compose(scheme, hash, salt))
+    }
+
+    /// Whether it is an `$emqx$` hash. Records with one need feature level 9.
+    pub fn is_emqx_form(&self) -> bool {
+        self.0.starts_with(emqx::LABEL)
     }
 
     /// Whether [`parse`](Self::parse) accepts it. Records with other hashes need feature level 4.
@@ -156,6 +171,7 @@ impl PasswordHash {
             Ok(Form::Sha512(form)) => form.verify(password),
             Ok(Form::Argon2(form)) => form.verify(password),
             Ok(Form::Pbkdf2(form)) => form.verify(password),
+            Ok(Form::Emqx(form)) => form.verify(password),
             Ok(Form::Bcrypt) => bcrypt::verify(password, &self.0).unwrap_or(false),
             Ok(Form::BcryptOfDigest) => digest::verify_bcrypt(password, &self.0),
             Ok(Form::Digest) => digest::verify(password, &self.0),
@@ -173,6 +189,7 @@ impl PasswordHash {
             Ok(Form::Pbkdf2Sha512(_) | Form::Sha512(_) | Form::Digest) | Err(_) => {
                 VerificationCost::Inline
             }
+            Ok(Form::Emqx(form)) if form.is_single_digest() => VerificationCost::Inline,
             Ok(_) => VerificationCost::Pool,
         }
     }
@@ -189,6 +206,7 @@ enum Form {
     Sha512(sha512::SaltedSha512),
     Argon2(argon2id::Argon2Hash),
     Pbkdf2(pbkdf2_foreign::Pbkdf2),
+    Emqx(emqx::EmqxHash),
     Bcrypt,
     BcryptOfDigest,
     Digest,
@@ -226,6 +244,9 @@ impl Form {
                 return crypt::check_sha512(text).map(|()| Self::Sha512Crypt);
             }
             known => return known,
+        }
+        if let Some(rest) = text.strip_prefix(emqx::LABEL) {
+            return emqx::EmqxHash::parse(rest).map(Self::Emqx);
         }
         if crypt::is_bcrypt(text) {
             return crypt::check_bcrypt(text).map(|()| Self::Bcrypt);

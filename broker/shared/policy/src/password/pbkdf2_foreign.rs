@@ -7,7 +7,7 @@ use super::encoding::{decode, decode_unpadded, encode};
 use super::{PasswordError, check_cost};
 
 /// Maximum iterations summed over all key blocks. Django's default exceeds one million.
-const ITERATIONS_MAX: u32 = 4_000_000;
+pub(super) const ITERATIONS_MAX: u32 = 4_000_000;
 const KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=256;
 
 /// Derives a key from a password, salt and iteration count.

@@ -107,6 +107,11 @@ impl Record {
         json_bytes(self)
     }
 
+    /// Whether it has an `$emqx$` password hash, which brokers below feature level 9 cannot read.
+    pub fn has_emqx_hash(&self) -> bool {
+        matches!(self, Self::Client(client) if client.password.iter().any(PasswordHash::is_emqx_form))
+    }
+
     /// Whether brokers below feature level 4 can read it.
     pub fn is_known_to_older_brokers(&self) -> bool {
         match self {

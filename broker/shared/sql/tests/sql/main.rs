@@ -16,6 +16,7 @@ const CONTEXT: Context = Context {
     now_ns: 1_700_000_000_123_456_789,
     seed: 7,
     schemas: Some(&schemas::OneSchema),
+    emqx_compatibility: false,
 };
 
 fn message(payload: &[u8]) -> Message<'_> {

@@ -1,0 +1,108 @@
+//! The requests and responses of EMQX's `POST /api/v5/publish` and `/api/v5/publish/bulk`. Pure.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use axum::response::{IntoResponse, Response};
+use broker_core::types::QoS;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use super::message::{LINE_PROPERTY_BYTES_MAX, Message, from_base64};
+use super::response::HttpOutcome;
+
+pub(super) const PATH: &str = "/api/v5/publish";
+pub(super) const BULK_PATH: &str = "/api/v5/publish/bulk";
+
+/// A message. Other fields, such as the deprecated `clientid`, are ignored.
+#[derive(Deserialize)]
+struct Entry<'a> {
+    topic: String,
+    payload: String,
+    #[serde(default)]
+    payload_encoding: Encoding,
+    #[serde(default)]
+    qos: u8,
+    #[serde(default)]
+    retain: bool,
+    #[serde(borrow)]
+    properties: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "lowercase")]
+enum Encoding {
+    #[default]
+    Plain,
+    Base64,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Properties {
+    payload_format_indicator: u8,
+    message_expiry_interval: Option<u32>,
+    response_topic: Option<String>,
+    correlation_data: Option<String>,
+    content_type: Option<String>,
+    user_properties: BTreeMap<String, String>,
+}
+
+fn unreadable(error: serde_json::Error) -> HttpOutcome {
+    let why = error.to_string();
+    HttpOutcome::bad(format!("the body is not a valid message: {why:.300}"))
+}
+
+/// Splits a body into its messages, without parsing them.
+pub(super) fn entries(body: &[u8], is_bulk: bool) -> Result<Vec<&RawValue>, HttpOutcome> {
+    let body = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(body);
+    match is_bulk {
+        true => serde_json::from_slice(body),
+        false => serde_json::from_slice(body).map(|entry| vec![entry]),
+    }
+    .map_err(unreadable)
+}
+
+pub(super) fn message(entry: &RawValue) -> Result<Message, HttpOutcome> {
+    let entry: Entry<'_> = serde_json::from_str(entry.get()).map_err(unreadable)?;
+    let properties = entry.properties.map_or("{}", RawValue::get);
+    if properties.len() > LINE_PROPERTY_BYTES_MAX {
+        return Err(HttpOutcome::too_large("properties", LINE_PROPERTY_BYTES_MAX));
+    }
+    let properties: Properties = serde_json::from_str(properties).map_err(unreadable)?;
+    let qos = QoS::from_u8(entry.qos).ok_or_else(|| HttpOutcome::bad("qos must be 0, 1 or 2"))?;
+    Ok(Message {
+        topic: entry.topic,
+        payload: match entry.payload_encoding {
+            Encoding::Plain => entry.payload.into(),
+            Encoding::Base64 => from_base64("payload", entry.payload.as_bytes())?.into(),
+        },
+        // A request can be repeated, so it cannot publish exactly once.
+        qos: qos.min(QoS::AtLeastOnce),
+        retain: entry.retain,
+        response_topic: properties.response_topic,
+        correlation_data: properties.correlation_data.map(String::into_bytes),
+        content_type: properties.content_type,
+        expiry_seconds: properties.message_expiry_interval,
+        is_utf8: properties.payload_format_indicator == 1,
+        user_properties: properties.user_properties.into_iter().collect(),
+    })
+}
+
+/// The response has the highest status of its messages. `id` is random.
+pub(super) fn response(outcomes: &[HttpOutcome], is_bulk: bool, [id, first]: [u64; 2]) -> Response {
+    let results = outcomes.iter().zip(0..).map(|(outcome, index)| match outcome.status {
+        StatusCode::OK => json!({"id": format!("{id:016X}{:016X}", first.wrapping_add(index))}),
+        StatusCode::ACCEPTED => json!({"reason_code": 0x10, "message": "no_matching_subscribers"}),
+        StatusCode::FORBIDDEN => json!({"reason_code": 0x87, "message": outcome.message}),
+        StatusCode::TOO_MANY_REQUESTS => json!({"reason_code": 0x97, "message": outcome.message}),
+        _ => json!({"reason_code": 0x83, "message": outcome.message}),
+    });
+    let mut results: Vec<Value> = results.collect();
+    let body = if is_bulk { results.into() } else { results.pop().unwrap_or_default() };
+    let status = outcomes.iter().map(|outcome| outcome.status).max().unwrap_or(StatusCode::OK);
+    let retry = outcomes.iter().filter_map(|it| it.retry_after).max().map(|it| [(RETRY_AFTER, it)]);
+    (status, retry, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+}
