@@ -15,7 +15,7 @@ const FILE_LINES_MAX: usize = 500;
 const LONG_FILES: [(&str, usize); 0] = [];
 
 /// Crates that use no sockets or runtime, even transitively.
-const PURE: [&str; 16] = [
+const PURE: &[&str] = &[
     "broker-backoff",
     "broker-redact",
     "broker-backup",
@@ -31,11 +31,12 @@ const PURE: [&str; 16] = [
     "broker-schema",
     "operator-aws-iot",
     "operator-core",
+    "operator-migration",
     "operator-mosquitto",
 ];
 
 /// Directories, and the names that their code must not use: I/O, or modules of a higher layer.
-const LAYERS: [(&str, &[&str]); 32] = [
+const LAYERS: &[(&str, &[&str])] = &[
     ("broker/kinds/src/integrations", &["crate::registry", "crate::Kinds"]),
     ("broker/kinds/src/schemas", &["crate::extensions", "crate::integrations", "crate::registry"]),
     ("broker/kinds/src/extensions", &["crate::schemas", "crate::integrations", "crate::registry"]),
@@ -53,6 +54,7 @@ const LAYERS: [(&str, &[&str]); 32] = [
     ("broker/validation/src", PURE_FILE),
     ("broker/logins/src", PURE_FILE),
     ("operator/aws-iot/src", PURE_FILE),
+    ("operator/migration/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("broker/shared/client/src/protocol", PURE_FILE),
     (

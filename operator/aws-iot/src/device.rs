@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use operator_mosquitto::{Difference, Report};
+use operator_migration::{Difference, Report};
 use serde::Deserialize;
 use serde_json::Value;
 

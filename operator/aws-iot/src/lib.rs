@@ -2,7 +2,7 @@
 //!
 //! Where an MqttAcl cannot express a statement, an Allow is narrowed or omitted, and a Deny is
 //! widened or rejected. The [`Report`] lists each case. Restrictions that no MqttAcl can enforce
-//! are reported as [`Wider`](operator_mosquitto::Difference::Wider).
+//! are reported as [`Wider`](operator_migration::Difference::Wider).
 
 mod acls;
 mod arn;
@@ -15,7 +15,7 @@ mod permissions;
 use std::collections::BTreeMap;
 
 use operator_api::latest::MqttAcl;
-use operator_mosquitto::Report;
+use operator_migration::Report;
 
 use acls::Grantee;
 use document::Policy;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use operator_api::acl::RuleAction;
-use operator_mosquitto::{Difference, Report};
+use operator_migration::{Difference, Report};
 
 use crate::Problem;
 use crate::arn::{Arn, Names, is_glob_of};

@@ -11,7 +11,7 @@ use operator_api::cluster::PolicySettings;
 use operator_api::latest::{MqttAcl, MqttUser};
 use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
 use operator_core::policy::{PolicyInput, UserCredential, UserInput, compile};
-use operator_mosquitto::Difference::{self, Gap, Note, Wider};
+use operator_migration::Difference::{self, Gap, Note, Wider};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

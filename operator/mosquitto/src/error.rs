@@ -1,4 +1,4 @@
-//! Import and export errors.
+//! Errors of Mosquitto's import and export.
 
 use broker_mosquitto::{ConfErrors, DatabaseError};
 
@@ -8,14 +8,6 @@ pub enum Error {
     /// Mosquitto's files contain invalid lines.
     #[error(transparent)]
     Lines(#[from] ConfErrors),
-    /// A file is missing or of another kind.
-    #[error("{path}: {reason}")]
-    File {
-        /// The file.
-        path: String,
-        /// Why it can't be used.
-        reason: String,
-    },
     /// `mosquitto.db` can't be read.
     #[error("{path}: {problem}. --without-database imports everything else")]
     Database {
@@ -24,42 +16,21 @@ pub enum Error {
         /// The cause.
         problem: DatabaseError,
     },
-    /// The CA cannot sign the cluster's certificates.
-    #[error(
-        "cannot use the CA: {reason}. --ca-certificate requires a root certificate, and --ca-key \
-         its key as written by `openssl pkcs8 -topk8 -nocrypt`"
-    )]
-    Authority {
-        /// The cause.
-        reason: String,
-    },
-    /// The operator would refuse the manifests.
-    #[error("the operator would reject {object}: {reason}")]
-    Refused {
-        /// Kind and name.
-        object: String,
-        /// The cause.
-        reason: String,
-    },
-    /// The state can't be read or written.
-    #[error("the backup: {reason}")]
-    Backup {
-        /// The cause.
-        reason: String,
-    },
+    /// An error that other imports also have.
+    #[error(transparent)]
+    Migration(#[from] operator_migration::Error),
 }
 
 impl Error {
     pub(crate) fn file(path: &str) -> impl FnOnce(String) -> Self {
-        move |reason| Self::File { path: path.to_owned(), reason }
+        move |reason| operator_migration::Error::file(path)(reason).into()
     }
 
     pub(crate) fn backup(error: impl ToString) -> Self {
-        Self::Backup { reason: error.to_string() }
+        operator_migration::Error::backup(error).into()
     }
 
     pub(crate) fn refused(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
-        let reasons: Vec<String> = reasons.iter().map(ToString::to_string).collect();
-        Self::Refused { object: format!("{kind} {name}"), reason: reasons.join("; ") }
+        operator_migration::Error::refused(kind, name, reasons).into()
     }
 }

@@ -8,12 +8,9 @@ mod acl_placeholders;
 mod error;
 mod export;
 mod import;
-mod manifests;
-mod report;
 mod roles;
 
 pub use error::Error;
 pub use export::{ExportOptions, Exported, export};
 pub use import::{Files, ImportOptions, Imported, import};
-pub use manifests::Manifests;
-pub use report::{Difference, Report};
+pub use operator_migration::{Difference, Manifests, Report};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use operator_aws_iot::{Imported, PolicyFile, import, is_policy};
-use operator_mosquitto::Difference;
+use operator_migration::Difference;
 
 use super::{manifests, output};
 use crate::shell_quoting::quoted;

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use operator_api::kinds::KINDS;
 use operator_core::cluster::names::WATCH_LABEL;
 use operator_core::kinds::Kind;
-use operator_mosquitto::Manifests;
+use operator_migration::Manifests;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

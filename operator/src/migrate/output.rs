@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use operator_mosquitto::Report;
+use operator_migration::Report;
 
 const REPORT: &str = "report.md";
 /// Maximum items printed per difference. The report file lists all.

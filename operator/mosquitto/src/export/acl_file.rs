@@ -10,8 +10,8 @@ use super::conf::{ACL, PASSWORDS};
 use super::personal;
 use crate::Manifests;
 use crate::acl_placeholders::has_level;
-use crate::manifests::name;
 use crate::roles::{clients, in_order};
+use operator_migration::name;
 
 /// Why the files cannot express the policy, as a clause that follows "because".
 type Obstacle = &'static str;

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::Files;
 use super::go_auth::{local_host, variant};
-use super::names::object_name;
 use crate::Difference::{Gap, Note};
 use crate::{Error, Manifests, Report};
+use operator_migration::object_name;
 
 /// The public CA stores of Linux distributions. Brokers have their own copy.
 const SYSTEM_TRUST: [&str; 4] = [

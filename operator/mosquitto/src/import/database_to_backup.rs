@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use broker_admin_api::BackupHeader;
-use broker_backup::{BackupWriter, IMPORTED_CLUSTER_ID};
-use broker_core::cluster_state::{PlainState, StateSnapshot};
+use broker_core::cluster_state::PlainState;
 use broker_core::types::Millis;
 use broker_mosquitto::{ConfAnalysis, Database, log_path, read_database};
 use broker_policy::Policy;
+use operator_migration::write_backup;
 
 use super::{Files, ImportOptions};
 use crate::Difference::{Gap, Note};
@@ -89,16 +88,5 @@ pub(super) fn backup(
     if mib >= RETAINED_MIB_NOTED {
         report.add(Note, format!("The retained messages take {mib} MiB of each broker's memory. Check spec.resources and spec.retained"));
     }
-    let header = BackupHeader {
-        cluster_id: IMPORTED_CLUSTER_ID.to_owned(),
-        written_by: "mqtt-operator import".to_owned(),
-        broker_version: options.version.to_owned(),
-        created_at: options.now.as_second(),
-        log_index: 1,
-        log_term: 1,
-        contains_secrets: true,
-    };
-    let mut writer = BackupWriter::new(Vec::new(), &header).map_err(Error::backup)?;
-    StateSnapshot::from_plain(policy, &state).write(&mut writer).map_err(Error::backup)?;
-    writer.finish().map(Some).map_err(Error::backup)
+    Ok(Some(write_backup(policy, &state, options.version, options.now)?))
 }

@@ -6,7 +6,6 @@ mod cluster;
 mod database_to_backup;
 mod go_auth;
 mod listener_selection;
-mod names;
 mod read_conf;
 mod read_users_acls;
 mod roles_to_acls;

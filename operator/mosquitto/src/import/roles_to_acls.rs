@@ -12,9 +12,9 @@ use operator_api::acl::UserSelector;
 use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser, Subject};
 
 use super::acl_rules::{is_personal, rules};
-use super::names::object_name;
 use crate::roles::in_order;
 use crate::{Error, Manifests, Report};
+use operator_migration::object_name;
 
 /// Rules per MqttAcl: half the limit, to keep its record small.
 const RULES_MAX: usize = 32;

@@ -7,9 +7,9 @@ use operator_api::user::{Authentication, PasswordAuthentication, Quotas, X509Aut
 use operator_core::policy::{check_client_id, check_group, check_username};
 
 use super::cluster::ANONYMOUS_GROUP;
-use super::names::object_name;
 use crate::Difference::{Gap, Note};
 use crate::{Manifests, Report};
+use operator_migration::object_name;
 
 /// Hashes in one Secret. `kubectl apply` copies it into an annotation, which holds 256 KiB.
 const HASHES_PER_SECRET: usize = 250;

@@ -60,7 +60,8 @@ impl Report {
         filled.map(|(title, list)| format!("## {title}\n\n{list}\n")).collect()
     }
 
-    pub(crate) fn count_state(&mut self, state: &broker_core::cluster_state::PlainState) {
+    /// Adds the counts of retained messages and sessions.
+    pub fn count_state(&mut self, state: &broker_core::cluster_state::PlainState) {
         let sessions = || state.sessions.iter().map(|session| &session.state);
         self.carried.push(format!(
             "retained messages: {}, sessions: {}, subscriptions: {}, queued messages: {}",

@@ -35,16 +35,22 @@ pub struct Manifests {
     pub secrets: BTreeMap<String, SecretData>,
 }
 
-pub(crate) fn name(metadata: &ObjectMeta) -> &str {
+/// An object's name, or nothing.
+#[must_use]
+pub fn name(metadata: &ObjectMeta) -> &str {
     metadata.name.as_deref().unwrap_or_default()
 }
 
 impl Manifests {
-    pub(crate) fn name(&self) -> &str {
+    /// The cluster's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
         name(&self.cluster.metadata)
     }
 
-    pub(crate) fn namespace(&self) -> &str {
+    /// The cluster's namespace.
+    #[must_use]
+    pub fn namespace(&self) -> &str {
         self.cluster.metadata.namespace.as_deref().unwrap_or("default")
     }
 
@@ -87,7 +93,10 @@ impl Manifests {
     }
 
     /// The cluster as the operator would run it.
-    pub(crate) fn validated(&self) -> Result<ValidatedCluster, Error> {
+    ///
+    /// # Errors
+    /// The operator would reject it.
+    pub fn validated(&self) -> Result<ValidatedCluster, Error> {
         let mut cluster = self.cluster.clone();
         cluster.metadata.namespace = Some(self.namespace().to_owned());
         let cluster_id = broker_backup::IMPORTED_CLUSTER_ID.to_owned();

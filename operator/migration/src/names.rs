@@ -1,4 +1,4 @@
-//! Derives Kubernetes object names from the names in Mosquitto's files.
+//! Derives Kubernetes object names from another broker's names.
 
 use broker_policy::Digest;
 use data_encoding::HEXLOWER;
@@ -10,7 +10,8 @@ const DIGITS: usize = 10;
 
 /// Returns the text if it is a valid name. Otherwise returns its letters and digits plus a digest,
 /// so that a name is independent of other names and stable across imports.
-pub(super) fn object_name(text: &str) -> String {
+#[must_use]
+pub fn object_name(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
     let words: Vec<&str> =
         lower.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();

@@ -1,0 +1,55 @@
+//! Import and export errors.
+
+/// An import or export error. Each message includes the remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file is missing or of another kind.
+    #[error("{path}: {reason}")]
+    File {
+        /// The file.
+        path: String,
+        /// Why it can't be used.
+        reason: String,
+    },
+    /// The CA cannot sign the cluster's certificates.
+    #[error(
+        "cannot use the CA: {reason}. --ca-certificate requires a root certificate, and --ca-key \
+         its key as written by `openssl pkcs8 -topk8 -nocrypt`"
+    )]
+    Authority {
+        /// The cause.
+        reason: String,
+    },
+    /// The operator would refuse the manifests.
+    #[error("the operator would reject {object}: {reason}")]
+    Refused {
+        /// Kind and name.
+        object: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The state can't be read or written.
+    #[error("the backup: {reason}")]
+    Backup {
+        /// The cause.
+        reason: String,
+    },
+}
+
+impl Error {
+    /// Turns a reason into the error of a file.
+    pub fn file(path: &str) -> impl FnOnce(String) -> Self {
+        move |reason| Self::File { path: path.to_owned(), reason }
+    }
+
+    /// The error of a backup.
+    pub fn backup(error: impl ToString) -> Self {
+        Self::Backup { reason: error.to_string() }
+    }
+
+    /// The error of an invalid object.
+    pub fn refused(kind: &str, name: &str, reasons: &[impl ToString]) -> Self {
+        let reasons: Vec<String> = reasons.iter().map(ToString::to_string).collect();
+        Self::Refused { object: format!("{kind} {name}"), reason: reasons.join("; ") }
+    }
+}
