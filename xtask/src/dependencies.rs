@@ -23,9 +23,10 @@ const UNNAMED: [(&str, &str); 4] = [
 
 /// The directories whose crates each crate's production code may depend on. The first row that
 /// contains the crate applies. Tools and tests may use everything.
-const DIRECTIONS: [(&str, &[&str]); 16] = [
+const DIRECTIONS: [(&str, &[&str]); 17] = [
     // These convert the replicated state from and to the formats of other brokers.
     ("broker/shared/mosquitto", &["broker/shared", "broker/core"]),
+    ("operator/emqx", &["broker/shared", "broker/core", "operator"]),
     ("operator/migration", &["broker/shared", "broker/core", "operator"]),
     ("operator/mosquitto", &["broker/shared", "broker/core", "operator"]),
     ("broker/shared", &["broker/shared"]),

@@ -31,6 +31,8 @@ const PURE: &[&str] = &[
     "broker-schema",
     "operator-aws-iot",
     "operator-core",
+    "operator-emqx",
+    "operator-hivemq",
     "operator-migration",
     "operator-mosquitto",
 ];
@@ -54,6 +56,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("broker/validation/src", PURE_FILE),
     ("broker/logins/src", PURE_FILE),
     ("operator/aws-iot/src", PURE_FILE),
+    ("operator/emqx/src", &["tokio::", "Timestamp::now", "std::fs::"]),
+    ("operator/hivemq/src", PURE_FILE),
     ("operator/migration/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("operator/mosquitto/src", &["tokio::", "Timestamp::now", "std::fs::"]),
     ("broker/shared/client/src/protocol", PURE_FILE),

@@ -28,6 +28,14 @@ pub enum Error {
         /// The cause.
         reason: String,
     },
+    /// The result would allow more than the source.
+    #[error(
+        "the cluster would allow more than before:\n\n{list}\nNothing was written. To import anyway, add --accept-wider"
+    )]
+    Wider {
+        /// The differences, as Markdown.
+        list: String,
+    },
     /// The state can't be read or written.
     #[error("the backup: {reason}")]
     Backup {

@@ -3,13 +3,22 @@
 
 mod backup;
 mod error;
+mod input;
 mod manifests;
 mod names;
+mod plan;
 mod report;
+mod settings;
 pub mod tls;
 
 pub use backup::write_backup;
 pub use error::Error;
+pub use input::{Input, Location, ReadFile, beside, file_name};
 pub use manifests::{Manifests, name};
 pub use names::object_name;
+pub use plan::{
+    AclRule, Audience, ClientCertificates, Imported, Listener, Options, Password, Plan, RuleTopic,
+    User, expand_username,
+};
 pub use report::{Difference, Report};
+pub use settings::{DEPTH_MAX, Node, NodeValue, Setting};

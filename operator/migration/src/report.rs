@@ -9,8 +9,14 @@ pub enum Difference {
     Wider,
     /// A feature or some data is not migrated.
     Gap,
+    /// A setting has no equivalent.
+    Unsupported,
+    /// A setting has an equivalent that behaves differently.
+    Different,
     /// Anything else.
     Note,
+    /// A setting has an exact equivalent.
+    Translated,
 }
 
 /// Differences, each with the users, rules or lines that it concerns.
@@ -54,7 +60,10 @@ impl Report {
             ("Carried over", self.carried.iter().map(|line| format!("- {line}\n")).collect()),
             ("Allows more than before", self.list(Difference::Wider, items_max)),
             ("Gaps", self.list(Difference::Gap, items_max)),
+            ("Unsupported", self.list(Difference::Unsupported, items_max)),
+            ("Different", self.list(Difference::Different, items_max)),
             ("Notes", self.list(Difference::Note, items_max)),
+            ("Translated", self.list(Difference::Translated, items_max)),
         ];
         let filled = sections.iter().filter(|(_, list)| !list.is_empty());
         filled.map(|(title, list)| format!("## {title}\n\n{list}\n")).collect()

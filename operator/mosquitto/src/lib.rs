@@ -12,5 +12,5 @@ mod roles;
 
 pub use error::Error;
 pub use export::{ExportOptions, Exported, export};
-pub use import::{Files, ImportOptions, Imported, import};
-pub use operator_migration::{Difference, Manifests, Report};
+pub use import::{Files, ImportOptions, import};
+pub use operator_migration::{Difference, Imported, Manifests, Report};

@@ -1,12 +1,14 @@
-//! `mqtt-operator import`: converts Mosquitto files or AWS IoT Core policies to manifests. IO.
+//! `mqtt-operator import`: converts the files of Mosquitto, EMQX, HiveMQ or AWS IoT Core to manifests. IO.
 
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use jiff::Timestamp;
-use operator_mosquitto::{Difference, ImportOptions, Imported, import};
+use operator_migration::{Difference, Imported, Input, Options};
+use operator_mosquitto::ImportOptions;
 
 use super::mosquitto_files::Disk;
+use super::source_tree::SourceTree;
 use super::{aws_iot, manifests, output, read};
 use crate::shell_quoting::quoted;
 
@@ -15,22 +17,21 @@ const BACKUP: &str = "state.backup";
 /// `mqtt-operator import`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ImportArgs {
-    /// mosquitto.conf or its directory; a password, ACL, dynamic-security or mosquitto.db file; or
-    /// an AWS IoT Core policy file or directory.
+    /// A directory with the files of Mosquitto, EMQX, HiveMQ or AWS IoT Core, or one such file.
     #[arg(value_name = "DIR-or-FILE")]
     source: PathBuf,
     /// The output directory. It must be new or empty.
     #[arg(short, long, value_name = "DIR", default_value = "imported")]
     output: PathBuf,
-    /// The name of the MqttCluster. Default for Mosquitto's files: mosquitto.
+    /// The name of the MqttCluster. Default: mosquitto, emqx or hivemq.
     #[arg(long)]
     name: Option<String>,
     /// The namespace of the objects. Default: unset.
     #[arg(short, long, value_parser = namespace)]
     namespace: Option<String>,
-    /// The number of brokers: 1, or 3 to 15.
-    #[arg(long, value_name = "COUNT", default_value_t = 3)]
-    replicas: i32,
+    /// The number of brokers: 1, or 3 to 15. Default: that of an EMQX resource, or 3.
+    #[arg(long, value_name = "COUNT")]
+    replicas: Option<i32>,
     /// The mosquitto.db to read, in place of the configured one.
     #[arg(long, value_name = "FILE")]
     database: Option<PathBuf>,
@@ -43,18 +44,21 @@ pub struct ImportArgs {
     /// The private key of the CA that the devices trust, so that they also trust the cluster.
     #[arg(long, value_name = "FILE")]
     ca_key: Option<PathBuf>,
-    /// That CA's certificate. Default: the listeners' cafile.
+    /// That CA's certificate. Default: the one that the listeners trust.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_certificate: Option<PathBuf>,
     /// Treat the source as AWS IoT Core policies, skipping format detection.
     #[arg(long)]
     aws_iot: bool,
-    /// Import AWS IoT Core policies even if some of their restrictions are lost.
+    /// Import even if some restrictions of EMQX, HiveMQ or AWS IoT Core are lost.
     #[arg(long)]
     accept_wider: bool,
     /// For AWS IoT Core: a JSON list of devices with their policies, certificates and things.
     #[arg(long, value_name = "FILE")]
     devices: Option<PathBuf>,
+    /// For EMQX: a CSV or JSON file with users of the built-in database. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    users: Vec<PathBuf>,
 }
 
 fn namespace(text: &str) -> Result<String, &'static str> {
@@ -72,34 +76,83 @@ impl ImportArgs {
         if self.aws_iot || self.devices.is_some() || aws_iot::is_source(&self.source) {
             return self.run_aws_iot();
         }
-        let mut disk = Disk::open(&self.source, self.database.as_deref(), self.in_place)?;
         let ca_key = self.ca_key.as_deref().map(read).transpose()?;
         let ca_certificate = self.ca_certificate.as_deref().map(read).transpose()?;
-        let database = self.database.as_ref().map(|path| path.to_string_lossy());
-        let options = ImportOptions {
-            name: self.name(),
+        let options = Options {
+            name: self.name.as_deref().unwrap_or_default(),
             namespace: self.namespace.as_deref(),
             version: env!("CARGO_PKG_VERSION"),
             replicas: self.replicas,
-            database: database.as_deref(),
-            without_database: self.without_database,
-            ca_key: ca_key.as_deref(),
-            ca_certificate: ca_certificate.as_deref(),
+            ca: ca_key.as_deref().map(|key| (ca_certificate.as_deref(), key)),
+            accepts_wider: self.accept_wider,
             now: Timestamp::now(),
         };
-        let Imported { manifests, backup, mut report } =
-            import(&disk.main.clone(), &mut disk, &options)?;
-        for path in &disk.used {
-            report.about(Difference::Note, "These files were read", path.display());
-        }
-        let steps = self.steps(backup.is_some());
+        let imported = match self.import_tree(options)? {
+            Some(imported) => imported,
+            None => self.import_mosquitto(self.named(options, "mosquitto"))?,
+        };
+        let Imported { manifests, backup, report } = imported;
+        let steps = self.steps(manifests.name(), backup.is_some());
         let mut files = manifests::render(&manifests)?;
         files.extend(backup.map(|backup| (BACKUP, backup)));
         output::write(&self.output, files, &report, &steps)
     }
 
-    fn name(&self) -> &str {
-        self.name.as_deref().unwrap_or("mosquitto")
+    fn named<'a>(&'a self, options: Options<'a>, default: &'a str) -> Options<'a> {
+        Options { name: self.name.as_deref().unwrap_or(default), ..options }
+    }
+
+    /// Imports EMQX's or HiveMQ's files; `None` if the source is neither.
+    fn import_tree(&self, options: Options<'_>) -> Result<Option<Imported>> {
+        if self.database.is_some() || Disk::has_conf(&self.source) {
+            return Ok(None);
+        }
+        let mut tree = SourceTree::open(&self.source)?;
+        let users = self.users.iter().map(|path| tree.add(path)).collect::<Result<Vec<_>>>()?;
+        let read = |name: &str| tree.read(name);
+        let input = Input::new(tree.names(), tree.main.clone(), &read);
+        let (is_emqx, is_hivemq) =
+            (operator_emqx::is_source(&input), operator_hivemq::is_source(&input));
+        let source = self.source.display();
+        ensure!(
+            !(is_emqx && is_hivemq),
+            "{source} has files of EMQX and of HiveMQ: specify the directory of one"
+        );
+        // A file that was not listed could restrict access.
+        ensure!(
+            !(tree.is_truncated && (is_emqx || is_hivemq)),
+            "the directory of {source} has too many files: copy the broker's files to a new one"
+        );
+        ensure!(
+            is_emqx || users.is_empty(),
+            "--users is for EMQX, and {source} has none of its files"
+        );
+        Ok(match (is_emqx, is_hivemq) {
+            (true, _) => Some(operator_emqx::import(input, &users, self.named(options, "emqx"))?),
+            (_, true) => Some(operator_hivemq::import(&input, self.named(options, "hivemq"))?),
+            _ => None,
+        })
+    }
+
+    fn import_mosquitto(&self, options: Options<'_>) -> Result<Imported> {
+        let mut disk = Disk::open(&self.source, self.database.as_deref(), self.in_place)?;
+        let database = self.database.as_ref().map(|path| path.to_string_lossy());
+        let options = ImportOptions {
+            name: options.name,
+            namespace: options.namespace,
+            version: options.version,
+            replicas: options.replicas.unwrap_or(3),
+            database: database.as_deref(),
+            without_database: self.without_database,
+            ca_key: options.ca.map(|(_, key)| key),
+            ca_certificate: options.ca.and_then(|(certificate, _)| certificate),
+            now: options.now,
+        };
+        let mut imported = operator_mosquitto::import(&disk.main.clone(), &mut disk, &options)?;
+        for path in &disk.used {
+            imported.report.about(Difference::Note, "These files were read", path.display());
+        }
+        Ok(imported)
     }
 
     fn run_aws_iot(&self) -> Result<String> {
@@ -120,7 +173,7 @@ impl ImportArgs {
         })
     }
 
-    fn steps(&self, has_backup: bool) -> String {
+    fn steps(&self, name: &str, has_backup: bool) -> String {
         let dir = quoted(&self.output.to_string_lossy());
         let mut steps = format!(
             "1. `kubectl apply -f {dir}`, or on this machine `mqtt-operator local up -f {dir}`\n"
@@ -128,7 +181,7 @@ impl ImportArgs {
         if has_backup {
             let namespace =
                 self.namespace.as_ref().map(|own| format!(" -n {own}")).unwrap_or_default();
-            let restore = format!("restore {} -f {dir}/{BACKUP}{namespace}", self.name());
+            let restore = format!("restore {name} -f {dir}/{BACKUP}{namespace}");
             steps += &format!(
                 "2. Wait until all objects are applied and the cluster reports BackupAwaited.\n\
                  3. `kubectl mqtt {restore}`, or on this machine `mqtt-operator ctl {restore}`\n"

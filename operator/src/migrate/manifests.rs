@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// The MqttCluster fields that an import sets. The others keep their defaults.
-const CLUSTER_FIELDS: [&str; 9] = [
+const CLUSTER_FIELDS: [&str; 10] = [
     "version",
     "replicas",
     "foundedFrom",
@@ -24,6 +24,7 @@ const CLUSTER_FIELDS: [&str; 9] = [
     "authentication",
     "tls",
     "sessions",
+    "retained",
     "policy",
     "brokerConfig",
 ];
@@ -42,11 +43,17 @@ pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>
         secret.metadata.labels = Some([(WATCH_LABEL.to_owned(), "true".to_owned())].into());
         secret
     });
+    let of_kind = |kind| {
+        yaml(manifests.integrations.iter().filter(|it| it.kind() == kind).map(|it| it.to_json()))
+    };
     let mut files = vec![
         ("acls.yaml", yaml(&manifests.acls)?),
-        ("bridges.yaml", yaml(manifests.integrations.iter().map(|one| one.to_json()))?),
+        ("bridges.yaml", of_kind("MqttBridge")?),
         ("cluster.yaml", yaml([cluster])?),
+        ("rules.yaml", of_kind("MqttRule")?),
+        ("schemas.yaml", of_kind("MqttSchema")?),
         ("secrets.yaml", yaml(secrets)?),
+        ("sinks.yaml", of_kind("MqttSink")?),
         ("users.yaml", yaml(&manifests.users)?),
     ];
     files.retain(|(_, content)| !content.is_empty());

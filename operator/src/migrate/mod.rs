@@ -1,5 +1,4 @@
-//! `mqtt-operator import` and `export`: file handling for `operator-mosquitto` and
-//! `operator-aws-iot`. IO.
+//! `mqtt-operator import` and `export`: file handling for the crates of other brokers. IO.
 
 mod aws_iot;
 mod export;
@@ -7,6 +6,7 @@ mod import;
 mod manifests;
 mod mosquitto_files;
 mod output;
+mod source_tree;
 
 pub use export::ExportArgs;
 pub use import::ImportArgs;

@@ -36,6 +36,11 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    /// Whether `source` is a `mosquitto.conf`, or a directory with one.
+    pub(super) fn has_conf(source: &Path) -> bool {
+        source.ends_with(CONF) || CONF_DIRS.iter().any(|dir| source.join(dir).join(CONF).is_file())
+    }
+
     pub(super) fn open(source: &Path, database: Option<&Path>, is_in_place: bool) -> Result<Self> {
         for path in database.into_iter().chain([source]) {
             path.metadata().with_context(|| format!("cannot read {}", path.display()))?;
@@ -43,7 +48,7 @@ impl Disk {
         let places = CONF_DIRS.iter().map(|dir| source.join(dir).join(CONF));
         let main = places.chain([source.to_owned()]).find(|path| path.is_file());
         let main = main.with_context(|| {
-            format!("{} has no {CONF}: specify the configuration file itself", source.display())
+            format!("{} has no {CONF}, and no files of EMQX or HiveMQ: specify the configuration file itself", source.display())
         })?;
         let dir = std::path::absolute(&main)?.with_file_name("").canonicalize()?;
         let top = if source.is_dir() { source.canonicalize()? } else { dir.clone() };

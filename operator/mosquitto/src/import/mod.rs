@@ -16,7 +16,7 @@ use broker_mosquitto::ConfSource;
 use jiff::Timestamp;
 use operator_api::cluster::FoundedFrom;
 
-use crate::{Error, Manifests, Report};
+use crate::{Error, Imported, Manifests, Report};
 
 /// Access to Mosquitto's files by their configured paths.
 pub trait Files: ConfSource {
@@ -48,16 +48,6 @@ pub struct ImportOptions<'a> {
     pub ca_certificate: Option<&'a [u8]>,
     /// Entries that expired before this time are omitted.
     pub now: Timestamp,
-}
-
-/// The result of an import.
-pub struct Imported {
-    /// The objects to apply.
-    pub manifests: Manifests,
-    /// The backup to restore afterwards, if there are retained messages or sessions.
-    pub backup: Option<Vec<u8>>,
-    /// The differences.
-    pub report: Report,
 }
 
 /// Imports a `mosquitto.conf` with the files that it references, or one such file.

@@ -1,0 +1,202 @@
+//! EMQX's ACL rules, from `acl.conf` or the built-in database.
+
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
+use operator_migration::{Error, Location};
+use regex::Regex;
+
+use crate::erlang::{Term, text};
+
+/// The clients that a rule applies to.
+#[derive(Debug, Clone)]
+pub(super) enum Who {
+    All,
+    Username(String),
+    UsernameMatches(Regex),
+    ClientId(String),
+    And(Vec<Who>),
+    Or(Vec<Who>),
+    /// A condition that no MqttAcl can test, such as an address.
+    Unknown,
+}
+
+/// A topic of a rule.
+#[derive(Debug, Clone)]
+pub(super) struct Topic {
+    pub(super) text: String,
+    /// Whether wildcards and placeholders are plain text.
+    pub(super) is_literal: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Rule {
+    pub(super) allows: bool,
+    pub(super) who: Who,
+    pub(super) publishes: bool,
+    pub(super) subscribes: bool,
+    /// Whether it applies only to some QoS levels or RETAIN flags.
+    pub(super) has_flags: bool,
+    /// `None` for a rule that matches everything.
+    pub(super) topics: Option<Vec<Topic>>,
+    pub(super) at: Location,
+}
+
+impl Who {
+    pub(super) fn of(term: &Term) -> Self {
+        let pattern =
+            |term: &Term| Regex::new(term.tagged().filter(|(tag, _)| *tag == "re")?.1.text()?).ok();
+        let all = |term: &Term| term.items().iter().map(Self::of).collect();
+        let known = match term.tagged() {
+            None => (term.text() == Some("all")).then_some(Self::All),
+            Some(("user" | "username", name)) => name
+                .text()
+                .map(|it| Self::Username(it.to_owned()))
+                .or_else(|| pattern(name).map(Self::UsernameMatches)),
+            Some(("client" | "clientid", id)) => id.text().map(|it| Self::ClientId(it.to_owned())),
+            Some(("and", parts)) => Some(Self::And(all(parts))),
+            Some(("or", parts)) => Some(Self::Or(all(parts))),
+            Some(_) => None,
+        };
+        known.unwrap_or(Self::Unknown)
+    }
+
+    /// Whether it applies to a client; `None` if that depends on something unknown.
+    pub(super) fn matches(&self, username: Option<&str>, client_id: Option<&str>) -> Option<bool> {
+        let combine = |parts: &[Self], decisive: bool| {
+            let results =
+                Vec::from_iter(parts.iter().map(|part| part.matches(username, client_id)));
+            if results.contains(&Some(decisive)) {
+                Some(decisive)
+            } else {
+                (!results.contains(&None)).then_some(!decisive)
+            }
+        };
+        match self {
+            Self::All => Some(true),
+            // The caller passes each name that a rule mentions, so an unknown name is another one.
+            Self::Username(name) => Some(username == Some(name)),
+            Self::UsernameMatches(pattern) => Some(pattern.is_match(username?)),
+            Self::ClientId(id) => Some(client_id? == id),
+            Self::And(parts) => combine(parts, false),
+            Self::Or(parts) => combine(parts, true),
+            Self::Unknown => None,
+        }
+    }
+
+    /// The usernames that it mentions, including those in patterns such as `^name$`.
+    pub(super) fn names(&self) -> Vec<&str> {
+        match self {
+            Self::Username(name) => vec![name],
+            Self::UsernameMatches(pattern) => {
+                let name =
+                    pattern.as_str().strip_prefix('^').and_then(|rest| rest.strip_suffix('$'));
+                Vec::from_iter(name.filter(|name| {
+                    name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it))
+                }))
+            }
+            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::names).collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+fn topic(term: &Term) -> Option<Topic> {
+    let (text, is_literal) = match term.tagged() {
+        Some(("eq", text)) => (text.text()?, true),
+        _ => term.text()?.strip_prefix("eq ").map_or((term.text()?, false), |text| (text, true)),
+    };
+    Some(Topic { text: text.to_owned(), is_literal })
+}
+
+/// Whether an action's option excludes some packets.
+fn is_limiting(option: &Term) -> bool {
+    match option.tagged() {
+        Some(("qos", levels)) => !(0..=2).all(|level| {
+            levels.items().contains(&Term::Integer(level.into()))
+                || levels.bytes().is_some_and(|it| it.contains(&level))
+        }),
+        Some(("retain", flag)) => flag.text() != Some("all"),
+        _ => true,
+    }
+}
+
+impl Rule {
+    /// `None` if a part is malformed.
+    pub(super) fn new(
+        [permission, action, topics]: [&Term; 3],
+        who: Who,
+        at: &Location,
+    ) -> Option<Self> {
+        let (name, options) =
+            action.tagged().map_or((action.text(), &[][..]), |(name, it)| (Some(name), it.items()));
+        let (publishes, subscribes) = match name? {
+            "publish" => (true, false),
+            "subscribe" => (false, true),
+            "all" | "pubsub" => (true, true),
+            _ => return None,
+        };
+        let topics = match topics {
+            Term::Atom(word) if word == "all" => None,
+            _ => Some(topics.items().iter().map(topic).collect::<Option<_>>()?),
+        };
+        let allows = ["deny", "allow"].iter().position(|it| permission.text() == Some(it))? == 1;
+        Some(Self {
+            allows,
+            who,
+            publishes,
+            subscribes,
+            has_flags: options.iter().any(is_limiting),
+            topics,
+            at: at.clone(),
+        })
+    }
+
+    /// Whether it decides everything, so that EMQX never reaches a later rule.
+    pub(super) const fn is_final(&self) -> bool {
+        matches!(self.who, Who::All)
+            && self.publishes
+            && self.subscribes
+            && !self.has_flags
+            && self.topics.is_none()
+    }
+}
+
+/// Parses `acl.conf`. `may_be_version_4`: nothing else in the input shows EMQX's version.
+pub(super) fn parse_file(
+    content: &str,
+    start: Location,
+    may_be_version_4: bool,
+) -> Result<Vec<Rule>, Error> {
+    let (terms, all) = (text::parse(content, start)?, Term::Atom("all".to_owned()));
+    let has_action =
+        |name| terms.iter().any(|(term, _)| term.tuple().get(2).and_then(Term::text) == Some(name));
+    let is_version_4 =
+        has_action("pubsub") || may_be_version_4 && !has_action("all") && !content.contains("${");
+    let mut rules = Vec::new();
+    for (term, at) in &terms {
+        let rule = match term.tuple() {
+            [permission, who] => Rule::new([permission, &all, &all], Who::of(who), at),
+            [permission, who, action, topics] => {
+                Rule::new([permission, action, topics], Who::of(who), at)
+            }
+            _ => None,
+        };
+        let mut rule = rule.ok_or_else(|| {
+            at.error("a rule must be {allow or deny, WHO, publish, subscribe or all, [TOPICS]}")
+        })?;
+        if format!("{:?}", (&rule.who, &rule.topics)).contains(UNREADABLE) {
+            return Err(at.error(UNREADABLE_ADVICE));
+        }
+        for topic in
+            rule.topics.iter_mut().flatten().filter(|topic| is_version_4 && !topic.is_literal)
+        {
+            let levels = topic.text.split('/').map(|level| match level {
+                "%u" => "${username}",
+                "%c" => "${clientid}",
+                other => other,
+            });
+            topic.text = Vec::from_iter(levels).join("/");
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}

@@ -1,0 +1,282 @@
+//! Translates the authentication chain to built-in users and identity providers.
+
+use broker_config::TemplatePurpose;
+use data_encoding::BASE64;
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use operator_migration::{Error, Plan};
+use serde_json::{Value, json};
+
+use super::http;
+use super::users::{self, Scheme, is_user_file};
+use crate::config::millis;
+use crate::listeners::Listeners;
+use crate::remote::Remote;
+use crate::{Source, is_enabled};
+
+/// A provider's fields, or what to do instead.
+type Provider = Result<Value, &'static str>;
+
+/// Returns the superusers of the built-in database, if it is used.
+pub(super) fn add(
+    source: &Source<'_>,
+    files: &[String],
+    listeners: &Listeners,
+    plan: &mut Plan<'_>,
+) -> Result<Option<Vec<String>>, Error> {
+    let root = source.config.root();
+    let mut chain = Vec::new();
+    for authenticator in root.get("authentication").items() {
+        match is_enabled(&authenticator)? {
+            true => chain.push(authenticator),
+            false => plan.note(Translated, "Disabled, and therefore omitted", &authenticator),
+        }
+    }
+    add_open_access(source, listeners, chain.is_empty() && files.is_empty(), plan)?;
+    let mut files = files.to_vec();
+    files.extend(
+        source
+            .input
+            .main
+            .clone()
+            .filter(|name| source.input.text(name).is_ok_and(|it| is_user_file(&it))),
+    );
+    let mut superusers = None;
+    // An earlier authenticator may reject a client that a later one accepts.
+    let (mut is_first, mut lacks_earlier) = (true, false);
+    for (number, setting) in (1..).zip(&chain) {
+        let (mechanism, backend) = (
+            setting.get("mechanism").text_or("password_based")?,
+            setting.get("backend").text_or("jwt")?,
+        );
+        let is_built_in = (mechanism, backend) == ("password_based", "built_in_database");
+        if (lacks_earlier || is_built_in && !is_first)
+            && !plan.keeps_without(
+                "the rejections of an earlier authenticator",
+                "these later ones are",
+                setting.describe(),
+            )
+        {
+            plan.note(Unsupported, "These authenticators are omitted", setting);
+            superusers = superusers.or(is_built_in.then(Vec::new));
+            continue;
+        }
+        if setting.get("precondition").text()?.is_some_and(|it| !it.is_empty()) {
+            plan.note(
+                Wider,
+                "An identity provider has no precondition. Limit it to listeners instead",
+                &setting.get("precondition"),
+            );
+        }
+        // SCRAM and Kerberos decide only about clients that ask for them.
+        let can_reject = ["password_based", "jwt", "cinfo"].contains(&mechanism);
+        is_first &= !can_reject;
+        if is_built_in {
+            superusers = Some(users::add(source, setting, &files, plan)?);
+            continue;
+        }
+        let name = format!("{}-{number}", backend.replace('_', "-"));
+        match provider(&Remote { source, setting, name: &name }, mechanism, backend, plan)? {
+            Ok(mut provider) if !listeners.authenticated.is_empty() => {
+                (provider["name"], provider["listeners"]) =
+                    (json!(name), json!(listeners.authenticated));
+                plan.push("authentication", provider);
+            }
+            Ok(_) => {
+                plan.note(Unsupported, "No imported listener uses these authenticators", setting)
+            }
+            Err(advice) => {
+                lacks_earlier |= can_reject;
+                plan.note(Unsupported, &format!("These authenticators are omitted, so their clients cannot connect. {advice}"), setting);
+            }
+        }
+    }
+    if superusers.is_none()
+        && chain.is_empty()
+        && (!files.is_empty() || !source.is_complete && source.tables.is_some())
+    {
+        plan.report.add(Different, "The input has no authenticator, so hashes are read as SHA-256 with a salt prefix. For another scheme, add emqx.conf");
+        return users::add(source, &root.get("authentication"), &files, plan).map(Some);
+    }
+    for name in files.iter().filter(|_| superusers.is_none()) {
+        plan.report.about(
+            Unsupported,
+            "No authenticator uses the built-in database, so these users are omitted",
+            name,
+        );
+    }
+    Ok(superusers)
+}
+
+/// Admits every client on the listeners where EMQX does.
+fn add_open_access(
+    source: &Source<'_>,
+    listeners: &Listeners,
+    has_no_chain: bool,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    let root = source.config.root();
+    // EMQX 5 ignores these keys of version 4, but their author meant to restrict access.
+    let anonymous = root.get("allow_anonymous").or(root.get("mqtt.allow_anonymous"));
+    let is_meant_closed = !anonymous.flag(true)?
+        || ["auth", "listener"].iter().any(|key| root.get(key).is_set())
+        || listeners.needs_username;
+    let mut open = listeners.open.clone();
+    if has_no_chain && source.is_complete && !is_meant_closed {
+        open.extend(listeners.authenticated.clone());
+    } else if has_no_chain {
+        let text = "The input has no authenticator, but does not show that every client is welcome. Create MqttUsers, or add an identity provider with acceptAll";
+        plan.report.add(Unsupported, text);
+    }
+    if !open.is_empty() {
+        let text = "Any client can connect to these listeners, because the input has no authenticator for them. If you configured one in the dashboard, add cluster.hocon or an export, and import again";
+        open.iter().for_each(|name| plan.report.about(Different, text, name));
+        plan.accept_all(&open);
+    }
+    Ok(())
+}
+
+fn provider(
+    remote: &Remote<'_>,
+    mechanism: &str,
+    backend: &str,
+    plan: &mut Plan<'_>,
+) -> Result<Provider, Error> {
+    let setting = remote.setting;
+    Ok(match (mechanism, backend) {
+        ("jwt", _) => jwt(remote, plan)?,
+        ("password_based", "http") => {
+            let timeout = millis(&setting.get("request_timeout"))?
+                .map(|it| format!("{}s", it.div_ceil(1_000).clamp(1, 60)));
+            let template = http::template(remote, TemplatePurpose::Authentication, plan)?;
+            // EMQX asks once per connection, so Dunlin revalidates as rarely as it can.
+            template
+                .map(|it| json!({"httpTemplate": it, "timeout": timeout, "cache": "24h"}))
+                .ok_or("Remove the placeholders that Dunlin lacks, and any login from the URL")
+        }
+        ("password_based", "postgresql" | "mysql" | "redis") => database(remote, backend, plan)?,
+        ("password_based", "ldap") => Err("Configure an ldap identity provider"),
+        ("scram", _) => Err("Create MqttUsers with password.scram"),
+        _ => Err(
+            "Move the users to a supported identity provider, or put an HTTP service in front of them",
+        ),
+    })
+}
+
+fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<Provider, Error> {
+    let setting = remote.setting;
+    let scheme = match Scheme::of(setting)? {
+        Scheme::Plain(_) => return Ok(Err("Hash the passwords in the database")),
+        Scheme::Bcrypt => None,
+        Scheme::Hex(scheme, is_weak) => {
+            if is_weak {
+                let text = "These passwords keep working, but their hash scheme is weak. Give the devices new passwords when you can";
+                plan.note(Different, text, &setting.get("password_hash_algorithm"));
+            }
+            Some(scheme)
+        }
+    };
+    let (key, parameter) = match backend {
+        "redis" => ("cmd", "{username}"),
+        "mysql" => ("query", "?"),
+        _ => ("query", "$1"),
+    };
+    let query = setting
+        .required(key)?
+        .replace("'${username}'", "${username}")
+        .replace("\"${username}\"", "${username}");
+    let query = query.trim().trim_end_matches(';').replace("${username}", parameter);
+    if query.contains("${") || !query.contains(parameter) {
+        return Ok(Err("Select the user by ${username} alone"));
+    }
+    let mut fields =
+        if backend == "redis" { remote.redis(setting, plan)? } else { remote.sql(plan)? };
+    if backend == "redis" {
+        fields["key"] = json!(query.split_whitespace().nth(1));
+        plan.note(Different, "Redis users are read by their field names. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
+    } else {
+        let superusers = query
+            .contains("is_superuser")
+            .then(|| format!("SELECT is_superuser FROM ({query}) AS login"));
+        (fields["query"], fields["firstRow"], fields["superuserQuery"]) =
+            (json!(query), json!(true), json!(superusers));
+    }
+    Ok(Ok(json!({backend: fields, "hashScheme": scheme})))
+}
+
+fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
+    let setting = remote.setting;
+    let from = if setting.get("from").text_or("password")? == "username" {
+        "Username"
+    } else {
+        "Password"
+    };
+    let mut jwt =
+        json!({"groupsClaim": "", "allowMissingExpiry": true, "leeway": "0s", "tokenFrom": from});
+    let given = setting.get("verify_claims");
+    let mut claims = Vec::new();
+    for entry in given.items() {
+        match (entry.get("name").text()?, entry.get("value").text()?) {
+            (Some(name), Some(value)) => claims.push((name, value)),
+            _ => entry.members().iter().try_for_each(|(name, value)| {
+                value.text_or("").map(|value| claims.push((name, value)))
+            })?,
+        }
+    }
+    for (name, value) in claims {
+        let (field, value) = match (name, value) {
+            (_, "${username}") => ("usernameClaim", name),
+            ("iss", _) if !value.contains("${") => ("issuer", value),
+            ("aud", _) if !value.contains("${") => ("audience", value),
+            _ => ("", ""),
+        };
+        if !field.is_empty() && jwt[field].is_null() {
+            jwt[field] = json!(value);
+        } else if !plan.keeps_without(
+            "these verify_claims",
+            "their authenticators are",
+            given.describe(),
+        ) {
+            return Ok(Err("Verify only iss, aud and the username"));
+        }
+    }
+    if setting.get("acl_claim_name").text_or("acl")? != "acl"
+        && !plan.keeps_without(
+            "an ACL claim with another name than acl",
+            "these authenticators are",
+            setting.describe(),
+        )
+    {
+        return Ok(Err("Name the claim acl"));
+    }
+    if setting.get("use_jwks").flag(false)? {
+        if jwt["issuer"].is_null() || jwt["audience"].is_null() {
+            return Ok(Err(
+                "Keys from a JWKS URL need an issuer and an audience: add iss and aud to verify_claims",
+            ));
+        }
+        let url = setting.required("endpoint")?;
+        (jwt["jwksURL"], jwt["tls"]) = (json!(url), remote.tls(url.starts_with("https:"), plan)?);
+    } else if setting.get("algorithm").text_or("hmac-based")? == "hmac-based" {
+        let secret = remote
+            .source
+            .secret(&setting.get("secret"))?
+            .ok_or_else(|| setting.error("needs secret"))?;
+        let secret = match setting.get("secret_base64_encoded").flag(false)? {
+            true => {
+                BASE64.decode(&secret).map_err(|_| setting.get("secret").error("must be Base64"))?
+            }
+            false => secret,
+        };
+        jwt["sharedSecretRef"] = json!({"name": plan.secret(remote.name, [("secret", secret)])});
+    } else {
+        let Some(pem) = remote.source.pem(&setting.get("public_key"))? else {
+            return Ok(Err("Add the public key to the input"));
+        };
+        jwt["jwksSecretRef"] =
+            json!({"name": plan.secret(remote.name, [("jwks.json", pem.into())])});
+    }
+    if jwt["usernameClaim"].is_null() {
+        plan.report.about(Different, "A token determines the username, so it needs the claim sub. Set usernameClaim for another", setting.describe());
+    }
+    Ok(Ok(json!({"jwt": jwt})))
+}

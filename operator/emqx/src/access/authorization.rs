@@ -1,0 +1,347 @@
+//! Translates the chain of authorisers to MqttAcls, an HTTP authoriser and default access.
+
+use std::collections::BTreeSet;
+
+use broker_config::TemplatePurpose;
+use operator_migration::Difference::{Different, Translated, Unsupported};
+use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
+use serde_json::json;
+
+use super::acl_rule::{Rule, Who, parse_file};
+use super::acl_translation::{self, Clients};
+use super::{http, is_acl_file};
+use crate::config::millis;
+use crate::erlang::Term;
+use crate::remote::Remote;
+use crate::{Source, is_enabled};
+
+const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
+/// What the `acl.conf` of a new installation means for clients on other hosts.
+const DEFAULT_RULES: &str = r##"{allow, {user, "dashboard"}, subscribe, ["$SYS/#"]}.
+    {deny, all, subscribe, [{eq, "#"}, {eq, "+/#"}, "$SYS/#"]}. {allow, all}."##;
+
+/// A link of the chain.
+enum Step<'a> {
+    Rule(Rule),
+    Service(Setting<'a>),
+    /// An authoriser whose rules are unknown, with what to do about it.
+    Unknown(Setting<'a>, &'static str),
+}
+
+fn file_rules(source: &Source<'_>, name: &str) -> Result<Vec<Rule>, Error> {
+    let is_alone = !source.is_complete && source.config.root().members().is_empty();
+    parse_file(&source.input.text(name)?, Location::of(name).plus(1), is_alone)
+}
+
+/// EMQX asks for the client ID's rules, then for the username's, then for those of all clients.
+fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
+    let mut rules = Vec::new();
+    for (row, at) in source.rows("emqx_acl")? {
+        let unknown = || at.error("these ACL rules have an unknown format");
+        let [key, list, ..] = &row[..] else { return Err(unknown()) };
+        let name =
+            || key.tuple().get(1).and_then(Term::text).map(str::to_owned).ok_or_else(unknown);
+        let (order, who) = match key.tuple().first().unwrap_or(key).integer() {
+            Some(2) => (0, Who::ClientId(name()?)),
+            Some(1) => (1, Who::Username(name()?)),
+            Some(0) => (2, Who::All),
+            _ => return Err(unknown()),
+        };
+        for entry in list.items() {
+            let rule = match entry.tuple() {
+                [permission, action, topic] => {
+                    Rule::new([permission, action, topic], who.clone(), &at)
+                }
+                [permission, more, action, topic] => {
+                    let who = if more.text() == Some("all") {
+                        who.clone()
+                    } else {
+                        Who::And(vec![who.clone(), Who::of(more)])
+                    };
+                    Rule::new([permission, action, topic], who, &at)
+                }
+                _ => None,
+            };
+            rules.push((order, rule.ok_or_else(unknown)?));
+        }
+    }
+    rules.sort_by_key(|(order, _)| *order);
+    Ok(rules.into_iter().map(|(_, rule)| rule).collect())
+}
+
+/// The chain when the configuration names no source.
+fn default_steps<'a>(
+    source: &Source<'_>,
+    sources: Setting<'a>,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<Step<'a>>, Error> {
+    let named = source
+        .input
+        .main
+        .clone()
+        .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
+    let rules = match named.or(source.find(DEFAULT_FILE)?) {
+        Some(name) => file_rules(source, &name)?,
+        None if source.is_complete && source.input.mounted("/opt/emqx/etc/acl.conf").is_none() => {
+            plan.report.add(Different, "The input has no acl.conf, so the rules of a new installation are assumed. If you have edited it, add it and import again");
+            parse_file(DEFAULT_RULES, Location::of("(default) acl.conf"), false)?
+        }
+        None => return Ok(vec![Step::Unknown(sources, "Add emqx.conf and acl.conf to the input")]),
+    };
+    Ok(rules.into_iter().map(Step::Rule).collect())
+}
+
+fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>>, Error> {
+    let sources = source.config.root().get("authorization.sources");
+    if !sources.is_set() {
+        return default_steps(source, sources, plan);
+    }
+    let mut steps = Vec::new();
+    for setting in sources.items() {
+        if !is_enabled(&setting)? {
+            plan.note(Translated, "Disabled, and therefore omitted", &setting);
+            continue;
+        }
+        plan.note_unused(
+            Different,
+            "An HTTP authoriser has the timeout of its identity provider",
+            &setting.get("request_timeout"),
+        );
+        let (inline, kind) = (setting.get("rules"), setting.required("type")?);
+        let rules = match kind {
+            "file" if matches!(inline.value(), Some(NodeValue::List(_))) => {
+                Err("Write rules in the syntax of acl.conf")
+            }
+            "file" if inline.is_set() => {
+                Ok(parse_file(inline.text_or("")?, inline.location(), false)?)
+            }
+            "file" => match source.find(setting.get("path").text_or(DEFAULT_FILE)?)? {
+                Some(name) => Ok(file_rules(source, &name)?),
+                None => Err("Add the ACL file to the input"),
+            },
+            "built_in_database" if source.tables.is_some() => Ok(database_rules(source)?),
+            "built_in_database" => Err("Add the archive of `emqx ctl data export` to the input"),
+            "http" => {
+                steps.push(Step::Service(setting));
+                continue;
+            }
+            "postgresql" | "mysql" => {
+                Err("Return the rules as the column acl of the identity provider's query")
+            }
+            "redis" => Err(
+                "A Redis identity provider reads the mqtt_acl: hash beside each mqtt_user: hash",
+            ),
+            _ => Err("Write MqttAcls, or put an HTTP service in front of the rules"),
+        };
+        match rules {
+            Ok(rules) => steps.extend(rules.into_iter().map(Step::Rule)),
+            Err(advice) => steps.push(Step::Unknown(setting, advice)),
+        }
+    }
+    Ok(steps)
+}
+
+/// Makes every identity provider ask the service. Returns whether that is possible.
+fn add_service(
+    source: &Source<'_>,
+    setting: &Setting<'_>,
+    is_first: bool,
+    plan: &mut Plan<'_>,
+) -> Result<bool, Error> {
+    let remote = Remote { source, setting, name: "authorization" };
+    let Some(request) = http::template(&remote, TemplatePurpose::Authorization, plan)? else {
+        return Ok(false);
+    };
+    let cache = source.config.root().get("authorization.cache");
+    let seconds = millis(&cache.get("ttl"))?.map_or(60, |it| (it / 1_000).min(86_400));
+    let seconds =
+        if is_enabled(&cache)? && cache.get("excludes").items().is_empty() { seconds } else { 0 };
+    let service =
+        json!({"request": request, "beforeAcls": is_first, "cache": format!("{seconds}s")});
+    plan.spec["authentication"]
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+        .for_each(|it| it["authorization"] = service.clone());
+    Ok(true)
+}
+
+/// Grants what no rule can take away: everything to superusers, and publishing to API keys.
+fn add_privileges(
+    superusers: &[String],
+    publishers: &[String],
+    clients: &Clients,
+    plan: &mut Plan<'_>,
+) {
+    let everything =
+        || clients.dollar_levels.iter().map(|level| format!("{level}/#")).chain(["#".to_owned()]);
+    for (names, may_subscribe) in [(superusers, true), (publishers, false)] {
+        let audience = BTreeSet::from_iter(names.iter().cloned().map(Audience::User));
+        let topics = everything().map(RuleTopic::Publish).collect();
+        plan.add_rule(AclRule { allows: true, audience: audience.clone(), topics });
+        plan.add_rule(AclRule {
+            allows: may_subscribe,
+            audience,
+            topics: everything().map(RuleTopic::Subscribe).collect(),
+        });
+    }
+}
+
+fn dollar_levels(steps: &[Step<'_>]) -> BTreeSet<String> {
+    let allowed = steps.iter().filter_map(|step| {
+        if let Step::Rule(Rule { allows: true, topics, .. }) = step {
+            topics.as_ref()
+        } else {
+            None
+        }
+    });
+    let levels = allowed.flatten().filter_map(|topic| topic.text.split('/').next());
+    let is_plain = |level: &&str| {
+        level
+            .strip_prefix('$')
+            .is_some_and(|name| name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it)))
+            && !["$share", "$queue", "$client-id", "$client-username"].contains(level)
+            && !level.starts_with("$CONTROL")
+    };
+    levels.filter(is_plain).chain(["$SYS"]).map(str::to_owned).collect()
+}
+
+/// The state of a walk through the chain.
+struct Chain {
+    clients: Clients,
+    /// Whether default access may still allow.
+    may_default: bool,
+    denies_any_root: bool,
+    has_rules: bool,
+    has_service: bool,
+}
+
+impl Chain {
+    /// After an authoriser that these users lose, nothing may allow what it could have denied.
+    fn lose(&mut self, users: [bool; 2], setting: &Setting<'_>, plan: &mut Plan<'_>) {
+        let restriction = "the denials of these authorisers";
+        if users.contains(&true)
+            && !plan.keeps_without(
+                restriction,
+                "later Allow rules and no_match = allow are",
+                setting.describe(),
+            )
+        {
+            self.clients.grants = [0, 1].map(|kind| self.clients.grants[kind] && !users[kind]);
+            self.may_default = false;
+        }
+    }
+
+    fn service(
+        &mut self,
+        source: &Source<'_>,
+        setting: &Setting<'_>,
+        has_users: bool,
+        plan: &mut Plan<'_>,
+    ) -> Result<(), Error> {
+        let is_usable = self.clients.has_external && !self.has_service && self.clients.grants[1];
+        if !is_usable || !add_service(source, setting, !self.has_rules, plan)? {
+            let text = "These HTTP authorisers are omitted. One service can authorise the users of identity providers, with the placeholders that Dunlin has";
+            plan.note(Unsupported, text, setting);
+            self.lose([true, true], setting, plan);
+            return Ok(());
+        }
+        self.has_service = true;
+        if has_users {
+            plan.report.about(
+                Unsupported,
+                "An HTTP authoriser is not asked about MqttUsers. Write MqttAcls for them",
+                setting.describe(),
+            );
+        }
+        // An MqttAcl comes either before or after the service, so a later Allow would bypass it.
+        self.clients.grants[1] &= !self.has_rules;
+        self.lose([has_users, false], setting, plan);
+        Ok(())
+    }
+}
+
+/// `superusers` is `None` without the built-in database.
+pub(super) fn add(
+    source: &Source<'_>,
+    superusers: Option<&[String]>,
+    publishers: &[String],
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    let (has_database, superusers) = (superusers.is_some(), superusers.unwrap_or_default());
+    let (section, steps) = (source.config.root().get("authorization"), steps(source, plan)?);
+    let has_users = plan.users().len() > superusers.len() + publishers.len();
+    let has_providers = !plan.spec["authentication"].is_null();
+    let lacks_users = plan.users().len() == publishers.len() && (has_database || !has_providers);
+    let has_external = has_providers || lacks_users && !has_database;
+    let clients = Clients {
+        has_external,
+        lacks_users,
+        grants: [true; 2],
+        dollar_levels: dollar_levels(&steps),
+    };
+    add_privileges(superusers, publishers, &clients, plan);
+    let mut chain = Chain {
+        clients,
+        may_default: true,
+        denies_any_root: false,
+        has_rules: false,
+        has_service: false,
+    };
+    // Without the node's configuration, it is unknown whether the default applies.
+    let default = if source.is_complete { "allow" } else { "deny" };
+    let no_match = section
+        .get("no_match")
+        .parsed("allow or deny", |it| ["deny", "allow"].iter().position(|own| *own == it))?;
+    let (mut allows_rest, mut is_over) = (no_match.map_or(default == "allow", |it| it == 1), false);
+    for step in &steps {
+        match step {
+            Step::Rule(rule) if is_over => plan.note_line(
+                Translated,
+                "Omitted, because an earlier rule decides everything",
+                &rule.at,
+            ),
+            Step::Service(setting) | Step::Unknown(setting, _) if is_over => plan.note(
+                Translated,
+                "Omitted, because an earlier rule decides everything",
+                setting,
+            ),
+            Step::Rule(rule) if rule.is_final() => {
+                (allows_rest, is_over) = (rule.allows, true);
+                plan.note_line(Translated, "ACL rules", &rule.at);
+            }
+            Step::Rule(rule) => {
+                if rule.allows && chain.clients.has_external && !chain.clients.grants[1] {
+                    plan.note_line(Unsupported, "These Allow rules follow an authoriser that could deny, so they do not apply to external users", &rule.at);
+                }
+                chain.denies_any_root |= acl_translation::add(rule, &chain.clients, plan);
+                chain.has_rules = true;
+            }
+            Step::Service(setting) => chain.service(source, setting, has_users, plan)?,
+            Step::Unknown(setting, advice) => {
+                plan.note(
+                    Unsupported,
+                    &format!("The rules of these authorisers are not imported. {advice}"),
+                    setting,
+                );
+                chain.lose([true, true], setting, plan);
+            }
+        }
+    }
+    if allows_rest && chain.may_default && !chain.denies_any_root {
+        plan.set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
+    } else if allows_rest {
+        // Default access would also allow the `$` topics that a Deny's wildcard may match in EMQX.
+        let all = Term::Atom("all".to_owned());
+        let rest = Rule::new(
+            [&Term::Atom("allow".to_owned()), &all, &all],
+            Who::All,
+            &section.get("no_match").location(),
+        );
+        rest.iter().for_each(|rule| _ = acl_translation::add(rule, &chain.clients, plan));
+    }
+    if section.get("deny_action").text_or("ignore")? == "disconnect" {
+        plan.set("brokerConfig.mqtt.on_denial", "disconnect");
+    }
+    Ok(())
+}

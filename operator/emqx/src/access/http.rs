@@ -1,0 +1,118 @@
+//! Translates the request of an HTTP authenticator or authoriser.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+
+use broker_config::{TemplatePurpose, replace_placeholders};
+use operator_migration::Difference::Different;
+use operator_migration::{Error, NodeValue, Plan, Setting};
+use serde_json::{Map, Value, json};
+
+use crate::remote::{Remote, is_literal};
+
+/// EMQX's placeholders that Dunlin does not fill.
+const MISSING: [&str; 4] = ["cert_pem", "listener", "client_attrs.", "extra."];
+
+/// Adapts the placeholders of one request.
+struct Adapter {
+    purpose: TemplatePurpose,
+    lacks_placeholder: Cell<bool>,
+    has_literal: Cell<bool>,
+}
+
+impl Adapter {
+    fn text(&self, text: &str) -> String {
+        let adapted = replace_placeholders(text, |name| {
+            Ok::<_, Infallible>(match name.trim_start_matches('.') {
+                name if name == "$" || self.purpose.has(name) => format!("${{{name}}}"),
+                "zone" => "default".to_owned(),
+                "mountpoint" => String::new(),
+                name => {
+                    self.lacks_placeholder.set(
+                        self.lacks_placeholder.get()
+                            || MISSING.iter().any(|it| name.starts_with(it)),
+                    );
+                    // EMQX sends an unknown placeholder as it is.
+                    format!("${{$}}{{{name}}}")
+                }
+            })
+        });
+        adapted.unwrap_or_default()
+    }
+
+    fn json(&self, setting: &Setting<'_>) -> Result<Value, Error> {
+        Ok(match setting.value() {
+            Some(NodeValue::List(_)) => {
+                setting.items().iter().map(|it| self.json(it)).collect::<Result<_, _>>()?
+            }
+            Some(NodeValue::Map(_)) | None => {
+                let members = setting
+                    .members()
+                    .into_iter()
+                    .map(|(key, it)| Ok((self.text(key), self.json(&it)?)));
+                members.collect::<Result<Map<_, _>, Error>>()?.into()
+            }
+            Some(_) => {
+                let text = setting.text_or("")?;
+                self.has_literal.set(self.has_literal.get() || is_literal(text));
+                self.text(text).into()
+            }
+        })
+    }
+}
+
+/// The request as an `httpTemplate`; `None` if it needs a value that Dunlin cannot send.
+pub(super) fn template(
+    remote: &Remote<'_>,
+    purpose: TemplatePurpose,
+    plan: &mut Plan<'_>,
+) -> Result<Option<Value>, Error> {
+    let setting = remote.setting;
+    let adapter =
+        Adapter { purpose, lacks_placeholder: Cell::new(false), has_literal: Cell::new(false) };
+    let url = adapter.text(setting.required("url")?);
+    let body = match (setting.get("body").value(), adapter.json(&setting.get("body"))?) {
+        (_, body @ Value::Object(_)) => body.to_string(),
+        _ => return Err(setting.get("body").error("must be an object")),
+    };
+    let mut headers = Vec::new();
+    for (name, value) in setting.get("headers").members() {
+        headers.push((name, adapter.text(value.text_or("")?)));
+    }
+    let has_userinfo =
+        url.split('/').nth(2).is_some_and(|authority| authority.contains(['@', '$']));
+    if adapter.lacks_placeholder.get() || has_userinfo {
+        return Ok(None);
+    }
+    let method = setting.get("method").parsed("get or post", |it| {
+        [("get", "Get"), ("post", "Post")].into_iter().find(|(own, _)| *own == it)
+    })?;
+    let headers = Vec::from_iter(
+        headers.into_iter().filter_map(|(name, value)| remote.header(name, value, plan)),
+    );
+    let mut template = json!({
+        "method": method.map_or("Post", |(_, method)| method),
+        "url": url,
+        "headers": headers,
+        "tls": remote.tls(url.starts_with("https:"), plan)?,
+    });
+    if let Some((base, query)) = url.split_once('?')
+        && query
+            .split('&')
+            .any(|pair| is_literal(pair.split_once('=').map_or(pair, |(_, value)| value)))
+    {
+        template["url"] = base.into();
+        template["querySecretRef"] =
+            json!({"name": plan.secret(remote.name, [("query", query.into())])});
+    }
+    match adapter.has_literal.get() {
+        true => {
+            template["bodySecretRef"] =
+                json!({"name": plan.secret(remote.name, [("body", body.into())])})
+        }
+        false => template["body"] = body.into(),
+    }
+    let text = "If one of these services fails, Dunlin rejects or disconnects the client instead of asking the next source";
+    plan.report.about(Different, text, setting.describe());
+    Ok(Some(template))
+}

@@ -1,0 +1,47 @@
+//! Translates authentication and authorisation.
+
+mod acl_rule;
+mod acl_translation;
+mod authentication;
+mod authorization;
+mod http;
+mod users;
+
+use operator_migration::Difference::{Different, Wider};
+use operator_migration::{Error, Plan};
+
+pub(crate) use users::is_user_file;
+
+use crate::Source;
+use crate::listeners::Listeners;
+
+/// Whether the text has a rule of `acl.conf`.
+pub(crate) fn is_acl_file(text: &str) -> bool {
+    let mut rules = text.lines().filter_map(|line| line.trim_start().strip_prefix('{'));
+    rules.any(|rule| ["allow", "deny"].contains(&rule.split(',').next().unwrap_or_default().trim()))
+}
+
+pub(crate) fn add(
+    source: &Source<'_>,
+    user_files: &[String],
+    listeners: &Listeners,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    let superusers = authentication::add(source, user_files, listeners, plan)?;
+    // A client that chooses its ID could take over another's session, or its `%c` topics.
+    match users::replaces_client_id(source)? {
+        Some((setting, true))
+            if plan.spec["authentication"].is_null() && !plan.options.accepts_wider =>
+        {
+            plan.note(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. To allow any, add --accept-wider", &setting);
+        }
+        Some((setting, _)) => plan.note(
+            Wider,
+            "Dunlin does not replace client IDs, so a client can use another's",
+            &setting,
+        ),
+        None => {}
+    }
+    let publishers = users::add_api_keys(source, plan)?;
+    authorization::add(source, superusers.as_deref(), &publishers, plan)
+}

@@ -1,0 +1,329 @@
+//! Reads the built-in database's users and the API keys.
+
+use std::collections::BTreeMap;
+
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
+use broker_core::types::ClientId;
+use broker_policy::PasswordHash;
+use data_encoding::HEXLOWER;
+use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::{
+    ClientCertificates, Error, Listener, Location, Password, Plan, Setting, User,
+};
+use serde_json::Value;
+
+use crate::Source;
+use crate::erlang::Term;
+
+const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
+/// With fewer PBKDF2 iterations, a hash counts as weak.
+const ITERATIONS_STRONG: u64 = 10_000;
+
+/// How an authenticator hashes passwords.
+pub(super) enum Scheme {
+    /// The password, with the salt at this position.
+    Plain(String),
+    Bcrypt,
+    /// A scheme of [`PasswordHash::from_emqx`], and whether it is weak.
+    Hex(String, bool),
+}
+
+impl Scheme {
+    pub(super) fn of(authenticator: &Setting<'_>) -> Result<Self, Error> {
+        let algorithm = authenticator.get("password_hash_algorithm");
+        let position = algorithm.get("salt_position").text_or("prefix")?.replace("disable", "none");
+        // Neither is needed for verification.
+        ["salt_rounds", "dk_length"]
+            .iter()
+            .try_for_each(|key| algorithm.get(key).text().map(drop))?;
+        Ok(match algorithm.get("name").text_or("sha256")? {
+            "plain" => Self::Plain(position),
+            "bcrypt" => Self::Bcrypt,
+            "pbkdf2" => {
+                let iterations = algorithm.get("iterations").number()?.unwrap_or(4_096);
+                Self::Hex(
+                    format!("{}:{iterations}", algorithm.required("mac_fun")?),
+                    iterations < ITERATIONS_STRONG,
+                )
+            }
+            name @ ("md5" | "sha" | "sha256" | "sha512") => {
+                Self::Hex(format!("{name}:{position}"), true)
+            }
+            _ => {
+                return Err(algorithm
+                    .get("name")
+                    .error("must be plain, md5, sha, sha256, sha512, bcrypt or pbkdf2"));
+            }
+        })
+    }
+
+    fn password(&self, hash: &[u8], salt: &[u8]) -> Result<Password, String> {
+        let text = String::from_utf8_lossy(hash);
+        let parsed = match self {
+            Self::Plain(position) => {
+                let password = match position.as_str() {
+                    "prefix" => hash.strip_prefix(salt),
+                    "suffix" => hash.strip_suffix(salt),
+                    _ => Some(hash),
+                };
+                return password
+                    .map(|it| Password::Plain(it.to_vec()))
+                    .ok_or_else(|| "the password lacks its salt".to_owned());
+            }
+            Self::Bcrypt => {
+                PasswordHash::parse_any(text.trim()).map(|hash| Password::Hash(hash, false))
+            }
+            Self::Hex(scheme, is_weak) => PasswordHash::from_emqx(scheme, text.trim(), salt)
+                .map(|hash| Password::Hash(hash, *is_weak)),
+        };
+        parsed.map_err(|error| format!("{error}, and password_hash_algorithm"))
+    }
+}
+
+/// A user's fields by name.
+type Row = (BTreeMap<String, Vec<u8>>, Location);
+
+pub(crate) fn is_user_file(text: &str) -> bool {
+    let header = text
+        .lines()
+        .find(|line| !line.trim().is_empty() && !line.starts_with("sep="))
+        .unwrap_or_default();
+    let mut columns = header.split([',', ';', '\t']).map(|name| name.trim().trim_matches('"'));
+    columns.any(|name| name.eq_ignore_ascii_case("user_id"))
+        || text.trim_start().starts_with('[') && text.contains("\"user_id\"")
+}
+
+fn read_file(name: &str, text: &str) -> Result<Vec<Row>, Error> {
+    let file = Location::of(name);
+    if let Some(line) = text.lines().position(|line| line.contains(UNREADABLE)) {
+        return Err(file.plus(line + 1).error(UNREADABLE_ADVICE));
+    }
+    if text.trim_start().starts_with('[') {
+        let invalid = |error: serde_json::Error| {
+            file.plus(error.line()).error("this is not a JSON array of users")
+        };
+        let users: Vec<BTreeMap<String, Value>> = serde_json::from_str(text).map_err(invalid)?;
+        let mut lines = (1..)
+            .zip(text.lines())
+            .flat_map(|(number, line)| line.matches("\"user_id\"").map(move |_| number));
+        let bytes = |value: Value| {
+            value.as_str().map_or_else(|| value.to_string(), str::to_owned).into_bytes()
+        };
+        let row = |user: BTreeMap<_, Value>| {
+            user.into_iter()
+                .filter(|(_, it)| !it.is_null())
+                .map(|(key, value)| (key, bytes(value)))
+                .collect()
+        };
+        return Ok(users
+            .into_iter()
+            .map(|user| (row(user), file.plus(lines.next().unwrap_or(0))))
+            .collect());
+    }
+    // Spreadsheets may name the separator in a line of its own.
+    let text = text
+        .strip_prefix("sep=")
+        .map_or(text, |rest| &rest[rest.find('\n').unwrap_or(rest.len())..]);
+    let header = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
+    let separator = header.bytes().find(|byte| b",;\t".contains(byte)).unwrap_or(b',');
+    let mut reader = csv::ReaderBuilder::new()
+        .delimiter(separator)
+        .trim(csv::Trim::All)
+        .flexible(true)
+        .from_reader(text.as_bytes());
+    let line =
+        |position: Option<&csv::Position>| file.plus(position.map_or(0, |it| it.line() as usize));
+    let invalid = |error: csv::Error| line(error.position()).error("this is not a CSV record");
+    let names =
+        Vec::from_iter(reader.headers().map_err(invalid)?.iter().map(str::to_ascii_lowercase));
+    let mut rows = Vec::new();
+    for record in reader.records() {
+        let record = record.map_err(invalid)?;
+        if record.iter().skip(names.len()).any(|field| !field.is_empty()) {
+            return Err(line(record.position()).error("this record has more fields than the header: quote those that contain the separator"));
+        }
+        if record.iter().any(|field| !field.is_empty()) {
+            rows.push((
+                names.iter().cloned().zip(record.iter().map(Into::into)).collect(),
+                line(record.position()),
+            ));
+        }
+    }
+    Ok(rows)
+}
+
+fn exported(source: &Source<'_>) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    for (row, at) in source.rows("emqx_authn_mnesia")? {
+        let [key, hash, salt, superuser, ..] = &row[..] else {
+            return Err(at.error("this user has an unknown format"));
+        };
+        // Other chains belong to gateways or single listeners.
+        if let Some(("mqtt:global", name)) = key.tagged() {
+            let bytes = |term: &Term| {
+                term.bytes().or(term.text().map(str::as_bytes)).unwrap_or_default().to_vec()
+            };
+            let fields = [
+                ("user_id", name),
+                ("password_hash", hash),
+                ("salt", salt),
+                ("is_superuser", superuser),
+            ];
+            rows.push((
+                fields.into_iter().map(|(name, term)| (name.to_owned(), bytes(term))).collect(),
+                at,
+            ));
+        }
+    }
+    Ok(rows)
+}
+
+/// The setting that makes EMQX replace client IDs, and whether it uses the username.
+pub(super) fn replaces_client_id<'a>(
+    source: &'a Source<'_>,
+) -> Result<Option<(Setting<'a>, bool)>, Error> {
+    let [flag, expression] =
+        ["use_username_as_clientid", "clientid_override"].map(|key| source.mqtt(key));
+    Ok(match (flag.flag(false)?, expression.text_or("disabled")?) {
+        (false, "disabled") => None,
+        (true, "disabled") => Some((flag, true)),
+        (_, text) => Some((expression, text == "username")),
+    })
+}
+
+/// Adds the users of the built-in database, and returns the superusers.
+pub(super) fn add(
+    source: &Source<'_>,
+    authenticator: &Setting<'_>,
+    files: &[String],
+    plan: &mut Plan<'_>,
+) -> Result<Vec<String>, Error> {
+    let (scheme, file) = (Scheme::of(authenticator)?, authenticator.get("bootstrap_file"));
+    // The columns show whether a password is hashed.
+    authenticator.get("bootstrap_type").text()?;
+    let by_client_id = authenticator.get("user_id_type").text_or("username")? == "clientid";
+    if by_client_id {
+        let text = "Users are identified by username, so each device must send its client ID as its username";
+        plan.note(Different, text, &authenticator.get("user_id_type"));
+    }
+    let pins_client_id = by_client_id
+        || replaces_client_id(source)?
+            .is_some_and(|(_, is_username)| is_username && !plan.options.accepts_wider);
+    let mut rows = exported(source)?;
+    let bootstrap = source
+        .find(file.text_or(DEFAULT_FILE)?)?
+        .filter(|name| !files.contains(name) && source.is_complete | file.is_set());
+    for name in files.iter().chain(&bootstrap) {
+        rows.extend(read_file(name, &source.input.text(name)?)?);
+    }
+    if rows.is_empty() {
+        let text = "The input has no users of the built-in database. Add the archive of `emqx ctl data export`, or a user file with --users";
+        plan.report.about(Unsupported, text, file.or(authenticator.clone()).describe());
+    }
+    let mut superusers = Vec::new();
+    for (fields, at) in rows {
+        let field = |name: &str| fields.get(name).map_or(&[][..], Vec::as_slice);
+        let name = str::from_utf8(field("user_id")).ok().filter(|name| !name.is_empty());
+        let name = name.ok_or_else(|| at.error("this user needs a user_id in UTF-8"))?;
+        let password = match field("password_hash") {
+            [] => Ok(Password::Plain(field("password").to_vec())),
+            hash => scheme.password(hash, field("salt")),
+        };
+        let user = User {
+            password,
+            client_id: pins_client_id.then(|| name.to_owned()),
+            groups: Vec::new(),
+            at,
+        };
+        if plan.add_user(name, user) && field("is_superuser").eq_ignore_ascii_case(b"true") {
+            superusers.push(name.to_owned());
+        }
+    }
+    Ok(superusers)
+}
+
+/// An API key, its secret, and where it is defined.
+type ApiKey = (String, Result<Password, String>, Location);
+
+/// The API keys that may publish.
+fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Error> {
+    let mut keys = Vec::new();
+    for (row, at) in source.rows("emqx_app")? {
+        let [_, key, hash, enabled, extra, expiry, ..] = &row[..] else { continue };
+        let is_viewer = extra.get("role").and_then(Term::text) == Some("viewer");
+        if let (Some(key), Some((salt, hash))) =
+            (key.text(), hash.bytes().and_then(|it| it.split_at_checked(4)))
+            && enabled.text() == Some("true")
+            && !is_viewer
+            && expiry.integer().is_none_or(|end| {
+                end > plan.options.now.as_second()
+                    && plan.keeps_without("the expiry of an API key", "these keys are", &at)
+            })
+        {
+            // EMQX generates these secrets, so a fast hash is enough.
+            let hash = PasswordHash::from_emqx("sha256:prefix", &HEXLOWER.encode(hash), salt);
+            keys.push((
+                key.to_owned(),
+                hash.map(|it| Password::Hash(it, false)).map_err(|it| it.to_string()),
+                at,
+            ));
+        }
+    }
+    let root = source.config.root();
+    let setting = root.get("api_key.bootstrap_file").or(root.get("dashboard.bootstrap_users_file"));
+    let Some(path) = setting.text()?.filter(|path| !path.is_empty()) else { return Ok(keys) };
+    let Some(name) = source.find(path)? else {
+        plan.note(
+            Unsupported,
+            "The API keys are not in the input. Add the file if a backend publishes over HTTP",
+            &setting,
+        );
+        return Ok(keys);
+    };
+    for (number, line) in (1..).zip(source.input.text(&name)?.lines()) {
+        if let [key, secret] | [key, secret, "administrator" | "publisher"] =
+            line.trim().split(':').collect::<Vec<_>>()[..]
+        {
+            keys.push((
+                key.to_owned(),
+                Ok(Password::Plain(secret.into())),
+                Location::of(&name).plus(number),
+            ));
+        }
+    }
+    Ok(keys)
+}
+
+/// Turns API keys into users that can only use the HTTP listener, and returns their names.
+pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for (key, password, at) in api_keys(source, plan)? {
+        if plan.add_user(
+            &key,
+            User { password, client_id: Some(ClientId::HTTP.to_owned()), groups: Vec::new(), at },
+        ) {
+            names.push(key);
+        }
+    }
+    if !names.is_empty() {
+        let bind = source.config.root().get("dashboard.listeners.http.bind");
+        let (host, port) =
+            bind.text_or("18083")?.rsplit_once(':').unwrap_or(("", bind.text_or("18083")?));
+        let port = port.parse().ok().filter(|port| *port > 0).unwrap_or(18_083);
+        let certificates = ClientCertificates::Ignored;
+        plan.add_listener(
+            Listener {
+                name: "api",
+                protocol: "http",
+                host,
+                port,
+                has_proxy: false,
+                certificates,
+                limits: Value::Null,
+            },
+            &bind,
+        );
+        plan.report.add(Different, "Of EMQX's REST API, only POST /api/v5/publish and /api/v5/publish/bulk exist. Use the admin API for the rest");
+    }
+    Ok(names)
+}

@@ -1,0 +1,284 @@
+//! Reads the EMQX service of a Compose file, or an `EMQX` resource.
+
+use data_encoding::BASE64;
+use operator_migration::Difference::{Translated, Unsupported};
+use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use serde_json::{Value, json};
+
+use super::variables::{Variables, interpolate, read_env_file};
+
+/// How EMQX is run.
+#[derive(Default)]
+pub(super) struct Deployment {
+    pub(super) variables: Variables,
+    /// The configuration inside a resource.
+    pub(super) config: Option<(String, Location)>,
+    pub(super) image: String,
+    /// The Service of the listeners.
+    pub(super) service: Value,
+}
+
+pub(super) fn is_yaml(name: &str) -> bool {
+    [".yaml", ".yml"].iter().any(|end| name.to_ascii_lowercase().ends_with(end))
+}
+
+fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Error> {
+    let options = serde_saphyr::options! { with_snippet: false };
+    serde_saphyr::from_str_multiple_with_options(&input.text(name)?, options).map_err(|error| {
+        Location::of(name).error(broker_redact::parser_message(&error.to_string()))
+    })
+}
+
+fn is_resource(document: &Value) -> bool {
+    document["kind"] == "EMQX"
+}
+
+fn compose_service(document: &Value) -> Option<&Value> {
+    let mut services = document["services"].as_object()?.iter();
+    let is_emqx = |(name, service): &(&String, &Value)| match service["image"].as_str() {
+        // An initialisation container may use the same image.
+        Some(image) if file_name(image).starts_with("emqx") => {
+            !file_name(image).contains("exporter")
+                && !name.contains("init")
+                && service["restart"] != "no"
+        }
+        _ => {
+            name.contains("emqx") && !service["build"].is_null()
+                || service["environment"].to_string().contains("EMQX_NODE__")
+        }
+    };
+    Some(services.find(is_emqx)?.1)
+}
+
+/// Whether the file deploys EMQX. A damaged one counts if it mentions EMQX's settings.
+pub(super) fn deploys_emqx(input: &Input<'_>, name: &str) -> bool {
+    let text = if is_yaml(name) { input.text(name).unwrap_or_default() } else { String::new() };
+    text.to_ascii_lowercase().contains("emqx")
+        && match documents(input, name) {
+            Ok(all) => all.iter().any(|it| is_resource(it) || compose_service(it).is_some()),
+            Err(_) => text.contains("EMQX_") || text.contains("apps.emqx.io"),
+        }
+}
+
+/// The first line that has this word, since the YAML parser returns no positions.
+fn line_of(file: &str, text: &str, word: &str) -> Location {
+    let has_it =
+        |line: &str| line.split(|it: char| !it.is_alphanumeric() && it != '_').any(|it| it == word);
+    let line = text.lines().position(|line| !line.trim_start().starts_with('#') && has_it(line));
+    Location::of(file).plus(line.map_or(0, |index| index + 1))
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    (!value.is_null()).then(|| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+}
+
+fn list(value: &Value) -> impl Iterator<Item = &Value> {
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
+        .iter()
+        .filter(|it| !it.is_null())
+}
+
+pub(super) fn read(
+    input: &mut Input<'_>,
+    name: &str,
+    plan: &mut Plan<'_>,
+) -> Result<Deployment, Error> {
+    let documents = documents(input, name)?;
+    let mut resources = documents.iter().filter(|it| is_resource(it));
+    match (resources.next(), resources.next(), documents.iter().find_map(compose_service)) {
+        (Some(_), Some(_), _) => {
+            Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
+        }
+        (Some(resource), ..) => read_resource(input, name, &resource["spec"], plan),
+        (.., Some(service)) => read_service(input, name, service, plan),
+        _ => Err(Location::of(name)
+            .error("it has no EMQX resource, and no Compose service with an emqx image")),
+    }
+}
+
+fn read_service(
+    input: &mut Input<'_>,
+    file: &str,
+    service: &Value,
+    plan: &mut Plan<'_>,
+) -> Result<Deployment, Error> {
+    let text = input.text(file)?;
+    let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
+        Some(name) => read_env_file(&name, &input.text(&name)?),
+        None => Variables::new(),
+    };
+    project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
+    let expand = |value: &str| interpolate(value, &project, false);
+    let mut variables = Variables::new();
+    for entry in list(&service["env_file"]) {
+        let path = scalar(entry.get("path").unwrap_or(entry))
+            .and_then(|path| beside(file, &expand(&path)?));
+        match path.filter(|name| input.has(name)) {
+            Some(name) => variables.extend(read_env_file(&name, &input.text(&name)?)),
+            None => missing_variables(&line_of(file, &text, "env_file"), plan),
+        }
+    }
+    let pairs: Vec<(String, Option<String>)> = match &service["environment"] {
+        Value::Object(pairs) => {
+            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
+        }
+        lines => list(lines)
+            .filter_map(scalar)
+            .map(|line| match line.split_once('=') {
+                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+                None => (line, None),
+            })
+            .collect(),
+    };
+    for (name, value) in pairs {
+        let (value, at) =
+            (expand(&value.unwrap_or_else(|| format!("${name}"))), line_of(file, &text, &name));
+        variables.insert(name, (value, at));
+    }
+    for volume in list(&service["volumes"]) {
+        let short = scalar(volume).filter(|_| !volume.is_object()).and_then(|it| expand(&it));
+        let both = short.unwrap_or_else(|| {
+            [&volume["source"], &volume["target"]]
+                .map(|it| scalar(it).unwrap_or_default())
+                .join(":")
+        });
+        if let [source, target, ..] = both.split(':').collect::<Vec<_>>()[..]
+            && source.starts_with(['.', '/'])
+        {
+            // A source outside the input matches no file.
+            let name = beside(file, source).unwrap_or_else(|| source.to_owned());
+            let is_copied = input.names().any(|it| it.starts_with(&name));
+            if is_copied || source.starts_with("./") {
+                input.mount(target, name);
+            }
+        }
+    }
+    let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
+    Ok(Deployment { variables, image, ..Deployment::default() })
+}
+
+fn missing_variables(at: &Location, plan: &mut Plan<'_>) {
+    let text = "These variables are not in the input, and may override any setting. Add them, and import again";
+    plan.note_line(Unsupported, text, at);
+}
+
+/// The entries of the input's Secret or ConfigMap with this name.
+fn object_data(input: &Input<'_>, name: &Value) -> Vec<(String, Vec<u8>)> {
+    let all = input
+        .names()
+        .filter(|file| is_yaml(file))
+        .flat_map(|file| documents(input, file).unwrap_or_default());
+    let all = all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]));
+    let mut data = Vec::new();
+    for object in all.filter(|it| name.is_string() && it["metadata"]["name"] == *name) {
+        let fields: &[_] = match object["kind"].as_str() {
+            Some("Secret") => &[("data", true), ("stringData", false)],
+            Some("ConfigMap") => &[("data", false)],
+            _ => &[],
+        };
+        for (field, is_encoded) in fields {
+            data.extend(object[field].as_object().into_iter().flatten().filter_map(
+                |(key, value)| {
+                    let bytes = value.as_str()?.as_bytes();
+                    Some((
+                        key.clone(),
+                        if *is_encoded { BASE64.decode(bytes).ok()? } else { bytes.to_vec() },
+                    ))
+                },
+            ));
+        }
+    }
+    data
+}
+
+fn read_resource(
+    input: &mut Input<'_>,
+    file: &str,
+    spec: &Value,
+    plan: &mut Plan<'_>,
+) -> Result<Deployment, Error> {
+    let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
+    let mut variables = Variables::new();
+    for source in list(&core["envFrom"]) {
+        let data =
+            object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
+        let at = line_of(file, &text, "envFrom");
+        if data.is_empty() {
+            missing_variables(&at, plan);
+        }
+        variables.extend(
+            data.into_iter()
+                .map(|(name, value)| (name, (String::from_utf8(value).ok(), at.clone()))),
+        );
+    }
+    for variable in list(&core["env"]) {
+        let from = variable["valueFrom"]
+            .get("secretKeyRef")
+            .unwrap_or(&variable["valueFrom"]["configMapKeyRef"]);
+        let stored =
+            object_data(input, &from["name"]).into_iter().find(|(key, _)| from["key"] == *key);
+        let value = scalar(&variable["value"]).or_else(|| String::from_utf8(stored?.1).ok());
+        let name = scalar(&variable["name"]).unwrap_or_default();
+        variables.insert(name.clone(), (value, line_of(file, &text, &name)));
+    }
+    for mount in list(&core["extraVolumeMounts"]) {
+        let volume = list(&core["extraVolumes"])
+            .find(|it| it["name"] == mount["name"])
+            .unwrap_or(&Value::Null);
+        let name = volume["secret"].get("secretName").unwrap_or(&volume["configMap"]["name"]);
+        let (Some(path), Some(object)) = (mount["mountPath"].as_str(), name.as_str()) else {
+            continue;
+        };
+        let data = object_data(input, name);
+        if !data.is_empty() {
+            input.mount(
+                path,
+                format!("{file}/{object}/{}", mount["subPath"].as_str().unwrap_or_default())
+                    .trim_end_matches('/')
+                    .to_owned(),
+            );
+        }
+        data.into_iter()
+            .for_each(|(key, content)| input.add(format!("{file}/{object}/{key}"), content));
+    }
+    let keys = list(&spec["bootstrapAPIKeys"])
+        .filter_map(|it| Some(format!("{}:{}\n", scalar(&it["key"])?, scalar(&it["secret"])?)));
+    if let keys @ [_, ..] = keys.collect::<String>().as_bytes() {
+        let name = format!("{file}/bootstrapAPIKeys");
+        variables.insert(
+            "EMQX_API_KEY__BOOTSTRAP_FILE".to_owned(),
+            (Some(name.clone()), line_of(file, &text, "bootstrapAPIKeys")),
+        );
+        input.add(name, keys.to_vec());
+    }
+    let counts = [core, &spec["replicantTemplate"]["spec"]].map(|it| it["replicas"].as_u64());
+    if plan.options.replicas.is_none() && counts != [None, None] {
+        let count = counts.into_iter().flatten().fold(0, u64::saturating_add);
+        plan.set("replicas", if count == 1 { 1 } else { count.clamp(3, 15) });
+        plan.note_line(
+            Translated,
+            "The number of brokers, which is 1, or 3 to 15",
+            &line_of(file, &text, "replicas"),
+        );
+    }
+    let config =
+        spec["config"]["data"].as_str().or(spec["bootstrapConfig"].as_str()).map(|config| {
+            let (skipped, first) = config
+                .lines()
+                .enumerate()
+                .find(|(_, line)| !line.trim().is_empty())
+                .unwrap_or_default();
+            let line = text.lines().position(|line| line.trim() == first.trim());
+            (
+                config.to_owned(),
+                Location::of(file)
+                    .plus(line.map_or(1, |index| (index + 1).saturating_sub(skipped))),
+            )
+        });
+    let service = &spec["listenersServiceTemplate"];
+    let service =
+        json!({"type": service["spec"]["type"], "annotations": service["metadata"]["annotations"]});
+    Ok(Deployment { variables, config, image: scalar(&spec["image"]).unwrap_or_default(), service })
+}

@@ -1,0 +1,292 @@
+//! Parses EMQX's dialect of HOCON. Libraries for HOCON keep no line numbers, and read includes from
+//! any path.
+
+use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
+
+/// Loads an included file for the directive at a location. `None` if it does not exist.
+pub type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Option<Node>, Error>;
+
+struct Parser<'a> {
+    rest: &'a str,
+    at: Location,
+    include: Include<'a>,
+}
+
+/// Parses a document whose first line is at `start`, and whose root is nested `depth` levels deep.
+///
+/// # Errors
+/// The first syntax error, with its line.
+pub fn parse<'a>(
+    text: &'a str,
+    start: Location,
+    depth: usize,
+    include: Include<'a>,
+) -> Result<Node, Error> {
+    let mut parser = Parser { rest: text, at: start, include };
+    parser.skip(true);
+    let root = match parser.eat("{") {
+        true => parser.members(depth, Some("}"))?,
+        false => parser.members(depth, None)?,
+    };
+    parser.end(root)
+}
+
+/// Parses the value of an environment variable, which is plain text unless it is HOCON.
+pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
+    let include =
+        &mut |_: &str, at: &Location, _| Err(at.error("a variable cannot include a file"));
+    let mut parser = Parser { rest: text.trim(), at: at.clone(), include };
+    let plain = Node::new(NodeValue::Text(text.to_owned()), at.clone());
+    match parser.rest.chars().next() {
+        Some(first @ ('{' | '[' | '"')) => {
+            match parser.value(0).and_then(|value| parser.end(value)) {
+                Ok(value) => Ok(value.unwrap_or(plain)),
+                // An IPv6 address also starts with a bracket.
+                Err(_) if first == '"' || text.contains("]:") => Ok(plain),
+                Err(error) => Err(error),
+            }
+        }
+        _ => Ok(plain),
+    }
+}
+
+/// Merges as HOCON does. A member whose key is a number addresses an array's item, from 1.
+pub(super) fn merge(base: &mut Node, new: Node) {
+    let NodeValue::Map(members) = new.value else { return *base = new };
+    let index = |key: &str| key.parse::<usize>().ok()?.checked_sub(1);
+    let is_indexed = !members.is_empty() && members.keys().all(|key| index(key).is_some());
+    let is_single = |node: &Node| matches!(&node.value, NodeValue::Map(own) if own.keys().any(|key| index(key).is_none()));
+    if is_indexed && is_single(base) {
+        // `authentication` is an object or an array of them.
+        *base = Node::new(NodeValue::List(vec![base.clone()]), base.at.clone());
+    }
+    match &mut base.value {
+        NodeValue::List(items) if is_indexed => {
+            let mut members =
+                Vec::from_iter(members.into_iter().map(|(key, node)| (index(&key), node)));
+            members.sort_by_key(|(index, _)| *index);
+            for (index, node) in members {
+                match index.and_then(|index| items.get_mut(index)) {
+                    Some(item) => merge(item, node),
+                    None => items.push(node),
+                }
+            }
+        }
+        NodeValue::Map(own) => {
+            for (key, node) in members {
+                match own.get_mut(&key) {
+                    Some(known) => merge(known, node),
+                    None => drop(own.insert(key, node)),
+                }
+            }
+        }
+        _ => *base = Node::new(NodeValue::Map(members), new.at),
+    }
+}
+
+/// An object that has only `value`, at this path.
+pub(super) fn nested(path: Vec<String>, value: Node) -> Node {
+    path.into_iter().rev().fold(value, |value, key| {
+        let at = value.at.clone();
+        Node::new(NodeValue::Map([(key, value)].into()), at)
+    })
+}
+
+impl<'a> Parser<'a> {
+    fn take(&mut self, bytes: usize) -> &'a str {
+        let (taken, rest) = self.rest.split_at(bytes);
+        self.at.line += taken.matches('\n').count();
+        self.rest = rest;
+        taken
+    }
+
+    fn take_while(&mut self, is_taken: impl Fn(char) -> bool) -> &'a str {
+        self.take(self.rest.find(|next| !is_taken(next)).unwrap_or(self.rest.len()))
+    }
+
+    fn eat(&mut self, token: &str) -> bool {
+        self.rest.starts_with(token) && !self.take(token.len()).is_empty()
+    }
+
+    /// Skips spaces and comments, and optionally line ends.
+    fn skip(&mut self, crosses_lines: bool) {
+        loop {
+            self.take_while(|next| next.is_whitespace() && (crosses_lines || next != '\n'));
+            if !self.rest.starts_with('#') && !self.rest.starts_with("//") {
+                return;
+            }
+            self.take_while(|next| next != '\n');
+        }
+    }
+
+    fn end<T>(&mut self, result: T) -> Result<T, Error> {
+        self.skip(true);
+        if self.rest.is_empty() {
+            Ok(result)
+        } else {
+            Err(self.at.error("remove the text after the last bracket"))
+        }
+    }
+
+    /// Skips to the next member or item. Returns `false` after the closing bracket.
+    fn has_next(&mut self, opened: &Location, close: Option<&str>) -> Result<bool, Error> {
+        self.skip(true);
+        while self.eat(",") {
+            self.skip(true);
+        }
+        match close {
+            Some(close) if self.rest.is_empty() => {
+                Err(opened.error(format!("this bracket needs a closing {close}")))
+            }
+            Some(close) => Ok(!self.eat(close)),
+            None => Ok(!self.rest.is_empty()),
+        }
+    }
+
+    fn members(&mut self, depth: usize, close: Option<&str>) -> Result<Node, Error> {
+        let opened = self.at.clone();
+        let mut object = Node::map(opened.clone());
+        while self.has_next(&opened, close)? {
+            let (at, path) = (self.at.clone(), self.key()?);
+            let depth = depth + path.len();
+            if depth > DEPTH_MAX {
+                return Err(at.error(format!(
+                    "settings and includes are nested more than {DEPTH_MAX} levels deep"
+                )));
+            }
+            self.skip(true);
+            let member = if self.eat("=") || self.eat(":") || self.rest.starts_with(['{', '[']) {
+                self.skip(true);
+                self.value(depth)?.map(|value| nested(path, value))
+            } else if path == ["include"] {
+                self.included(&at, depth)?
+            } else {
+                return Err(at.error("a key must be followed by =, : or {"));
+            };
+            member.into_iter().for_each(|member| merge(&mut object, member));
+        }
+        Ok(object)
+    }
+
+    fn included(&mut self, at: &Location, depth: usize) -> Result<Option<Node>, Error> {
+        let brackets = ["required(", "file("].map(|word| self.eat(word));
+        let name = self.quoted()?.ok_or_else(|| at.error("include needs a file name in quotes"))?;
+        brackets.into_iter().filter(|is_open| *is_open).for_each(|_| _ = self.eat(")"));
+        (self.include)(&name, at, depth)
+    }
+
+    fn key(&mut self) -> Result<Vec<String>, Error> {
+        let mut path = Vec::new();
+        loop {
+            let part = match self.quoted()? {
+                Some(part) => part,
+                None => match self
+                    .take_while(|next| !next.is_whitespace() && !".=:{}[],#\"".contains(next))
+                {
+                    "" => return Err(self.at.error("expected a key")),
+                    part => part.to_owned(),
+                },
+            };
+            path.push(part);
+            if !self.eat(".") {
+                return Ok(path);
+            }
+        }
+    }
+
+    /// `None` for `null`, and for an optional substitution, whose variable is unknown.
+    fn value(&mut self, depth: usize) -> Result<Option<Node>, Error> {
+        let at = self.at.clone();
+        if depth > DEPTH_MAX {
+            return Err(at.error(format!("arrays are nested more than {DEPTH_MAX} levels deep")));
+        }
+        if self.eat("{") {
+            return self.members(depth, Some("}")).map(Some);
+        }
+        if !self.eat("[") {
+            return Ok(self.scalar()?.map(|value| Node::new(value, at)));
+        }
+        let mut items = Vec::new();
+        while self.has_next(&at, Some("]"))? {
+            items.extend(self.value(depth + 1)?);
+        }
+        Ok(Some(Node::new(NodeValue::List(items), at)))
+    }
+
+    /// Concatenates the parts of a value up to the end of its line.
+    fn scalar(&mut self) -> Result<Option<NodeValue>, Error> {
+        let (mut text, mut parts, mut is_quoted, mut has_variable) =
+            (String::new(), 0, false, false);
+        loop {
+            if let Some(part) = self.quoted()? {
+                (text, is_quoted) = (text + &part, true);
+            } else if let Some(end) =
+                self.rest.strip_prefix("${").and_then(|rest| rest.find(['}', '\n']))
+            {
+                (text, has_variable) = (text + self.take(end + 3), true);
+            } else {
+                match self.take_while(|next| !next.is_whitespace() && !",{}[]#\"$".contains(next)) {
+                    "" if self.rest.starts_with('$') => text += self.take(1),
+                    "" => return Err(self.at.error("expected a value")),
+                    part => text += part,
+                }
+            }
+            parts += 1;
+            let before = self.rest;
+            self.skip(false);
+            // EMQX also separates the members of `{a = 1 b = 2}` at a space.
+            let word = self
+                .rest
+                .trim_start_matches(|next: char| next.is_alphanumeric() || "_-.\"".contains(next));
+            let is_key = before.len() > self.rest.len()
+                && word.trim_start_matches(' ').starts_with(['=', '{']);
+            if is_key || self.rest.is_empty() || self.rest.starts_with([',', '}', ']', '\n']) {
+                break;
+            }
+            text += if is_quoted { "" } else { &before[..before.len() - self.rest.len()] };
+        }
+        Ok(match text.as_str() {
+            _ if has_variable && parts == 1 && text.starts_with("${?") => None,
+            _ if has_variable => Some(NodeValue::Unresolved(text)),
+            "null" if !is_quoted => None,
+            _ => Some(NodeValue::Text(text)),
+        })
+    }
+
+    fn quoted(&mut self) -> Result<Option<String>, Error> {
+        let at = self.at.clone();
+        let unclosed = || at.error("this string needs a closing quote");
+        if self.eat("\"\"\"") {
+            let end = self.rest.find("\"\"\"").ok_or_else(unclosed)?;
+            // Further quotes at the end belong to the string.
+            let more = self.rest[end + 3..].bytes().take_while(|byte| *byte == b'"').count();
+            let text = self.take(end + more);
+            self.take(3);
+            return Ok(Some(without_indent(text)));
+        }
+        if !self.rest.starts_with('"') {
+            return Ok(None);
+        }
+        let mut is_escaped = true;
+        let end = self.rest.find(|next| {
+            let ends = next == '"' && !is_escaped;
+            is_escaped = next == '\\' && !is_escaped;
+            ends
+        });
+        let literal =
+            self.take(end.ok_or_else(unclosed)? + 1).replace('\n', "\\n").replace('\t', "\\t");
+        serde_json::from_str(&literal)
+            .map(Some)
+            .map_err(|_| at.error("this string has an invalid escape: write a backslash as \\\\"))
+    }
+}
+
+/// `"""~` starts a block whose common indentation is not part of it.
+fn without_indent(text: &str) -> String {
+    let Some(block) = text.strip_prefix("~\n") else { return text.to_owned() };
+    let block = block.strip_suffix('~').unwrap_or(block);
+    let spaces = |line: &str| line.len() - line.trim_start_matches(' ').len();
+    let indent =
+        block.lines().filter(|line| !line.trim().is_empty()).map(spaces).min().unwrap_or(0);
+    Vec::from_iter(block.split('\n').map(|line| &line[indent.min(spaces(line))..])).join("\n")
+}

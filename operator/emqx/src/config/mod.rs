@@ -1,0 +1,329 @@
+//! Finds EMQX's configuration in the input, and merges its layers as EMQX does.
+
+mod deployment;
+pub(crate) mod hocon;
+mod variables;
+
+use broker_config::replace_placeholders;
+use operator_migration::Difference::Note;
+use operator_migration::{
+    Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name,
+};
+use serde_json::Value;
+
+use crate::{Source, access, archive};
+use deployment::{Deployment, deploys_emqx, is_yaml};
+use variables::read_env_file;
+
+const HOME: &str = "/opt/emqx";
+/// The configuration files. A later one overrides the earlier ones.
+const LAYERS: [&str; 3] = ["etc/base.hocon", "data/configs/cluster.hocon", "etc/emqx.conf"];
+const INCLUDES_MAX: usize = 64;
+/// Keys of EMQX 4's configuration file.
+const VERSION_4_KEYS: [&str; 4] = ["listener.tcp.", "zone.external.", "acl_nomatch", "acl_file"];
+
+/// What the file that the user has named contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Hocon,
+    Deployment,
+    Variables,
+    Archive,
+    /// An ACL or user file.
+    Access,
+}
+
+fn kind_of(input: &Input<'_>, name: &str) -> Option<Kind> {
+    const SECTIONS: [&str; 9] = [
+        "node",
+        "cluster",
+        "listeners",
+        "authentication",
+        "authorization",
+        "mqtt",
+        "dashboard",
+        "rule_engine",
+        "bridges",
+    ];
+    if archive::is_archive(name) {
+        return Some(Kind::Archive);
+    }
+    if is_yaml(name) {
+        return deploys_emqx(input, name).then_some(Kind::Deployment);
+    }
+    let text = input.text(name).ok()?;
+    let mut lines = text.lines().map(|line| line.trim_start().trim_start_matches("export "));
+    let is_section = |line: &str| {
+        SECTIONS.iter().filter_map(|it| line.strip_prefix(it)).any(|rest| {
+            rest.trim_start().starts_with(['.', '{', '=', ':']) && rest.contains(['{', '='])
+        })
+    };
+    if access::is_acl_file(&text) || access::is_user_file(&text) {
+        Some(Kind::Access)
+    } else if lines.clone().any(|line| line.starts_with("EMQX_")) {
+        Some(Kind::Variables)
+    } else {
+        (name.ends_with(".hocon") || file_name(name) == "emqx.conf" || lines.any(is_section))
+            .then_some(Kind::Hocon)
+    }
+}
+
+fn is_env_file(input: &Input<'_>, name: &str) -> bool {
+    name.ends_with(".env") && kind_of(input, name) == Some(Kind::Variables)
+}
+
+/// Whether the input is EMQX's.
+#[must_use]
+pub fn is_source(input: &Input<'_>) -> bool {
+    match &input.main {
+        Some(main) => kind_of(input, main).is_some(),
+        None => input.names().any(|name| {
+            LAYERS.iter().any(|layer| file_name(layer) == file_name(name))
+                || archive::is_export(name)
+                || is_env_file(input, name)
+                || deploys_emqx(input, name)
+                || file_name(name) == "acl.conf" && kind_of(input, name).is_some()
+        }),
+    }
+}
+
+/// Also returns the Service of the listeners.
+pub(crate) fn load<'a>(
+    mut input: Input<'a>,
+    plan: &mut Plan<'_>,
+) -> Result<(Source<'a>, Value), Error> {
+    let main = input.main.clone().and_then(|name| Some((kind_of(&input, &name)?, name)));
+    // A named file excludes its alternatives. An archive or an ACL file stands alone.
+    let is_alone =
+        main.as_ref().is_some_and(|(kind, _)| matches!(kind, Kind::Archive | Kind::Access));
+    let choose = |input: &Input<'_>, kind, is_candidate: &dyn Fn(&str) -> bool| match &main {
+        Some((own, name)) if *own == kind => Ok(Some(name.clone())),
+        Some(_) => Ok(None),
+        None => input.only(input.names().filter(|name| is_candidate(name))),
+    };
+    let mut read = Vec::new();
+    let deployed = choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))?;
+    let mut deployment =
+        deployed.as_ref().map(|name| deployment::read(&mut input, name, plan)).transpose()?;
+    if deployment.is_none()
+        && let Some(name) = choose(&input, Kind::Variables, &|name| is_env_file(&input, name))?
+    {
+        deployment = Some(Deployment {
+            variables: read_env_file(&name, &input.text(&name)?),
+            ..Deployment::default()
+        });
+        read.push(name);
+    }
+    let mut layers =
+        if is_alone { vec![None; LAYERS.len()] } else { find_layers(&input, main.as_ref())? };
+    let archive = choose(&input, Kind::Archive, &archive::is_export)?;
+    let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
+    layers[1] = exported
+        .as_ref()
+        .map(|dir| format!("{dir}/cluster.hocon"))
+        .filter(|it| input.has(it))
+        .or(layers[1].take());
+    let is_complete = deployment.is_some() || layers[2].is_some();
+    let Deployment { variables, config: inline, image, service } = deployment.unwrap_or_default();
+    let version = image
+        .rsplit_once(':')
+        .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
+    check_version(version.is_some_and(|major| major < 5), deployed.as_deref())?;
+    read.extend(deployed);
+    let mut reader = Reader { input: &input, read, is_version_known: version.is_some() };
+    let mut config = Node::map(Location::of("(default)"));
+    for name in layers.iter().flatten() {
+        hocon::merge(&mut config, reader.file(name, 0)?);
+    }
+    if let Some((text, at)) = inline {
+        hocon::merge(&mut config, reader.text(&text, at, 0)?);
+    }
+    variables::apply(&variables, &mut config)?;
+    let known = config.clone();
+    substitute(&mut config, &|name| match known.root().get(name).value() {
+        Some(NodeValue::Text(text)) => Some(text.clone()),
+        _ => variables.get(name)?.0.clone(),
+    });
+    reader
+        .read
+        .iter()
+        .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
+    let tables = exported.map(|dir| format!("{dir}/mnesia"));
+    Ok((Source { input, config, is_complete, tables }, service))
+}
+
+fn find_layers(
+    input: &Input<'_>,
+    main: Option<&(Kind, String)>,
+) -> Result<Vec<Option<String>>, Error> {
+    let named = main.filter(|(kind, _)| *kind == Kind::Hocon).map(|(_, name)| name);
+    let place = named
+        .map(|name| LAYERS.iter().position(|it| file_name(it) == file_name(name)).unwrap_or(2));
+    let mut layers: Vec<Option<String>> = Vec::new();
+    for (index, layer) in LAYERS.iter().enumerate() {
+        let found = if place == Some(index) {
+            named.cloned()
+        } else {
+            input.find(&format!("{HOME}/{layer}"))?
+        };
+        // One file may be mounted under the name of another layer.
+        layers.push(found.filter(|name| layers.iter().flatten().all(|known| known != name)));
+    }
+    Ok(layers)
+}
+
+fn check_version(is_older: bool, file: Option<&str>) -> Result<(), Error> {
+    let advice = "this configures EMQX 4 or older, of which only the ACL file can be imported: specify acl.conf itself";
+    if is_older { Err(Location::of(file.unwrap_or_default()).error(advice)) } else { Ok(()) }
+}
+
+struct Reader<'a> {
+    input: &'a Input<'a>,
+    read: Vec<String>,
+    is_version_known: bool,
+}
+
+impl Reader<'_> {
+    fn file(&mut self, name: &str, depth: usize) -> Result<Node, Error> {
+        let text = self.input.text(name)?;
+        let has_older_keys =
+            text.lines().any(|line| VERSION_4_KEYS.iter().any(|key| line.starts_with(key)));
+        check_version(has_older_keys && !self.is_version_known, Some(name))?;
+        self.read.push(name.to_owned());
+        self.text(&text, Location::of(name).plus(1), depth)
+    }
+
+    fn text(&mut self, text: &str, start: Location, depth: usize) -> Result<Node, Error> {
+        hocon::parse(text, start, depth, &mut |path, at, depth| {
+            if self.read.len() > INCLUDES_MAX {
+                return Err(at.error(format!(
+                    "there are more than {INCLUDES_MAX} includes: remove any cycle"
+                )));
+            }
+            let name = beside(&at.file, path).filter(|name| self.input.has(name));
+            let name = name.map_or_else(
+                || self.input.find(&container_path(path, "etc/")),
+                |name| Ok(Some(name)),
+            )?;
+            // EMQX skips a missing file, but this one may exist there and restrict access.
+            let name = name.ok_or_else(|| {
+                at.error(format!(
+                    "{path} is not in the input: copy it there, or remove the include"
+                ))
+            })?;
+            self.file(&name, depth).map(Some)
+        })
+    }
+}
+
+/// Resolves unquoted `${…}` from other settings or the environment.
+fn substitute(node: &mut Node, find: &dyn Fn(&str) -> Option<String>) {
+    const BYTES_MAX: usize = 64 << 10;
+    match &mut node.value {
+        NodeValue::Unresolved(text) if !text.is_empty() => {
+            let mut room = BYTES_MAX;
+            let resolved = replace_placeholders(text, |name| {
+                let value = find(name.trim_start_matches('?')).ok_or(())?;
+                room = room.checked_sub(value.len()).ok_or(())?;
+                Ok::<_, ()>(value)
+            });
+            resolved.into_iter().for_each(|text| node.value = NodeValue::Text(text));
+        }
+        NodeValue::List(items) => items.iter_mut().for_each(|item| substitute(item, find)),
+        NodeValue::Map(members) => members.values_mut().for_each(|member| substitute(member, find)),
+        _ => {}
+    }
+}
+
+/// A configured path as the EMQX image resolves it. A relative one starts at `base`.
+fn container_path(path: &str, base: &str) -> String {
+    match path.trim_start_matches("./").replace("${EMQX_ETC_DIR}", &format!("{HOME}/etc")) {
+        path if path.starts_with('/') => path,
+        path => format!("{HOME}/{base}{path}"),
+    }
+}
+
+impl Source<'_> {
+    /// A protocol setting. Listeners use the default zone, which overrides the global section.
+    pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
+        let root = self.config.root();
+        root.get("zones.default.mqtt").get(key).or(root.get("mqtt").get(key))
+    }
+
+    /// The input's name for a configured path.
+    pub(crate) fn find(&self, path: &str) -> Result<Option<String>, Error> {
+        let found = self.input.find(&container_path(path, ""))?;
+        // The dashboard's ACL file has the same name as the one that it replaces.
+        let is_other = |name: &str| {
+            path.contains("authz/") && !name.contains("authz/") && name.contains("etc/")
+        };
+        Ok(found.filter(|name| !is_other(name)))
+    }
+
+    /// The PEM text that a setting contains or refers to.
+    pub(crate) fn pem(&self, setting: &Setting<'_>) -> Result<Option<String>, Error> {
+        match setting.text()? {
+            Some(text) if text.contains("-----BEGIN") => Ok(Some(text.to_owned())),
+            Some(path) => self.find(path)?.map(|name| self.input.text(&name)).transpose(),
+            None => Ok(None),
+        }
+    }
+
+    /// A password, which may be in a file.
+    pub(crate) fn secret(&self, setting: &Setting<'_>) -> Result<Option<Vec<u8>>, Error> {
+        let Some(text) = setting.text()?.filter(|text| !text.is_empty()) else { return Ok(None) };
+        let Some(path) = text.strip_prefix("file://") else { return Ok(Some(text.into())) };
+        let name = self
+            .find(path)?
+            .ok_or_else(|| setting.error(&format!("is in {path}: copy that file to the input")))?;
+        Ok(Some(self.input.text(&name)?.trim_end().into()))
+    }
+}
+
+/// A duration such as `1h30m`, in milliseconds.
+pub(crate) fn millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+    let units = [
+        ("ms", 1),
+        ("s", 1_000),
+        ("m", 60_000),
+        ("h", 3_600_000),
+        ("d", 86_400_000),
+        ("w", 604_800_000),
+        ("", 1),
+    ];
+    setting.parsed("a duration such as 15s or 2h", |text| measure(text, &units))
+}
+
+/// A size such as `1MB`, in bytes.
+pub(crate) fn bytes(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+    let units = [
+        ("kb", 1 << 10),
+        ("mb", 1 << 20),
+        ("gb", 1 << 30),
+        ("k", 1 << 10),
+        ("m", 1 << 20),
+        ("b", 1),
+        ("", 1),
+    ];
+    setting.parsed("a size such as 1MB", |text| measure(text, &units))
+}
+
+fn measure(mut text: &str, units: &[(&str, u32)]) -> Option<u64> {
+    if text == "infinity" {
+        return Some(u64::MAX);
+    }
+    let mut sum = 0.0;
+    loop {
+        let (number, rest) = text.split_at(
+            text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len()),
+        );
+        let (rest, factor) = units
+            .iter()
+            .find_map(|(unit, factor)| Some((rest.trim_start().strip_prefix(unit)?, factor)))?;
+        sum += number.parse::<f64>().ok()? * f64::from(*factor);
+        if rest.is_empty() {
+            return Some(sum as u64);
+        }
+        text = rest;
+    }
+}

@@ -1,0 +1,135 @@
+//! `EMQX_…` environment variables, env files, and Compose's interpolation.
+
+use std::collections::BTreeMap;
+
+use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
+
+use super::hocon::{merge, nested, parse_value};
+
+/// Limits the result of interpolation, which can double a value with each line.
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Environment variables by name. A value is `None` if it is not in the input.
+pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
+
+/// Reads `NAME=VALUE` lines, with optional `export` and quotes.
+pub(super) fn read_env_file(file: &str, text: &str) -> Variables {
+    let mut variables = Variables::new();
+    let mut rest = text;
+    let mut at = Location::of(file).plus(1);
+    while !rest.is_empty() {
+        let mut end = rest.find('\n').unwrap_or(rest.len());
+        if let Some((name, value)) =
+            rest[..end].split_once('=').filter(|(name, _)| !name.contains('#'))
+        {
+            let start = end - value.trim_start().len();
+            let value = match quoted(&rest[start..]) {
+                Some((value, length)) => {
+                    end = rest[start + length..]
+                        .find('\n')
+                        .map_or(rest.len(), |more| start + length + more);
+                    if rest[start..].starts_with('"') {
+                        interpolate(&value, &variables, true)
+                    } else {
+                        Some(value)
+                    }
+                }
+                None => {
+                    interpolate(value.split(" #").next().unwrap_or(value).trim(), &variables, true)
+                }
+            };
+            let name = name.trim().trim_start_matches("export ").trim();
+            variables.insert(name.to_owned(), (value, at.clone()));
+        }
+        at.line += rest[..end].matches('\n').count() + 1;
+        rest = rest.get(end + 1..).unwrap_or_default();
+    }
+    variables
+}
+
+/// The content of the quotes that start the text, and their length.
+fn quoted(text: &str) -> Option<(String, usize)> {
+    let mut characters = text.char_indices();
+    let (_, quote) = characters.next().filter(|(_, first)| ['"', '\''].contains(first))?;
+    let mut content = String::new();
+    while let Some((at, next)) = characters.next() {
+        match next {
+            _ if next == quote => return Some((content, at + 1)),
+            '\\' if quote == '"' => match characters.next()?.1 {
+                'n' => content.push('\n'),
+                escaped @ ('"' | '\\') => content.push(escaped),
+                '$' => content += "$$",
+                other => content.extend(['\\', other]),
+            },
+            _ => content.push(next),
+        }
+    }
+    None
+}
+
+/// Replaces `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. `None` if a value is unknown.
+///
+/// Docker passes an env file on as it is, so `is_lenient` keeps an unknown lower-case name, such
+/// as EMQX's `${username}`.
+pub(super) fn interpolate(
+    mut text: &str,
+    variables: &Variables,
+    is_lenient: bool,
+) -> Option<String> {
+    let mut made = String::new();
+    while let Some((before, rest)) = text.split_once('$') {
+        made += before;
+        let name_length = |text: &str| {
+            text.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(text.len())
+        };
+        let (inner, after) = match rest.strip_prefix('{') {
+            Some(braced) => braced.split_once('}')?,
+            None => rest.split_at(name_length(rest)),
+        };
+        let (name, modifier) = inner.split_at(name_length(inner));
+        let default = modifier.trim_start_matches(':').strip_prefix('-');
+        text = after;
+        match variables.get(name).map(|(value, _)| value.as_deref()) {
+            _ if name.is_empty() || name.starts_with(|first: char| first.is_ascii_digit()) => {
+                made.push('$');
+                text = rest.strip_prefix('$').unwrap_or(rest);
+            }
+            Some(Some("")) if modifier.starts_with(":-") => made += default?,
+            Some(value) => made += value?,
+            None if is_lenient
+                && default.is_none()
+                && name.contains(|it: char| it.is_ascii_lowercase()) =>
+            {
+                made.extend(["$", &rest[..rest.len() - after.len()]]);
+            }
+            None => made += default.filter(|it| !it.contains('$'))?,
+        }
+        (made.len() <= VALUE_BYTES_MAX).then_some(())?;
+    }
+    Some(made + text)
+}
+
+/// Overrides the configuration. In a name, `__` separates the keys.
+pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Error> {
+    let mut all = Vec::from_iter(variables.iter().filter_map(|(name, value)| {
+        Some((
+            Vec::from_iter(name.strip_prefix("EMQX_")?.split("__").map(str::to_lowercase)),
+            value,
+        ))
+    }));
+    // Items are appended in order, and a member overrides its whole object.
+    all.sort_by_cached_key(|(path, _)| {
+        Vec::from_iter(path.iter().map(|key| (key.parse::<u32>().ok(), key.clone())))
+    });
+    for (path, (value, at)) in all {
+        if path.len() > DEPTH_MAX {
+            return Err(at.error(format!("the variable's name has more than {DEPTH_MAX} parts")));
+        }
+        let value = match value {
+            Some(text) => parse_value(text, at)?,
+            None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),
+        };
+        merge(config, nested(path, value));
+    }
+    Ok(())
+}

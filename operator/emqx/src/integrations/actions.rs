@@ -1,0 +1,139 @@
+//! Translates a rule's action, and its connector to an MqttSink.
+
+use broker_sql::Query;
+use operator_migration::Difference::Different;
+use operator_migration::Error;
+use serde_json::{Map, Value, json};
+
+use super::{Endpoint, Integrations, endpoint, publication, template};
+use crate::is_enabled;
+use crate::remote::Remote;
+
+impl Integrations<'_, '_> {
+    /// The action with the ID `TYPE:NAME`; `None` if it has no equivalent.
+    pub(super) fn action(&mut self, id: &str, query: &Query) -> Result<Option<Value>, Error> {
+        let Some(endpoint) = endpoint(&self.source.config.root(), "actions", id)? else {
+            return Ok(None);
+        };
+        if !is_enabled(&endpoint.own)? || !is_enabled(&endpoint.connector)? {
+            return Ok(None);
+        }
+        let Endpoint { kind, name, parameters, .. } = &endpoint;
+        let text = |key: &str| {
+            Ok::<_, Error>(parameters.get(key).text()?.filter(|it| !it.is_empty()).map(template))
+        };
+        let mut action = match *kind {
+            "mqtt" => {
+                let mut action =
+                    publication(&parameters.get("egress.remote").or(parameters.clone()), query)?;
+                action["name"] = json!(name);
+                if self.added.insert(name.clone()) {
+                    self.add_bridge(name, &endpoint, Value::Null)?;
+                }
+                return Ok(Some(json!({"bridge": action})));
+            }
+            "pgsql" | "timescale" | "matrix" | "mysql" => json!({"statement": text("sql")?}),
+            "kafka_producer" => {
+                json!({"topic": text("topic")?, "key": text("message.key")?.filter(|key| key != "${clientid}"), "value": text("message.value")?.filter(|it| it != "${.}")})
+            }
+            "redis" => {
+                let words = parameters.get("command_template").items();
+                json!({"command": words.iter().map(|word| word.text_or("").map(template)).collect::<Result<Vec<_>, _>>()?})
+            }
+            "http" => return self.http_action(&endpoint).map(Some),
+            _ => return Ok(None),
+        };
+        action["name"] = json!(name);
+        if self.added.insert(name.clone()) {
+            let remote = Remote { source: self.source, setting: &endpoint.connector, name };
+            let sink = match *kind {
+                "mysql" => json!({"mysql": remote.sql(self.plan)?}),
+                "redis" => {
+                    json!({"redis": remote.redis(&remote.setting.get("parameters").or(remote.setting.clone()), self.plan)?})
+                }
+                "kafka_producer" => json!({"kafka": self.kafka(&remote)?}),
+                _ => json!({"postgresql": remote.sql(self.plan)?}),
+            };
+            self.plan.add_object("MqttSink", name, sink, endpoint.connector.describe());
+        }
+        self.plan.note_unused(
+            Different,
+            "Dunlin tunes its own connections, retries and queues",
+            &endpoint.own.get("resource_opts"),
+        );
+        Ok(Some(json!({"sink": action})))
+    }
+
+    fn kafka(&mut self, remote: &Remote<'_>) -> Result<Value, Error> {
+        let login = remote.setting.get("authentication");
+        let mechanism = match login.get("mechanism").text_or("plain")? {
+            "scram_sha_256" => "ScramSha256",
+            "scram_sha_512" => "ScramSha512",
+            _ => "Plain",
+        };
+        Ok(json!({
+            "address": remote.setting.required("bootstrap_hosts")?.replace(' ', ""),
+            "mechanism": mechanism,
+            "credentialsSecretRef": remote.credentials(&login, None, self.plan)?,
+            "tls": remote.tls(false, self.plan)?,
+        }))
+    }
+
+    /// Each action has its own sink, which keeps its constant headers in a Secret.
+    fn http_action(
+        &mut self,
+        Endpoint { name, own, connector, parameters, .. }: &Endpoint<'_>,
+    ) -> Result<Value, Error> {
+        let name = match own.path() == connector.path() {
+            true => name.clone(),
+            false => operator_migration::object_name(
+                own.path().trim_start_matches("actions.").replace('.', "-").as_str(),
+            ),
+        };
+        let url = connector.required("url")?;
+        let (origin, base) =
+            url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+        let path = match parameters.get("path").text_or("")? {
+            "" => template(base),
+            path => template(&format!(
+                "{}/{}",
+                base.trim_end_matches('/'),
+                path.trim_start_matches('/')
+            )),
+        };
+        let mut headers = Map::new();
+        for (key, value) in
+            [connector, parameters].into_iter().flat_map(|it| it.get("headers").members())
+        {
+            headers.insert(key.to_ascii_lowercase(), template(value.text_or("")?).into());
+        }
+        let is_templated = |value: &Value| value.as_str().is_some_and(|it| it.contains("${"));
+        let (templated, constant): (Map<_, _>, Map<_, _>) =
+            headers.into_iter().partition(|(_, value)| is_templated(value));
+        // A constant URL may hold a token, which must not appear in a manifest.
+        let is_constant = !path.contains("${");
+        if self.added.insert(name.clone()) {
+            let remote = Remote { source: self.source, setting: connector, name: &name };
+            let constant = constant.iter().filter_map(|(key, value)| {
+                remote.header(key, value.as_str()?.to_owned(), self.plan)
+            });
+            let sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
+            self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
+        }
+        if is_constant && path.contains('?') {
+            self.plan.report.about(Different, "The query of these URLs is in the MqttRule. If it has a token, move that to a header's Secret", connector.describe());
+        }
+        self.plan.note_unused(
+            Different,
+            "Dunlin tunes its own connections, retries and queues",
+            &own.get("resource_opts"),
+        );
+        Ok(json!({"sink": {
+            "name": name,
+            "method": parameters.get("method").text_or("post")?.to_ascii_uppercase(),
+            "path": path,
+            "body": parameters.get("body").text()?.filter(|it| !it.is_empty()).map(template),
+            "headers": templated,
+        }}))
+    }
+}

@@ -1,0 +1,106 @@
+//! Translates MQTT connectors and sources to MqttBridges.
+
+use operator_migration::Difference::Different;
+use operator_migration::{Error, Setting, object_name};
+use serde_json::{Value, json};
+
+use super::{Endpoint, Integrations, endpoint, template};
+use crate::config::millis;
+use crate::is_enabled;
+use crate::remote::Remote;
+
+const ONLY_FORWARDS: &str = "A bridge forwards a remote topic unchanged, under an optional prefix. Bridge it in, and write an MqttRule on the local topic";
+
+impl Integrations<'_, '_> {
+    pub(super) fn add_bridge(
+        &mut self,
+        name: &str,
+        endpoint: &Endpoint<'_>,
+        topics: Value,
+    ) -> Result<(), Error> {
+        let setting = &endpoint.connector;
+        let remote = Remote { source: self.source, setting, name };
+        let tls = remote.tls(false, self.plan)?;
+        let server = setting.required("server")?;
+        let scheme = if tls["mode"] == "Disable" { "mqtt" } else { "mqtts" };
+        let protocol = match setting.get("proto_ver").text_or("v4")? {
+            "v3" => "V31",
+            "v5" => "V5",
+            _ => "V311",
+        };
+        let keep_alive = millis(&setting.get("keepalive"))?
+            .map(|it| format!("{}s", (it / 1_000).clamp(5, 65_535)));
+        let remote = json!({
+            "address": format!("{scheme}://{}", server.rsplit("://").next().unwrap_or(server)),
+            "protocol": protocol,
+            "credentialsSecretRef": remote.credentials(setting, None, self.plan)?,
+            "tls": tls,
+            "keepAlive": keep_alive,
+            "cleanStart": setting.get("clean_start").flag(true)?,
+            "tryPrivate": (protocol != "V5").then_some(setting.get("bridge_mode").flag(false)?),
+        });
+        self.plan.add_object(
+            "MqttBridge",
+            name,
+            json!({"remote": remote, "topics": topics, "notifications": "None"}),
+            setting.describe(),
+        );
+        let text = "A bridge has one connection, with a new client ID. If the remote broker expects a certain one, set remote.clientID";
+        self.plan.report.about(Different, text, setting.describe());
+        Ok(())
+    }
+
+    /// Translates a rule that republishes a source's messages unchanged.
+    pub(super) fn inbound_rule(
+        &mut self,
+        sql: &str,
+        actions: &[Setting<'_>],
+    ) -> Result<Result<(), String>, Error> {
+        let words: Vec<_> = sql.split_whitespace().collect();
+        let ([select, "*", from, source], [action]) = (&words[..], actions) else {
+            return Ok(Err(ONLY_FORWARDS.to_owned()));
+        };
+        match source.trim_matches(['"', '\'']).strip_prefix("$bridges/") {
+            Some(id)
+                if select.eq_ignore_ascii_case("select")
+                    && from.eq_ignore_ascii_case("from")
+                    && action.get("function").text()? == Some("republish") =>
+            {
+                self.inbound(id, &action.get("args"))
+            }
+            _ => Ok(Err(ONLY_FORWARDS.to_owned())),
+        }
+    }
+
+    /// Subscribes to a source's topic, and publishes its messages as `local` describes.
+    pub(super) fn inbound(
+        &mut self,
+        id: &str,
+        local: &Setting<'_>,
+    ) -> Result<Result<(), String>, Error> {
+        let found =
+            endpoint(&self.source.config.root(), "sources", id)?.filter(|it| it.kind == "mqtt");
+        let Some(endpoint) = found else {
+            return Ok(Err("Dunlin can only subscribe to MQTT brokers".to_owned()));
+        };
+        let remote = endpoint.parameters.get("ingress.remote").or(endpoint.parameters.clone());
+        let (filter, topic) = (remote.required("topic")?, template(local.required("topic")?));
+        let is_unchanged =
+            ["${payload}", "${.payload}"].contains(&local.get("payload").text_or("${payload}")?);
+        let Some(prefix) =
+            topic.strip_suffix("${topic}").filter(|prefix| is_unchanged && !prefix.contains("${"))
+        else {
+            return Ok(Err(ONLY_FORWARDS.to_owned()));
+        };
+        let name = object_name(&format!("{id}-in").replace(':', "-"));
+        if is_enabled(&endpoint.own)?
+            && is_enabled(&endpoint.connector)?
+            && self.added.insert(name.clone())
+        {
+            let qos = remote.get("qos").number()?.unwrap_or(1);
+            let topics = json!([{"direction": "In", "filter": filter, "qos": qos, "localPrefix": (!prefix.is_empty()).then_some(prefix)}]);
+            self.add_bridge(&name, &endpoint, topics)?;
+        }
+        Ok(Ok(()))
+    }
+}

@@ -1,0 +1,213 @@
+//! Translates rules with their actions, and MQTT sources.
+
+mod actions;
+mod bridges;
+
+use std::collections::BTreeSet;
+
+use broker_sql::{Query, Template};
+use operator_migration::Difference::{Different, Translated, Unsupported};
+use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
+use serde_json::{Value, json};
+
+use crate::{Source, is_enabled};
+
+/// An action or source, with its connection. Before EMQX 5.4, a *bridge* has both.
+struct Endpoint<'a> {
+    kind: &'a str,
+    /// The name of its MqttSink or MqttBridge.
+    name: String,
+    own: Setting<'a>,
+    connector: Setting<'a>,
+    parameters: Setting<'a>,
+}
+
+struct Integrations<'a, 'p> {
+    source: &'a Source<'a>,
+    plan: &'a mut Plan<'p>,
+    /// The sinks and bridges that have been added.
+    added: BTreeSet<String>,
+}
+
+/// Finds `TYPE:NAME` in the section `actions` or `sources`, or among the bridges.
+fn endpoint<'a>(
+    root: &Setting<'a>,
+    section: &str,
+    id: &'a str,
+) -> Result<Option<Endpoint<'a>>, Error> {
+    let Some((kind, name)) = id.split_once(':') else { return Ok(None) };
+    let aliases = match kind {
+        "http" | "webhook" => ["http", "webhook"],
+        "kafka" | "kafka_producer" => ["kafka_producer", "kafka"],
+        _ => [kind; 2],
+    };
+    let find = |section: &str, name: &str| {
+        aliases
+            .into_iter()
+            .map(|kind| root.get(section).member(kind).member(name))
+            .find(Setting::is_set)
+    };
+    let kind = if kind.starts_with("redis") { "redis" } else { aliases[0] };
+    let Some(own) = find(section, name) else {
+        return Ok(find("bridges", name).map(|own| {
+            let parameters = own.get("kafka").or(own.clone());
+            Endpoint {
+                kind,
+                name: object_name(&format!("{kind}-{name}")),
+                connector: own.clone(),
+                parameters,
+                own,
+            }
+        }));
+    };
+    let name = own.required("connector")?;
+    Ok(find("connectors", name).map(|connector| {
+        let parameters = own.get("parameters");
+        Endpoint { kind, name: object_name(&format!("{kind}-{name}")), connector, parameters, own }
+    }))
+}
+
+/// EMQX also accepts a dot before a field's name.
+fn template(text: &str) -> String {
+    text.replace("${.}", "\0").replace("${.", "${").replace('\0', "${.}")
+}
+
+/// Whether the rule selects the fields of a template.
+fn selects(query: &Query, text: &str) -> bool {
+    Template::parse(text).is_ok_and(|template| query.check(&template).is_ok())
+}
+
+/// The message of a republish or MQTT action.
+fn publication(parameters: &Setting<'_>, query: &Query) -> Result<Value, Error> {
+    let payload = template(parameters.get("payload").text_or("${payload}")?);
+    let mut message = json!({
+        "topic": template(parameters.required("topic")?),
+        "payload": (!payload.is_empty() && (parameters.get("payload").is_set() || selects(query, &payload))).then_some(payload),
+    });
+    for (key, default, unselected) in
+        [("qos", "${qos}", json!(0)), ("retain", "false", json!(false))]
+    {
+        let text =
+            template(parameters.get(key).text_or(default)?).replace("${retain}", "${flags.retain}");
+        match serde_json::from_str::<Value>(&text) {
+            Ok(value) => message[key] = value,
+            Err(_) if selects(query, &text) => message[format!("{key}From")] = text.into(),
+            Err(_) => message[key] = unselected,
+        }
+    }
+    Ok(message)
+}
+
+pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let root = source.config.root();
+    let mut integrations = Integrations { source, plan, added: BTreeSet::new() };
+    for (id, rule) in root.get("rule_engine.rules").members() {
+        if !is_enabled(&rule)? {
+            integrations.plan.note(Translated, "Disabled, and therefore omitted", &rule);
+        } else if let Err(advice) =
+            integrations.rule(id, &rule).unwrap_or_else(|error| Err(error.to_string()))
+        {
+            integrations.plan.note(
+                Unsupported,
+                &format!("These rules are omitted. {advice}"),
+                &rule,
+            );
+        }
+    }
+    for (kind, bridges) in root.get("bridges").members() {
+        for (name, bridge) in bridges.members() {
+            integrations.without_rule(&format!("{kind}:{name}"), &bridge)?;
+        }
+    }
+    for section in ["connectors", "actions", "sources", "bridges"] {
+        let text = "No imported rule uses these settings of connectors, actions and sources. Check the MqttSinks and MqttBridges";
+        plan.note_unused(Unsupported, text, &root.get(section));
+    }
+    Ok(())
+}
+
+impl Integrations<'_, '_> {
+    /// The inner error says why the rule is omitted.
+    fn rule(&mut self, id: &str, rule: &Setting<'_>) -> Result<Result<(), String>, Error> {
+        let (sql, listed) = (rule.required("sql")?, rule.get("actions").items());
+        for key in ["name", "description", "metadata"] {
+            self.plan.note_unused(Translated, "Descriptions, which are omitted", &rule.get(key));
+        }
+        if sql.contains("$bridges/") {
+            return self.inbound_rule(sql, &listed);
+        }
+        let query = match Query::parse(sql) {
+            Ok(query) => query,
+            Err(error) => return Ok(Err(format!("Correct the SQL: {error}"))),
+        };
+        let mut actions = Vec::new();
+        for action in &listed {
+            let translated = match action.value() {
+                Some(NodeValue::Map(_)) if action.required("function")? == "republish" => {
+                    Some(json!({"republish": publication(&action.get("args"), &query)?}))
+                }
+                Some(NodeValue::Map(_)) => None,
+                _ => self.action(action.text_or("")?, &query)?,
+            };
+            match translated {
+                Some(translated) => actions.push(translated),
+                None => {
+                    let text = "These actions are omitted: they are disabled, missing, or of a type that Dunlin lacks. Use an HTTP or Kafka sink instead";
+                    self.plan.note(Unsupported, text, action);
+                }
+            }
+        }
+        if actions.is_empty() {
+            return Ok(Err("None of their actions is supported".to_owned()));
+        }
+        self.plan.add_object(
+            "MqttRule",
+            &object_name(id),
+            json!({"sql": sql, "actions": actions}),
+            rule.describe(),
+        );
+        let text = "A message that lacks a field of a template becomes a dead letter, where EMQX writes undefined. Try these rules with `kubectl mqtt rule test`";
+        self.plan.report.about(Different, text, rule.describe());
+        Ok(Ok(()))
+    }
+
+    /// A bridge of EMQX 5.3 and older can forward a topic without a rule.
+    fn without_rule(&mut self, id: &str, bridge: &Setting<'_>) -> Result<(), Error> {
+        if !is_enabled(bridge)? {
+            return Ok(());
+        }
+        if let Some(topic) = bridge
+            .get("local_topic")
+            .or(bridge.get("egress.local.topic"))
+            .text()?
+            .filter(|it| !it.is_empty())
+        {
+            let sql = format!("SELECT * FROM \"{topic}\"");
+            let query = Query::parse(&sql).ok().filter(|_| !topic.contains('"'));
+            match query.map(|query| self.action(id, &query)).transpose()?.flatten() {
+                Some(action) => self.plan.add_object(
+                    "MqttRule",
+                    &object_name(id),
+                    json!({"sql": sql, "actions": [action]}),
+                    bridge.describe(),
+                ),
+                None => self.plan.note(
+                    Unsupported,
+                    "These bridges are omitted. Use an HTTP or Kafka sink instead",
+                    bridge,
+                ),
+            }
+        }
+        let local = bridge.get("ingress.local");
+        if local.get("topic").is_set()
+            && let Err(advice) = self.inbound(id, &local)?
+        {
+            self.plan.note(
+                Unsupported,
+                &format!("These sources are omitted. {advice}"),
+                &bridge.get("ingress"),
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! Converts the configuration and data of EMQX 5 to manifests, a backup and a report. Pure.
+//!
+//! Where a setting has no exact equivalent, the result allows less. Where that is impossible, the
+//! import fails unless the user accepts the difference.
+
+mod access;
+mod archive;
+mod config;
+mod erlang;
+mod integrations;
+mod limits;
+mod listeners;
+mod remote;
+mod state;
+
+use operator_migration::Difference::{Different, Wider};
+use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
+
+pub use config::hocon::{Include, parse as parse_hocon};
+pub use config::is_source;
+pub use erlang::{Term, binary::table_rows, text::parse as parse_terms};
+
+/// Sections that configure the process or its administration, and affect no client.
+const OPERATIONAL: [&str; 20] = [
+    "node",
+    "name",
+    "host",
+    "cluster",
+    "rpc",
+    "log",
+    "dashboard",
+    "license",
+    "prometheus",
+    "telemetry",
+    "sysmon",
+    "alarm",
+    "opentelemetry",
+    "statsd",
+    "slow_subs",
+    "force_gc",
+    "force_shutdown",
+    "overload_protection",
+    "conn_congestion",
+    "durable_storage",
+];
+
+/// Everything that the input says about one EMQX cluster.
+struct Source<'a> {
+    input: Input<'a>,
+    /// The merged configuration.
+    config: Node,
+    /// Whether the input has the node's own configuration, so that an absent setting has its default.
+    is_complete: bool,
+    /// The directory of the export's tables.
+    tables: Option<String>,
+}
+
+/// Imports EMQX's files. `users` names further user files of the input.
+///
+/// # Errors
+/// A file is damaged or ambiguous, or the result would allow more than EMQX does.
+pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Result<Imported, Error> {
+    let mut plan = Plan::new(options);
+    let (source, service) = config::load(input, &mut plan)?;
+    let root = source.config.root();
+    plan.set("brokerConfig.mqtt.emqx_compatibility", true);
+    let listeners = listeners::add(&source, &service, &mut plan)?;
+    limits::add(&source, &mut plan)?;
+    access::add(&source, users, &listeners, &mut plan)?;
+    integrations::add(&source, &mut plan)?;
+    state::add(&source, &mut plan)?;
+    note_hooks(&root, &mut plan)?;
+    for section in OPERATIONAL {
+        let text = "The operator manages the brokers, their logs, metrics and console. See the production guide";
+        plan.note_unused(Different, text, &root.get(section));
+    }
+    plan.note_rest(&root);
+    plan.finish()
+}
+
+fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {
+    setting.get("enable").or(setting.get("enabled")).flag(true)
+}
+
+/// Reports the code and validations that can reject a client or a message.
+fn note_hooks(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let hooks = [
+        ("exhook.servers", "a WebAssembly extension"),
+        ("plugins.states", "a WebAssembly extension"),
+        ("schema_validation.validations", "an MqttSchema"),
+        ("message_transformation.transformations", "an MqttSchema's transform"),
+    ];
+    for (path, replacement) in hooks {
+        for hook in root.get(path).items() {
+            if is_enabled(&hook)? {
+                plan.note(
+                    Wider,
+                    &format!(
+                        "These may reject clients or messages. Replace them with {replacement}"
+                    ),
+                    &hook,
+                );
+            }
+        }
+    }
+    Ok(())
+}

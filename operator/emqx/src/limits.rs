@@ -1,0 +1,168 @@
+//! Translates protocol limits and features, with EMQX's defaults where they differ from Dunlin's.
+
+use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::{Error, Plan, Setting};
+use serde_json::json;
+
+use crate::Source;
+use crate::config::{bytes, millis};
+
+/// Settings that forbid something, and the value that does not.
+const RESTRICTIONS: [(&str, &str); 5] = [
+    ("max_qos_allowed", "2"),
+    ("retain_available", "true"),
+    ("wildcard_subscription", "true"),
+    ("shared_subscription", "true"),
+    ("peer_cert_as_clientid", "disabled"),
+];
+const STRATEGIES: [(&str, &str); 7] = [
+    ("random", "random"),
+    ("round_robin", "round_robin"),
+    ("round_robin_per_group", "round_robin"),
+    ("sticky", "sticky"),
+    ("local", "local_first"),
+    ("hash_clientid", "hash_client"),
+    ("hash_topic", "hash_topic"),
+];
+
+fn seconds(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+    Ok(millis(setting)?.map(|millis| (millis / 1_000).min(u32::MAX.into())))
+}
+
+pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let (root, mqtt) = (&source.config.root(), |key| source.mqtt(key));
+    plan.limit_packets(
+        bytes(&mqtt("max_packet_size"))?.unwrap_or(1 << 20),
+        &mqtt("max_packet_size"),
+    );
+    let queued =
+        mqtt("max_mqueue_len").number()?.map_or(1_000, |it| if it == 0 { u64::MAX } else { it });
+    plan.limit_queues(mqtt("max_inflight").number()?.unwrap_or(32), queued);
+    let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
+    plan.note(Different, text, &mqtt("max_mqueue_len"));
+    if mqtt("mqueue_store_qos0").flag(true)? {
+        let text = "QoS 0 messages are not queued for an offline session. Publish and subscribe at QoS 1 where that matters";
+        plan.note(Different, text, &mqtt("mqueue_store_qos0"));
+    }
+    let expiry = seconds(&mqtt("session_expiry_interval"))?.unwrap_or(7_200).max(1);
+    plan.set("brokerConfig.sessions.mqtt3_expiry_seconds", expiry);
+    let longest = seconds(&mqtt("max_session_expiry_interval"))?.unwrap_or(u32::MAX.into());
+    plan.set("sessions.expiryMax", format!("{}s", longest.max(expiry)));
+    let subscriptions = mqtt("max_subscriptions").number()?.filter(|it| *it > 0);
+    plan.set(
+        "brokerConfig.sessions.subscriptions_max",
+        subscriptions.unwrap_or(u64::MAX).min(1_000_000),
+    );
+    let keep_alive = mqtt("server_keepalive").parsed("seconds or disabled", |it| {
+        if it == "disabled" { Some(0) } else { it.parse::<u16>().ok() }
+    })?;
+    let strategy =
+        mqtt("shared_subscription_strategy").or(root.get("broker.shared_subscription_strategy"));
+    let strategy = strategy.parsed("a strategy such as round_robin", |it| {
+        Some(STRATEGIES.iter().find(|(own, _)| *own == it)?.1)
+    })?;
+    let settings = [
+        ("keep_alive_max_seconds", json!(keep_alive.unwrap_or(0))),
+        (
+            "connect_timeout_seconds",
+            json!(seconds(&mqtt("idle_timeout"))?.unwrap_or(15).clamp(1, 600)),
+        ),
+        (
+            "topic_levels_max",
+            json!(mqtt("max_topic_levels").number()?.map(|it| if it == 0 {
+                201
+            } else {
+                it.min(201)
+            })),
+        ),
+        (
+            "topic_alias_maximum",
+            json!(mqtt("max_topic_alias").number()?.map(|it| it.min(u16::MAX.into()))),
+        ),
+        (
+            "message_expiry_max_seconds",
+            json!(seconds(&mqtt("message_expiry_interval"))?.filter(|it| *it < u32::MAX.into())),
+        ),
+        (
+            "response_information",
+            json!(mqtt("response_information").text()?.filter(|it| !it.is_empty())),
+        ),
+        ("upgrade_outgoing_qos", json!(mqtt("upgrade_qos").flag(false)?.then_some(true))),
+        ("shared_subscription_strategy", json!(strategy)),
+    ];
+    for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
+        plan.set(&format!("brokerConfig.mqtt.{key}"), value);
+    }
+    if mqtt("exclusive_subscription").flag(false)? {
+        plan.note(Unsupported, "$exclusive/ subscriptions receive nothing. Use a shared subscription with the sticky strategy", &mqtt("exclusive_subscription"));
+    }
+    for (key, harmless) in RESTRICTIONS {
+        if mqtt(key).text()?.is_some_and(|value| value != harmless) {
+            plan.note(Wider, "An MqttCluster cannot enforce these limits on packets and client IDs. Use an extension, or an MqttUser's clientIDs", &mqtt(key));
+        }
+    }
+    add_features(root, plan)
+}
+
+fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    if let Some(count @ 1..) = root.get("retainer.backend.max_retained_messages").number()? {
+        plan.set("retained.messagesMax", count.min(1_000_000_000));
+    }
+    if let Some(seconds @ 1..) = seconds(&root.get("retainer.msg_expiry_interval"))? {
+        plan.set("brokerConfig.retained.expiry_max_seconds", seconds);
+    }
+    if !root.get("retainer.enable").flag(true)? {
+        plan.note(
+            Different,
+            "Dunlin always stores retained messages",
+            &root.get("retainer.enable"),
+        );
+    }
+    let count = root
+        .get("delayed.max_delayed_messages")
+        .number()?
+        .filter(|it| *it > 0)
+        .unwrap_or(1_000_000);
+    let count = if root.get("delayed.enable").flag(true)? { count.min(u32::MAX.into()) } else { 0 };
+    plan.set("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
+    for entry in root.get("auto_subscribe.topics").items() {
+        let filter =
+            entry.required("topic")?.replace("${clientid}", "%c").replace("${username}", "%u");
+        if filter.contains("${") {
+            plan.note(
+                Unsupported,
+                "An automatic subscription can only use the client ID and username",
+                &entry,
+            );
+            continue;
+        }
+        let option = |key| Ok::<_, Error>(entry.get(key).number()?.unwrap_or(0));
+        let subscription = json!({
+            "filter": filter,
+            "qos": option("qos")?,
+            "no_local": option("nl")? == 1,
+            "retain_as_published": option("rap")? == 1,
+            "send_retained": option("rh")? != 2,
+        });
+        plan.push("brokerConfig.auto_subscriptions", subscription);
+        plan.note(Different, "Automatic subscriptions need an ACL that allows them", &entry);
+    }
+    let text = "Rewrites use wildcards instead of regular expressions, and come before ACLs. Write them in spec.brokerConfig.rewrites";
+    plan.note_unused(Unsupported, text, &root.get("rewrite"));
+    plan.note_unused(
+        Unsupported,
+        "Dunlin has no gateways for other protocols, and no TLS-PSK",
+        &root.get("gateway"),
+    );
+    plan.note_unused(
+        Unsupported,
+        "Dunlin has no gateways for other protocols, and no TLS-PSK",
+        &root.get("psk_authentication"),
+    );
+    plan.note_unused(
+        Different,
+        "Persistent sessions are always replicated and stored on disk",
+        &root.get("durable_sessions"),
+    );
+    Ok(())
+}

@@ -1,0 +1,258 @@
+//! Translates listeners and their certificates.
+
+use operator_migration::Difference::{Different, Translated, Unsupported};
+use operator_migration::tls::host_names;
+use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
+use operator_pki::CertificateFacts;
+use serde_json::{Value, json};
+
+use crate::{Source, is_enabled};
+
+/// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
+const TYPES: [(&str, &str, u16); 4] =
+    [("tcp", "mqtt", 1883), ("ssl", "mqtts", 8883), ("ws", "ws", 8083), ("wss", "wss", 8084)];
+
+/// The names of the imported listeners, by how their clients log in.
+#[derive(Default)]
+pub(crate) struct Listeners {
+    /// Through the authentication chain.
+    pub(crate) authenticated: Vec<String>,
+    /// Without authentication.
+    pub(crate) open: Vec<String>,
+    /// Whether one of them rejects clients without a username.
+    pub(crate) needs_username: bool,
+}
+
+pub(crate) fn add(
+    source: &Source<'_>,
+    service: &Value,
+    plan: &mut Plan<'_>,
+) -> Result<Listeners, Error> {
+    let (root, mut listeners) = (source.config.root(), Listeners::default());
+    let mut all = Vec::new();
+    for kind @ (name, ..) in TYPES {
+        let of_type = root.get("listeners").get(name);
+        all.extend(of_type.members().into_iter().map(|(own, setting)| (kind, own, setting)));
+        all.extend(Some((kind, "default", of_type.get("default"))).filter(|(.., it)| !it.is_set()));
+    }
+    // A configured listener may have taken the port of a default one.
+    all.sort_by_key(|(.., setting)| !setting.is_set());
+    for ((kind, protocol, port), name, setting) in all {
+        // EMQX marks a deleted default listener with a word.
+        if matches!(setting.value(), Some(NodeValue::Text(_))) || !is_enabled(&setting)? {
+            plan.note(Translated, "Disabled, and therefore omitted", &setting);
+            continue;
+        }
+        let bind = setting.get("bind").parsed("PORT or ADDRESS:PORT", |text| {
+            let (host, port) = text.rsplit_once(':').unwrap_or(("", text));
+            Some((host.to_owned(), port.parse().ok()?))
+        })?;
+        let (host, port) = bind.unwrap_or((String::new(), port));
+        let name = if name == "default" { kind.to_owned() } else { format!("{kind}-{name}") };
+        let authenticates = setting.get("enable_authn").text_or("true")?;
+        let certificates = if kind == "ssl" || kind == "wss" {
+            client_certificates(source, &setting, authenticates != "false")?
+        } else {
+            ClientCertificates::Ignored
+        };
+        if let Some(restriction) = restriction(source, &setting, certificates)?
+            && !plan.keeps_without(restriction, "these listeners are", setting.describe())
+        {
+            plan.note(Unsupported, "These listeners are omitted", &setting);
+            continue;
+        }
+        let (has_proxy, limits) = (setting.get("proxy_protocol").flag(false)?, limits(&setting)?);
+        let listener =
+            Listener { name: &name, protocol, host: &host, port, has_proxy, certificates, limits };
+        let Some(name) = plan.add_listener(listener, &setting) else { continue };
+        add_server_certificate(source, &setting, plan)?;
+        listeners.needs_username |= authenticates == "quick_deny_anonymous";
+        match (add_client_ca(source, &setting, (&name, certificates), plan)?, authenticates) {
+            (ClientCertificates::Login, _) => {}
+            (_, "false") => listeners.open.push(name),
+            _ => listeners.authenticated.push(name),
+        }
+        let text = "Rate limits apply per user. Set an MqttUser's quotas, or return them from the identity provider";
+        ["messages_rate", "bytes_rate"]
+            .iter()
+            .for_each(|key| plan.note_unused(Unsupported, text, &setting.get(key)));
+        plan.note_unused(
+            Different,
+            "WebSocket listeners accept every path",
+            &setting.get("websocket.mqtt_path"),
+        );
+    }
+    plan.note_unused(
+        Unsupported,
+        "Dunlin has no MQTT over QUIC. Move these clients to TLS",
+        &root.get("listeners.quic"),
+    );
+    plan.spec["listeners"]
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+        .for_each(|it| it["service"] = service.clone());
+    if plan.listeners().iter().any(|it| it["acknowledgePlaintext"] == false)
+        && plan.options.ca.is_none()
+    {
+        let text = "TLS: the cluster has a new CA, and sends an imported server certificate only to clients that request one of its DNS names. To keep your CA for all clients, add --ca-key";
+        plan.report.add(Different, text);
+    }
+    Ok(listeners)
+}
+
+fn limits(listener: &Setting<'_>) -> Result<Value, Error> {
+    let rate = listener.get("max_conn_rate").parsed("a rate such as 1000/s", |text| {
+        let (count, period) = text.split_once('/').unwrap_or((text, "s"));
+        let seconds = [("s", 1), ("1s", 1), ("m", 60), ("1m", 60)]
+            .into_iter()
+            .find(|(own, _)| *own == period);
+        Some(
+            count
+                .parse::<u64>()
+                .ok()
+                .zip(seconds)
+                .map_or(0, |(count, (_, seconds))| count.div_ceil(seconds)),
+        )
+    })?;
+    let connections = listener.get("max_connections").number()?.filter(|it| *it <= 10_000_000);
+    Ok(
+        json!({"connections": connections, "connectionsPerSecond": rate.filter(|it| *it <= 1_000_000)}),
+    )
+}
+
+fn username_field<'a>(source: &'a Source<'_>) -> Result<Option<&'a str>, Error> {
+    Ok(source.mqtt("peer_cert_as_username").text()?.filter(|field| *field != "disabled"))
+}
+
+fn has_authenticators(source: &Source<'_>) -> Result<bool, Error> {
+    let chain = source.config.root().get("authentication").items();
+    Ok(!source.is_complete
+        || chain.iter().map(is_enabled).collect::<Result<Vec<_>, _>>()?.contains(&true))
+}
+
+fn client_certificates(
+    source: &Source<'_>,
+    listener: &Setting<'_>,
+    authenticates: bool,
+) -> Result<ClientCertificates, Error> {
+    let tls = listener.get("ssl_options");
+    let verifies = tls.get("verify").text_or("verify_none")? == "verify_peer";
+    let is_required = tls.get("fail_if_no_peer_cert").flag(false)? && verifies;
+    Ok(match username_field(source)? {
+        Some(_) if verifies => ClientCertificates::Login,
+        _ if !is_required => ClientCertificates::Ignored,
+        _ if authenticates && has_authenticators(source)? => ClientCertificates::WithPassword,
+        _ => ClientCertificates::Login,
+    })
+}
+
+/// Something that the listener enforces and an MqttCluster's cannot.
+fn restriction(
+    source: &Source<'_>,
+    listener: &Setting<'_>,
+    certificates: ClientCertificates,
+) -> Result<Option<&'static str>, Error> {
+    let mut filters_addresses = false;
+    for rule in listener.get("access_rules").items() {
+        filters_addresses |= !rule.text_or("")?.starts_with("allow all")
+            && !rule.text_or("")?.starts_with("allow 0.0.0.0/0");
+    }
+    let is_login = certificates == ClientCertificates::Login;
+    let authenticates = listener.get("enable_authn").text_or("true")? != "false";
+    let restrictions = [
+        (!listener.get("mountpoint").text_or("")?.is_empty(), "a mount point"),
+        (filters_addresses, "a listener's access_rules"),
+        (
+            !listener.get("authentication").items().is_empty(),
+            "a listener's own authentication chain",
+        ),
+        (listener.get("zone").text_or("default")? != "default", "the settings of a zone"),
+        (listener.get("websocket.check_origin_enable").flag(false)?, "a WebSocket origin check"),
+        (
+            is_login && authenticates && has_authenticators(source)?,
+            "authentication in addition to a certificate's username",
+        ),
+        (
+            is_login && username_field(source)?.is_some_and(|field| field != "cn"),
+            "a username other than the certificate's Common Name",
+        ),
+        (
+            is_login && listener.get("ssl_options.enable_crl_check").flag(false)?,
+            "CRL checks without crlURLs",
+        ),
+    ];
+    Ok(restrictions.into_iter().find(|(applies, _)| *applies).map(|(_, restriction)| restriction))
+}
+
+fn add_server_certificate(
+    source: &Source<'_>,
+    listener: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    let [certificate, key] =
+        ["certfile", "keyfile"].map(|key| listener.get("ssl_options").get(key));
+    if !certificate.is_set() {
+        return Ok(());
+    }
+    let pem = source.pem(&certificate)?;
+    let place = certificate.describe();
+    let names = host_names(
+        [(place.as_str(), pem.clone().ok_or_else(|| "it is not in the input".to_owned()))]
+            .into_iter(),
+        &mut plan.report,
+    );
+    for name in names.iter().map(|name| json!(name)) {
+        if !plan.spec["tls"]["subjectAltNames"].as_array().is_some_and(|all| all.contains(&name)) {
+            plan.push("tls.subjectAltNames", name);
+        }
+    }
+    let facts = pem.as_ref().and_then(|pem| CertificateFacts::from_pem(pem.as_bytes()).ok());
+    let names =
+        Vec::from_iter(names.into_iter().filter(|name| name.parse::<std::net::IpAddr>().is_err()));
+    let facts = facts
+        .filter(|it| it.not_after > plan.options.now && !it.names.is_empty() && !names.is_empty());
+    let key_pem =
+        source.pem(&key)?.filter(|pem| pem.contains("PRIVATE KEY") && !pem.contains("ENCRYPTED"));
+    let (Some(facts), Some(pem), Some(key_pem)) = (facts, pem, key_pem) else {
+        let text = "These server certificates are omitted: each needs a DNS name, a future expiry and its unencrypted key in the input. Add them to spec.tls.serverCertificates";
+        [certificate, key].iter().for_each(|setting| plan.note(Unsupported, text, setting));
+        return Ok(());
+    };
+    let name = plan.secret(
+        &format!("server-{}", facts.serial_number),
+        [("tls.crt", pem.into()), ("tls.key", key_pem.into())],
+    );
+    let entry = json!({"secretRef": {"name": name}});
+    if !plan.spec["tls"]["serverCertificates"].as_array().is_some_and(|all| all.contains(&entry)) {
+        plan.push("tls.serverCertificates", entry);
+    }
+    Ok(())
+}
+
+fn add_client_ca(
+    source: &Source<'_>,
+    listener: &Setting<'_>,
+    (name, mode): (&str, ClientCertificates),
+    plan: &mut Plan<'_>,
+) -> Result<ClientCertificates, Error> {
+    let setting = listener.get("ssl_options.cacertfile");
+    let pem =
+        source.pem(&setting)?.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
+    plan.client_ca = plan.client_ca.take().or(pem.clone());
+    match (mode, pem) {
+        (ClientCertificates::Ignored, _) => {}
+        (ClientCertificates::Login, Some(pem)) => {
+            let secret = plan.secret(&format!("{name}-clients"), [("ca.crt", pem.into())]);
+            plan.push("authentication", json!({"name": format!("certificates-{name}"), "listeners": [name], "certificates": {"caSecretRef": {"name": secret}}}));
+            let text = "On these listeners, the username is the certificate's Common Name. Clients must send that username, or none";
+            plan.report.about(Different, text, listener.describe());
+        }
+        (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}
+        _ => {
+            let text = "These listeners accept only client certificates of the cluster's CA. Add your CA's certificate to the input, and its key with --ca-key";
+            plan.report.about(Unsupported, text, listener.describe());
+        }
+    }
+    Ok(mode)
+}

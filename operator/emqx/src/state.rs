@@ -1,0 +1,140 @@
+//! Imports the retained messages and bans of an export.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use broker_admin_api::BanKind;
+use broker_core::bans::Ban;
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::router::Message;
+use broker_core::topic::{LEVELS_MAX, TopicName};
+use broker_core::types::{Millis, QoS};
+use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::{Error, Location, Plan};
+
+use crate::Source;
+use crate::erlang::Term;
+use crate::erlang::binary::table_rows;
+
+/// Maximum characters of a ban's reason.
+const REASON_CHARACTERS_MAX: usize = 64;
+
+impl Source<'_> {
+    /// The rows of an exported table. Their line is their number.
+    pub(crate) fn rows(&self, table: &str) -> Result<Vec<(Vec<Term>, Location)>, Error> {
+        let name = self.tables.as_ref().map(|dir| format!("{dir}/{table}"));
+        let Some(name) = name.filter(|name| self.input.has(name)) else { return Ok(Vec::new()) };
+        let file = Location::of(&name);
+        let rows = table_rows(&self.input.bytes(&name)?, table).map_err(|offset| {
+            file.error(format!("it is damaged at byte {offset}: export again"))
+        })?;
+        Ok(rows.into_iter().zip(1..).map(|(row, number)| (row, file.plus(number))).collect())
+    }
+}
+
+pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    if source.tables.is_none() {
+        let text = "The input has no export, so retained messages, bans and all that was added in the dashboard are missing. Add the archive of `emqx ctl data export`";
+        plan.report.add(Unsupported, text);
+    }
+    plan.report.add(
+        Different,
+        "Sessions and their queues are not imported. Let consumers drain them before they move",
+    );
+    let now = plan.options.now;
+    for (row, at) in source.rows("emqx_retainer_message")? {
+        let message = retained(&row)
+            .ok_or_else(|| at.error("this retained message has an unknown format"))?;
+        if !message.topic().starts_with("$SYS/")
+            && message.expires_at().0 > now.as_millisecond().unsigned_abs()
+        {
+            plan.retained.insert(message.topic().into(), Arc::new(message));
+        }
+    }
+    for (row, at) in [source.rows("emqx_banned")?, source.rows("emqx_banned_rules")?].concat() {
+        let until = row.get(4).and_then(Term::integer).unwrap_or(i64::MAX).min(u32::MAX.into());
+        if until <= now.as_second() {
+            continue;
+        }
+        let reason = row
+            .get(2)
+            .and_then(Term::text)
+            .unwrap_or_default()
+            .chars()
+            .take(REASON_CHARACTERS_MAX)
+            .collect();
+        let subject = row.first().and_then(banned);
+        match subject.and_then(|(kind, value)| Ban::new(kind, &value, until, reason, now.as_second()).ok()) {
+            Some(ban) => plan.bans.push(ban),
+            None => plan.note_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
+        }
+    }
+    Ok(())
+}
+
+fn banned(subject: &Term) -> Option<(BanKind, String)> {
+    let (tag, value) = subject.tagged()?;
+    Some(match (tag, value.tuple()) {
+        ("clientid", _) => (BanKind::ClientId, value.text()?.to_owned()),
+        ("username", _) => (BanKind::Username, value.text()?.to_owned()),
+        ("peerhost", _) => (BanKind::Address, address(value)?.to_string()),
+        ("peerhost_net", [first, _, length]) => {
+            (BanKind::Address, format!("{}/{}", address(first)?, length.integer()?))
+        }
+        _ => return None,
+    })
+}
+
+fn address(term: &Term) -> Option<IpAddr> {
+    let parts: Vec<u16> =
+        term.tuple().iter().map(|part| part.integer()?.try_into().ok()).collect::<Option<_>>()?;
+    match <[u16; 4]>::try_from(parts) {
+        Ok(parts) => Some(Ipv4Addr::from(parts.map(|part| part as u8)).into()),
+        Err(parts) => Some(Ipv6Addr::from(<[u16; 8]>::try_from(parts).ok()?).into()),
+    }
+}
+
+fn retained(row: &[Term]) -> Option<Message> {
+    let [_levels, message, expiry] = row else { return None };
+    let [_, _id, qos, _from, _flags, headers, topic, payload, ..] = message.tuple() else {
+        return None;
+    };
+    let property = |name| headers.get("properties")?.get(name);
+    let pairs = property("User-Property").map_or(&[][..], Term::items).iter();
+    let pairs =
+        Vec::from_iter(pairs.filter_map(|pair| {
+            Some((pair.tuple().first()?.text()?, pair.tuple().get(1)?.text()?))
+        }));
+    TopicName::parse(topic.text()?, LEVELS_MAX).ok()?;
+    let mut bytes = Vec::new();
+    flatten(payload, &mut bytes)?;
+    let publish = Publish {
+        dup: false,
+        qos: QoS::from_u8(qos.integer()?.try_into().ok()?)?,
+        retain: true,
+        topic: topic.text()?,
+        packet_id: None,
+        properties: PublishProperties {
+            payload_is_utf8: property("Payload-Format-Indicator").map(|it| it.integer() == Some(1)),
+            content_type: property("Content-Type").and_then(Term::text),
+            response_topic: property("Response-Topic").and_then(Term::text),
+            correlation_data: property("Correlation-Data").and_then(Term::bytes),
+            user_properties: UserProperties::from_pairs(&pairs),
+            ..PublishProperties::default()
+        },
+        payload: &bytes,
+    };
+    let expires_at =
+        expiry.integer().filter(|at| *at > 0).map_or(Millis::NEVER, |at| Millis(at.unsigned_abs()));
+    Message::new(&publish, expires_at).ok().filter(|message| message.publish().is_some())
+}
+
+/// A rule's payload may be a nested list of bytes and binaries.
+fn flatten(data: &Term, bytes: &mut Vec<u8>) -> Option<()> {
+    match data {
+        Term::List(items) => items.iter().try_for_each(|item| flatten(item, bytes)),
+        Term::Integer(byte) => u8::try_from(*byte).ok().map(|byte| bytes.push(byte)),
+        _ => data.bytes().map(|more| bytes.extend(more)),
+    }
+}

@@ -1,0 +1,153 @@
+//! Translates the listeners and limits of `config.xml`, with HiveMQ's defaults.
+
+use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::{ClientCertificates, Error, Listener, Plan, Setting};
+use serde_json::json;
+
+/// HiveMQ's listener elements, with Dunlin's protocol.
+const TYPES: [(&str, &str); 4] = [
+    ("tcp-listener", "mqtt"),
+    ("tls-tcp-listener", "mqtts"),
+    ("websocket-listener", "ws"),
+    ("tls-websocket-listener", "wss"),
+];
+/// Settings that forbid something, and the value that does not.
+const RESTRICTIONS: [(&str, &str); 4] = [
+    ("mqtt.quality-of-service.max-qos", "2"),
+    ("mqtt.retained-messages.enabled", "true"),
+    ("mqtt.wildcard-subscriptions.enabled", "true"),
+    ("mqtt.shared-subscriptions.enabled", "true"),
+];
+const OPERATIONAL: [&str; 7] = [
+    "cluster",
+    "control-center",
+    "rest-api",
+    "anonymous-usage-statistics",
+    "persistence",
+    "health-api",
+    "license",
+];
+
+/// Returns the names of the listeners. `secured`: those that file RBAC serves, if not all.
+pub(crate) fn add(
+    config: &Setting<'_>,
+    secured: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<String>, Error> {
+    let secured =
+        secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
+    let mut all = Vec::new();
+    for (kind, protocol) in TYPES {
+        all.extend(
+            config
+                .get("listeners")
+                .get(kind)
+                .items()
+                .into_iter()
+                .map(|setting| (kind, protocol, setting)),
+        );
+    }
+    if all.is_empty() {
+        all.push(("tcp-listener", "mqtt", config.get("listeners.tcp-listener")));
+    }
+    let connections =
+        config.get("restrictions.max-connections").number()?.filter(|it| *it <= 10_000_000);
+    let mut names = Vec::new();
+    for (kind, protocol, setting) in all {
+        let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
+        let default_name = format!("{kind}-{port}");
+        let name = setting.get("name").text_or(&default_name)?;
+        let is_secured = secured.is_empty() || secured.contains(&name) || !setting.is_set();
+        if !is_secured
+            && !plan.keeps_without(
+                "users for some listeners only",
+                "the other listeners are",
+                setting.describe(),
+            )
+        {
+            plan.note(Unsupported, "These listeners are omitted", &setting);
+            continue;
+        }
+        let certificates = match setting.get("tls.client-authentication-mode").text_or("NONE")? {
+            "REQUIRED" => ClientCertificates::WithPassword,
+            _ => ClientCertificates::Ignored,
+        };
+        let (host, has_proxy) =
+            (setting.get("bind-address").text_or("")?, setting.get("proxy-protocol").flag(false)?);
+        let limits = json!({"connections": connections});
+        names.extend(plan.add_listener(
+            Listener { name, protocol, host, port, has_proxy, certificates, limits },
+            &setting,
+        ));
+        let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
+        plan.note_unused(Unsupported, text, &setting.get("tls.keystore"));
+        let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
+        plan.note_unused(Unsupported, text, &setting.get("tls.truststore"));
+        plan.note_unused(Different, "WebSocket listeners accept every path", &setting.get("path"));
+        if certificates == ClientCertificates::WithPassword {
+            plan.client_ca =
+                plan.options.ca.and_then(|(given, _)| String::from_utf8(given?.to_vec()).ok());
+        }
+    }
+    add_limits(config, plan)?;
+    for section in OPERATIONAL {
+        let text = "The operator manages the brokers, their storage, metrics and console. See the production guide";
+        plan.note_unused(Different, text, &config.get(section));
+    }
+    Ok(names)
+}
+
+fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let mqtt = config.get("mqtt");
+    let packet = mqtt.get("packets.max-packet-size");
+    plan.limit_packets(packet.number()?.unwrap_or(256 << 20), &packet);
+    plan.limit_queues(50, mqtt.get("queued-messages.max-queue-size").number()?.unwrap_or(1_000));
+    let strategy = mqtt.get("queued-messages.strategy");
+    if strategy.text_or("discard")? != "discard" {
+        let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
+        plan.note(Different, text, &strategy);
+    }
+    let seconds =
+        |path| Ok::<_, Error>(mqtt.get(path).number()?.filter(|it| *it < u32::MAX.into()));
+    plan.set(
+        "sessions.expiryMax",
+        format!("{}s", seconds("session-expiry.max-interval")?.unwrap_or(u32::MAX.into()).max(1)),
+    );
+    let short = |path, default| {
+        Ok::<_, Error>(mqtt.get(path).number()?.unwrap_or(default).min(u16::MAX.into()))
+    };
+    let keep_alive = short("keep-alive.max-keep-alive", u16::MAX.into())?;
+    let is_unlimited =
+        mqtt.get("keep-alive.allow-unlimited").flag(true)? && keep_alive == u64::from(u16::MAX);
+    let aliases = if mqtt.get("topic-alias.enabled").flag(true)? {
+        short("topic-alias.max-per-client", 5)?
+    } else {
+        0
+    };
+    let timeout = config.get("restrictions.no-connect-idle-timeout").number()?;
+    let settings = [
+        ("on_denial", json!("disconnect_publisher")),
+        ("keep_alive_max_seconds", json!(if is_unlimited { 0 } else { keep_alive })),
+        ("receive_maximum", json!(short("receive-maximum.server-receive-maximum", 10)?.max(1))),
+        ("topic_alias_maximum", json!(aliases)),
+        ("message_expiry_max_seconds", json!(seconds("message-expiry.max-interval")?)),
+        (
+            "connect_timeout_seconds",
+            json!(timeout.map(|millis| millis.div_ceil(1_000).clamp(1, 600))),
+        ),
+    ];
+    for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
+        plan.set(&format!("brokerConfig.mqtt.{key}"), value);
+    }
+    plan.set("brokerConfig.sessions.subscriptions_max", 1_000_000);
+    for (path, harmless) in RESTRICTIONS {
+        if config.get(path).text_or(harmless)? != harmless {
+            plan.note(
+                Wider,
+                "An MqttCluster cannot enforce these limits on packets. Use an extension",
+                &config.get(path),
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Translates Data Hub's schemas and data policies to MqttSchemas.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64;
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use operator_migration::{Error, Input, Location, Plan, beside, file_name, object_name};
+use serde_json::{Value, json};
+
+/// Steps that only observe or annotate a message.
+const OBSERVING: [&str; 4] =
+    ["log", "System.log", "Metrics.Counter.increment", "Mqtt.UserProperties.add"];
+
+/// The versions of each schema, as entries of an MqttSchema's `versions`.
+type Schemas = BTreeMap<String, BTreeMap<u64, Value>>;
+
+pub(crate) fn is_policy(text: &str) -> bool {
+    text.contains("\"matching\"")
+        && (text.contains("\"topicFilter\"") || text.contains("\"clientIdRegex\""))
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The objects of a file: one, an array, or the REST API's `items`.
+fn objects(name: &str, text: &str) -> Result<Vec<(Value, Location)>, Error> {
+    let file = Location::of(name);
+    let mut document: Value = serde_json::from_str(text)
+        .map_err(|error| file.plus(error.line()).error("this is not valid JSON"))?;
+    let all = match document.get_mut("items").map(Value::take).unwrap_or(document) {
+        Value::Array(all) => all,
+        one => vec![one],
+    };
+    let line = |object: &Value| {
+        text.find(&object["id"].to_string()).map_or(1, |at| text[..at].matches('\n').count() + 1)
+    };
+    Ok(all
+        .into_iter()
+        .map(|object| (file.plus(line(&object)), object))
+        .map(|(at, object)| (object, at))
+        .collect())
+}
+
+/// A schema in the format of the REST API.
+fn version(schema: &Value) -> Option<Value> {
+    let definition = schema["schemaDefinition"].as_str()?.split_whitespace().collect::<String>();
+    let arguments = &schema["arguments"];
+    Some(match schema["type"].as_str()?.to_ascii_uppercase().as_str() {
+        "JSON" => {
+            json!({"jsonSchema": String::from_utf8(BASE64.decode(definition.as_bytes()).ok()?).ok()?})
+        }
+        "PROTOBUF" => json!({"protobuf": {
+            "descriptorSet": definition,
+            "message": arguments["messageType"],
+            "allowUnknownFields": arguments["allowUnknownFields"] == true || arguments["allowUnknownFields"] == "true",
+        }}),
+        _ => return None,
+    })
+}
+
+pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let (mut schemas, mut policies) = (Schemas::new(), Vec::new());
+    let is_other_policy = |name: &str| {
+        input.main.as_ref().is_some_and(|main| main.ends_with(".json") && main != name)
+    };
+    for name in input.names().filter(|name| name.ends_with(".json")) {
+        let text = input.text(name).unwrap_or_default();
+        if is_policy(&text) && !is_other_policy(name) {
+            policies.extend(objects(name, &text)?);
+        } else if text.contains("\"schemaDefinition\"") {
+            for (schema, at) in objects(name, &text)? {
+                let unknown = || {
+                    at.error("a schema needs an id, the type JSON or PROTOBUF, and a schemaDefinition in Base64")
+                };
+                let (id, entry) =
+                    schema["id"].as_str().zip(version(&schema)).ok_or_else(unknown)?;
+                schemas
+                    .entry(id.to_owned())
+                    .or_default()
+                    .insert(schema["version"].as_u64().unwrap_or(1), entry);
+            }
+        }
+    }
+    for (policy, at) in policies {
+        match add_policy(input, &schemas, (&policy, &at), plan) {
+            Ok(()) => plan.note_line(Translated, "Data policies", &at),
+            Err(reason) => plan.report.about(
+                Wider,
+                "These policies are omitted, so nothing validates their messages",
+                format!("{at}: {reason}"),
+            ),
+        }
+    }
+    Ok(())
+}
+
+/// Finds a schema by its ID, or else as the file `ID.json` or the `schema.json` beside its policy.
+fn resolve(
+    input: &Input<'_>,
+    schemas: &Schemas,
+    reference: &Value,
+    (policy, is_only): (&Location, bool),
+) -> Result<Value, String> {
+    let id = reference["schemaId"].as_str().unwrap_or_default();
+    let wanted =
+        reference["version"].as_u64().or_else(|| reference["version"].as_str()?.parse().ok());
+    let found = match schemas.get(id) {
+        Some(versions) => {
+            wanted.map_or(versions.values().next_back(), |it| versions.get(&it)).cloned()
+        }
+        None => {
+            let named = input
+                .names()
+                .find(|name| file_name(name) == format!("{id}.json"))
+                .map(str::to_owned);
+            let name = named.or_else(|| beside(&policy.file, "schema.json").filter(|_| is_only));
+            name.and_then(|name| input.text(&name).ok()).map(|text| json!({"jsonSchema": text}))
+        }
+    };
+    found.ok_or_else(|| format!("add the schema {id:?} to the input, as the REST API returns it"))
+}
+
+fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Value, String> {
+    let mut action = json!({"action": "Refuse"});
+    for (step, has_failed) in
+        [("onSuccess", false), ("onFailure", true)].into_iter().flat_map(|(key, has_failed)| {
+            list(&policy[key]["pipeline"]).iter().map(move |step| (step, has_failed))
+        })
+    {
+        let function = step["functionId"].as_str().unwrap_or_default();
+        let topic = step["arguments"]["topic"]
+            .as_str()
+            .map(|topic| topic.replace("${clientId}", "${clientid}"));
+        match function {
+            _ if OBSERVING.contains(&function) => {
+                let text = "Steps that log, count or add a property are omitted. Use the MqttSchema's status, its metrics or the event schema_validation_failed";
+                plan.note_line(Different, text, at);
+            }
+            "Mqtt.drop" => {}
+            "Mqtt.disconnect" if has_failed => action = json!({"action": "Disconnect"}),
+            "Delivery.redirectTo" | "to" if has_failed => {
+                action = json!({"action": "Divert", "topic": topic})
+            }
+            _ if has_failed => plan.note_line(
+                Unsupported,
+                "Scripts for invalid messages are omitted, and the messages are rejected",
+                at,
+            ),
+            _ => {
+                let text = "These policies have steps for valid messages, which an MqttSchema delivers unchanged. Add a transform or an extension";
+                plan.note_line(Wider, text, at);
+            }
+        }
+    }
+    Ok(action)
+}
+
+fn add_policy(
+    input: &Input<'_>,
+    schemas: &Schemas,
+    (policy, at): (&Value, &Location),
+    plan: &mut Plan<'_>,
+) -> Result<(), String> {
+    let filter = policy["matching"]["topicFilter"]
+        .as_str()
+        .ok_or("write a behavior policy as an MqttSchema's behaviour")?;
+    let id = policy["id"].as_str().unwrap_or("policy");
+    let on_failure = on_failure(policy, at, plan)?;
+    let validators = list(&policy["validation"]["validators"]);
+    let count: usize = validators.iter().map(|it| list(&it["arguments"]["schemas"]).len()).sum();
+    // A message must pass each MqttSchema, and any one of its versions.
+    let mut sets = Vec::new();
+    for arguments in validators.iter().map(|validator| &validator["arguments"]) {
+        let versions = list(&arguments["schemas"])
+            .iter()
+            .map(|it| resolve(input, schemas, it, (at, count == 1)))
+            .collect::<Result<Vec<_>, _>>()?;
+        match arguments["strategy"].as_str() {
+            _ if versions.is_empty() => return Err("a validator has no schemas".to_owned()),
+            Some("ANY_OF") => sets.push(versions),
+            _ => sets.extend(versions.into_iter().map(|version| vec![version])),
+        }
+    }
+    if list(&policy["onSuccess"]["pipeline"]).iter().any(|step| step["functionId"] == "Mqtt.drop") {
+        let spec = json!({"topics": [filter], "versions": [{"version": 1, "jsonSchema": {"not": {}}}], "required": true});
+        plan.add_object("MqttSchema", &object_name(&format!("{id}.drop")), spec, at.to_string());
+        plan.note_line(
+            Different,
+            "These policies also drop valid messages, so a second MqttSchema rejects all",
+            at,
+        );
+    }
+    for (index, mut versions) in sets.into_iter().enumerate() {
+        (1..)
+            .zip(&mut versions)
+            .for_each(|(number, version): (u32, _)| version["version"] = json!(number));
+        let name =
+            object_name(&if index == 0 { id.to_owned() } else { format!("{id}.{}", index + 1) });
+        let spec = json!({"topics": [filter], "versions": versions, "compatibility": "None", "onFailure": on_failure, "required": true});
+        plan.add_object("MqttSchema", &name, spec, at.to_string());
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! Converts HiveMQ's `config.xml`, file RBAC and Data Hub policies to manifests and a report. Pure.
+//!
+//! Where a setting has no exact equivalent, the result allows less. Where that is impossible, the
+//! import fails unless the user accepts the difference.
+
+mod config;
+mod data_hub;
+mod rbac;
+mod xml;
+
+use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::{Error, Imported, Input, Location, Node, Options, Plan, file_name};
+use serde_json::json;
+
+/// Extensions that never authenticate or authorise, or that the import translates.
+const KNOWN_EXTENSIONS: [&str; 10] = [
+    "allow-all",
+    "file-rbac",
+    "prometheus",
+    "influxdb",
+    "message-log",
+    "heartbeat",
+    "discovery",
+    "kafka",
+    "bridge",
+    "sparkplug",
+];
+
+/// The file whose root element has this name.
+fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
+    let has_root =
+        |name: &&str| input.text(name).is_ok_and(|text| xml::root_name(&text) == Some(root));
+    if let Some(main) = input.main.as_deref().filter(has_root) {
+        return Ok(Some(main.to_owned()));
+    }
+    let is_copy = |name: &str| {
+        name.contains("examples/")
+            || name.contains("-archive/")
+            || file_name(name).contains("template")
+    };
+    let is_in_use = |name: &&str| {
+        name.to_ascii_lowercase().ends_with(".xml") && !is_copy(name) && !is_disabled(input, name)
+    };
+    input.only(input.names().filter(is_in_use).filter(has_root))
+}
+
+/// The directory of the extension that a file belongs to.
+fn extension_of(name: &str) -> Option<&str> {
+    let start = name.find("extensions/")? + "extensions/".len();
+    Some(&name[..start + name[start..].find('/')?])
+}
+
+fn is_disabled(input: &Input<'_>, name: &str) -> bool {
+    extension_of(name).is_some_and(|dir| input.has(&format!("{dir}/DISABLED")))
+}
+
+/// Whether the input is HiveMQ's.
+#[must_use]
+pub fn is_source(input: &Input<'_>) -> bool {
+    let is_own = |name: &str| {
+        let text = || input.text(name).unwrap_or_default();
+        name.to_ascii_lowercase().ends_with(".xml")
+            && matches!(xml::root_name(&text()), Some("hivemq" | "file-rbac"))
+            || name.ends_with(".json") && data_hub::is_policy(&text())
+    };
+    input.main.as_deref().map_or_else(|| input.names().any(is_own), is_own)
+}
+
+/// Imports HiveMQ's files.
+///
+/// # Errors
+/// A file is damaged or ambiguous, or the result would allow more than HiveMQ does.
+pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error> {
+    let mut plan = Plan::new(options);
+    let files = [
+        find(input, "hivemq")?,
+        find(input, "file-rbac")?,
+        find(input, "extension-configuration")?,
+    ];
+    let read = |name: &Option<String>| match name {
+        Some(name) => xml::parse(name, &input.text(name)?),
+        None => Ok(Node::map(Location::of("(default)"))),
+    };
+    let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
+    let is_unknown =
+        |dir: &&str| !KNOWN_EXTENSIONS.iter().any(|known| file_name(dir).contains(known));
+    let mut unknown = Vec::from_iter(
+        input
+            .names()
+            .filter(|name| !is_disabled(input, name))
+            .filter_map(extension_of)
+            .filter(is_unknown),
+    );
+    let security = find(input, "enterprise-security-extension")?;
+    unknown.extend(security.as_deref());
+    unknown.dedup();
+    let has_rbac = files[1].is_some()
+        || files[2].is_some()
+        || input.names().any(|name| name.contains("file-rbac") && !is_disabled(input, name));
+    let listeners = config::add(
+        &config.root(),
+        &extension.root().get("listener-names.listener-name"),
+        &mut plan,
+    )?;
+    // A missing extension may reject what the others allow.
+    let mut is_complete = true;
+    for name in unknown {
+        plan.report.about(Unsupported, "These extensions are omitted. Replace them with an identity provider or a WebAssembly extension", name);
+        is_complete &= plan.keeps_without(
+            "what these extensions may reject",
+            "all users and permissions are",
+            name,
+        );
+    }
+    if is_complete && files[1].is_some() {
+        rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
+    } else if is_complete && files[0].is_some() && !has_rbac && !listeners.is_empty() {
+        let text = "Any client can connect and use every topic, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
+        plan.report.add(Different, text);
+        plan.accept_all(&listeners);
+        plan.set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
+    } else {
+        plan.report.add(Unsupported, "No client can connect yet. Add the file RBAC extension's credentials.xml to the input, or create MqttUsers");
+    }
+    data_hub::add(input, &mut plan)?;
+    plan.report.add(
+        Different,
+        "Sessions, queues and retained messages are not imported. Carry them over through a bridge",
+    );
+    [config, credentials, extension].iter().for_each(|file| plan.note_rest(&file.root()));
+    plan.finish()
+}

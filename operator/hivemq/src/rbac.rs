@@ -1,0 +1,156 @@
+//! Translates the users and roles of the file RBAC extension.
+
+use broker_policy::PasswordHash;
+use operator_core::policy::check_topic;
+use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::{
+    AclRule, Audience, Error, Password, Plan, RuleTopic, Setting, User, expand_username,
+    object_name,
+};
+
+/// With fewer PBKDF2 iterations, a hash counts as weak.
+const ITERATIONS_STRONG: u32 = 10_000;
+const GROUPS_MAX: usize = 64;
+
+type Action = fn(String) -> RuleTopic;
+
+/// Parses `SALT:ITERATIONS:HASH`, which is PBKDF2 with SHA-512.
+fn hash(text: &str) -> Result<Password, String> {
+    let [salt, iterations, key] = text.split(':').collect::<Vec<_>>()[..] else {
+        return Err("the password is not SALT:ITERATIONS:HASH: add extension-config.xml if its password-type is PLAIN".to_owned());
+    };
+    let hash = PasswordHash::parse_any(&format!("PBKDF2$sha512${iterations}${salt}${key}"));
+    Ok(Password::Hash(
+        hash.map_err(|error| error.to_string())?,
+        iterations.parse().unwrap_or(0) < ITERATIONS_STRONG,
+    ))
+}
+
+pub(crate) fn add(
+    credentials: &Setting<'_>,
+    extension: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    let is_plain = extension.get("password-type").text_or("HASHED")?.eq_ignore_ascii_case("PLAIN");
+    plan.note_unused(
+        Different,
+        "Edit the MqttUsers instead: the change applies at once",
+        &extension.get("credentials-reload-interval"),
+    );
+    for user in credentials.get("users.user").items() {
+        let (name, text) = (user.required("name")?, user.required("password")?);
+        let roles = user.get("roles.id").items();
+        let groups = roles
+            .iter()
+            .map(|id| id.text_or("").map(object_name))
+            .collect::<Result<std::collections::BTreeSet<_>, _>>()?;
+        let password = match is_plain {
+            _ if groups.len() > GROUPS_MAX => {
+                Err(format!("an MqttUser has at most {GROUPS_MAX} groups"))
+            }
+            true => Ok(Password::Plain(text.into())),
+            false => hash(text),
+        };
+        plan.add_user(
+            name,
+            User {
+                password,
+                client_id: None,
+                groups: groups.into_iter().collect(),
+                at: user.location(),
+            },
+        );
+    }
+    for role in credentials.get("roles.role").items() {
+        let group = object_name(role.required("id")?);
+        for permission in role.get("permissions.permission").items() {
+            add_permission(&group, &permission, plan)?;
+        }
+    }
+    Ok(())
+}
+
+/// The actions that a permission grants. One with a condition needs the user's consent.
+fn actions(permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Vec<Action>, Error> {
+    let parse = |text: &str| {
+        [("publish", [true, false]), ("subscribe", [false, true]), ("all", [true; 2])]
+            .into_iter()
+            .find(|(own, _)| *own == text)
+    };
+    let activity = permission
+        .get("activity")
+        .parsed("PUBLISH, SUBSCRIBE or ALL", parse)?
+        .map_or([true; 2], |(_, both)| both);
+    let limits = |key, any| Ok::<_, Error>(permission.get(key).text_or(any)? != any);
+    let is_unshared = permission.get("shared-subscription").text_or("ALL")? == "NOT_SHARED";
+    let limits_sharing =
+        limits("shared-subscription", "ALL")? | (limits("shared-group", "#")? && !is_unshared);
+    let conditions =
+        [limits("qos", "ALL")? | limits("retain", "ALL")?, limits("qos", "ALL")? | limits_sharing];
+    let actions: [(&str, Action); 2] =
+        [("publish", RuleTopic::Publish), ("subscribe", RuleTopic::Subscribe)];
+    let mut granted = Vec::new();
+    for (((name, action), is_granted), has_condition) in
+        actions.into_iter().zip(activity).zip(conditions)
+    {
+        let restriction = "qos, retain, shared-subscription or shared-group";
+        if is_granted
+            && (!has_condition
+                || plan.keeps_without(
+                    restriction,
+                    &format!("these permissions to {name} are"),
+                    permission.describe(),
+                ))
+        {
+            granted.push(action);
+        }
+    }
+    Ok(granted)
+}
+
+/// The filter in an MqttAcl's syntax; `None` if an MqttAcl would read it differently.
+fn filter(topic: &str) -> Option<String> {
+    let levels = topic.split('/').map(|level| match level {
+        "${username}" => Some("%u"),
+        "${clientid}" => Some("%c"),
+        _ => Some(level)
+            .filter(|level| !level.contains(['%', '{']) && !level.starts_with("$client-")),
+    });
+    Some(levels.collect::<Option<Vec<_>>>()?.join("/")).filter(|filter| check_topic(filter).is_ok())
+}
+
+fn add_permission(group: &str, permission: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let written = permission.required("topic")?;
+    // A single pair of braces is no placeholder in HiveMQ.
+    let topic = written
+        .replace("${username}", "%")
+        .replace("${clientid}", "%")
+        .replace("${{username}}", "${username}")
+        .replace("${{clientid}}", "${clientid}");
+    let actions = actions(permission, plan)?;
+    let grants = match filter(&topic) {
+        Some(filter) => vec![(Audience::Group(group.to_owned()), Some(filter))],
+        None => {
+            let members =
+                plan.users().iter().filter(|(_, user)| user.groups.iter().any(|own| own == group));
+            members
+                .map(|(name, _)| {
+                    (
+                        Audience::User(name.clone()),
+                        expand_username(&topic, name).and_then(|it| filter(&it)),
+                    )
+                })
+                .collect()
+        }
+    };
+    for (who, filter) in grants {
+        match filter {
+            Some(filter) => {
+                let topics = actions.iter().map(|action| action(filter.clone())).collect();
+                plan.add_rule(AclRule { allows: true, audience: [who].into(), topics });
+            }
+            None => plan.note(Unsupported, "An MqttAcl cannot express these topics, so they are omitted. Make the client ID a whole level", permission),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! The files that an import may read. A path in a configuration never leaves them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use broker_config::text_decoding::decode;
+
+use crate::Error;
+
+/// Reads a file of the input by its name.
+pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Vec<u8>, String>;
+
+/// A line of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Location {
+    /// The file's name in the input.
+    pub file: Arc<str>,
+    /// The line, from 1; 0 for the file as a whole.
+    pub line: usize,
+}
+
+impl Location {
+    /// A file as a whole.
+    #[must_use]
+    pub fn of(file: &str) -> Self {
+        Self { file: file.into(), line: 0 }
+    }
+
+    /// The location that many lines further down.
+    #[must_use]
+    pub fn plus(&self, lines: usize) -> Self {
+        Self { file: Arc::clone(&self.file), line: self.line + lines }
+    }
+
+    /// An error at this location.
+    pub fn error(&self, reason: impl Into<String>) -> Error {
+        Error::File { path: self.to_string(), reason: reason.into() }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.line {
+            0 => f.write_str(&self.file),
+            line => write!(f, "{}:{line}", self.file),
+        }
+    }
+}
+
+/// A tree of files, named by relative paths with `/`.
+pub struct Input<'a> {
+    /// The file that the user has named instead of its directory.
+    pub main: Option<String>,
+    /// The content of files that were found inside others, such as an archive.
+    files: BTreeMap<String, Option<Vec<u8>>>,
+    /// Paths in a container, and the file or directory of the input that is mounted there.
+    mounts: BTreeMap<String, String>,
+    read: ReadFile<'a>,
+}
+
+/// The last part of a path.
+#[must_use]
+pub fn file_name(path: &str) -> &str {
+    path.rsplit(['/', '\\']).next().unwrap_or(path)
+}
+
+/// Resolves a path against a file's directory; `None` if it leaves the input.
+#[must_use]
+pub fn beside(file: &str, path: &str) -> Option<String> {
+    let mut parts: Vec<&str> = file.split('/').collect();
+    parts.pop();
+    for part in path.split(['/', '\\']).filter(|part| !["", "."].contains(part)) {
+        match part {
+            ".." => parts.pop().map(drop)?,
+            _ => parts.push(part),
+        }
+    }
+    (!path.starts_with('/')).then(|| parts.join("/"))
+}
+
+impl<'a> Input<'a> {
+    /// An input with these files.
+    pub fn new(
+        names: impl IntoIterator<Item = String>,
+        main: Option<String>,
+        read: ReadFile<'a>,
+    ) -> Self {
+        let files = names.into_iter().map(|name| (name, None)).collect();
+        Self { main, files, mounts: BTreeMap::new(), read }
+    }
+
+    /// Adds a file that was found inside another.
+    pub fn add(&mut self, name: String, content: Vec<u8>) {
+        self.files.insert(name, Some(content));
+    }
+
+    /// Records that a container sees the file or directory `name` at `path`.
+    pub fn mount(&mut self, path: &str, name: String) {
+        self.mounts.insert(path.trim_end_matches('/').to_owned(), name);
+    }
+
+    /// The names of all files, sorted.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.files.keys().map(String::as_str)
+    }
+
+    /// Whether the input has this file.
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        self.files.contains_key(name)
+    }
+
+    /// A file's content.
+    ///
+    /// # Errors
+    /// It is not in the input, or cannot be read.
+    pub fn bytes(&self, name: &str) -> Result<Vec<u8>, Error> {
+        match self.files.get(name) {
+            Some(Some(content)) => Ok(content.clone()),
+            Some(None) => (self.read)(name).map_err(Error::file(name)),
+            None => Err(Location::of(name).error("it is not in the input: copy it there")),
+        }
+    }
+
+    /// A file's text, without a byte-order mark and with LF line ends.
+    ///
+    /// # Errors
+    /// As [`Self::bytes`].
+    pub fn text(&self, name: &str) -> Result<String, Error> {
+        Ok(decode(self.bytes(name)?).replace("\r\n", "\n"))
+    }
+
+    /// The name that a container's path has in the input, if a mount covers it. The file may be missing.
+    #[must_use]
+    pub fn mounted(&self, path: &str) -> Option<String> {
+        self.mounts.iter().rev().find_map(|(target, name)| {
+            let rest =
+                path.strip_prefix(target).filter(|it| it.is_empty() || it.starts_with('/'))?;
+            Some(format!("{name}{rest}").trim_start_matches('/').to_owned())
+        })
+    }
+
+    /// Finds the file that a configuration refers to: through a mount, or else by the longest common
+    /// end of the paths.
+    ///
+    /// # Errors
+    /// Several files match equally well.
+    pub fn find(&self, path: &str) -> Result<Option<String>, Error> {
+        if let Some(name) = self.mounted(path) {
+            return Ok(self.has(&name).then_some(name));
+        }
+        let common = |name: &str| {
+            name.rsplit('/').zip(path.rsplit(['/', '\\'])).take_while(|(a, b)| a == b).count()
+        };
+        let best = self.names().map(common).max().filter(|best| *best > 0);
+        self.only(self.names().filter(|name| Some(common(name)) == best))
+    }
+
+    /// The file that is nearest to the top of the input.
+    ///
+    /// # Errors
+    /// Several are equally near.
+    pub fn only<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<Option<String>, Error> {
+        let mut names: Vec<_> = names.map(|name| (name.matches('/').count(), name)).collect();
+        names.sort_unstable();
+        match names[..] {
+            [(depth, one), (other_depth, other), ..] if depth == other_depth => Err(Location::of(
+                one,
+            )
+            .error(format!("{other} could be meant as well: remove one of them from the input"))),
+            _ => Ok(names.first().map(|(_, name)| (*name).to_owned())),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Turns rules of which the first match decides into MqttAcls with priorities.
+//!
+//! Only rules with opposite effects need an order, and only if a client can have both. Each rule
+//! therefore gets the first *level* after all such earlier rules, and a level is a priority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_policy::external_user::{EVERYONE, group_of_user};
+use operator_api::acl::{self, Effect, RuleAction, TopicMatch, UserSelector};
+use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, Subject};
+
+use super::Plan;
+use crate::{Error, object_name};
+
+const PRIORITY_MAX: i32 = 1_000;
+/// Maximum subjects and rules of an MqttAcl.
+const ENTRIES_MAX: usize = 64;
+const TOPICS_MAX: usize = 32;
+
+/// A set of clients.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Audience {
+    /// All MqttUsers.
+    Users,
+    /// All users of identity providers.
+    External,
+    /// The MqttUser with this username.
+    User(String),
+    /// An identity provider's user with this username.
+    ExternalUser(String),
+    /// The MqttUsers in this group.
+    Group(String),
+}
+
+/// An action on a topic filter.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RuleTopic {
+    /// Publishing to matching topics.
+    Publish(String),
+    /// Subscribing to the filters that it covers.
+    Subscribe(String),
+    /// Subscribing to exactly this filter.
+    SubscribeLiteral(String),
+}
+
+/// A rule with valid topics.
+#[derive(Debug, Clone)]
+pub struct AclRule {
+    /// Whether it allows or denies.
+    pub allows: bool,
+    /// The clients that it applies to.
+    pub audience: BTreeSet<Audience>,
+    /// What it allows or denies.
+    pub topics: Vec<RuleTopic>,
+}
+
+/// The rules so far, merged by level, effect and audience.
+#[derive(Default)]
+pub(super) struct Levels {
+    rules: BTreeMap<(i32, bool, BTreeSet<Audience>), BTreeSet<RuleTopic>>,
+    /// By effect, the first level after its rules: all of them, those for many users, and those for one.
+    after_any: [i32; 2],
+    after_many: [i32; 2],
+    after_one: BTreeMap<Audience, [i32; 2]>,
+}
+
+/// Replaces `${username}` within a level, where `%u` cannot stand. `None` if the result would be
+/// read differently.
+#[must_use]
+pub fn expand_username(topic: &str, username: &str) -> Option<String> {
+    let is_plain = !username.contains(['+', '#', '%', '$', '{']);
+    is_plain.then(|| topic.replace("${username}", username))
+}
+
+impl Plan<'_> {
+    /// Adds a rule that applies unless an earlier one matches.
+    pub fn add_rule(&mut self, AclRule { allows, audience, topics }: AclRule) {
+        if audience.is_empty() || topics.is_empty() {
+            return;
+        }
+        let (levels, own, opposite) = (&mut self.acls, usize::from(allows), usize::from(!allows));
+        let is_one = |who: &Audience| matches!(who, Audience::User(_) | Audience::ExternalUser(_));
+        let first_level = |who| match is_one(who) {
+            true => levels.after_many[opposite]
+                .max(levels.after_one.get(who).map_or(0, |it| it[opposite])),
+            false => levels.after_any[opposite],
+        };
+        let level = audience.iter().map(first_level).max().unwrap_or(0);
+        for who in &audience {
+            let after = match is_one(who) {
+                true => &mut levels.after_one.entry(who.clone()).or_default()[own],
+                false => &mut levels.after_many[own],
+            };
+            *after = (*after).max(level + 1);
+        }
+        levels.after_any[own] = levels.after_any[own].max(level + 1);
+        levels.rules.entry((level, allows, audience)).or_default().extend(topics);
+    }
+
+    pub(super) fn acl_manifests(&self) -> Result<Vec<MqttAcl>, Error> {
+        let mut manifests = Vec::new();
+        for ((level, allows, audience), topics) in &self.acls.rules {
+            if *level > 2 * PRIORITY_MAX {
+                let reason =
+                    "Allow and Deny alternate more than 2000 times: group the rules by effect";
+                return Err(Error::refused("MqttAcl", "priorities", &[reason]));
+            }
+            let subjects = Vec::from_iter(audience.iter().map(subject));
+            let rules = rules(if *allows { Effect::Allow } else { Effect::Deny }, topics);
+            let parts = subjects
+                .chunks(ENTRIES_MAX)
+                .flat_map(|it| rules.chunks(ENTRIES_MAX).map(move |rules| (it, rules)));
+            for (part, (subjects, rules)) in parts.enumerate() {
+                let effect = if *allows { "allow" } else { "deny" };
+                let who = Vec::from_iter(audience.iter().map(label)).join(" ");
+                let name =
+                    object_name(&format!("{}-{level}-{effect}-{who}-{part}", self.options.name));
+                let cluster = ClusterRef::new(self.options.name);
+                let spec = MqttAclSpec::new(
+                    cluster,
+                    subjects.to_vec(),
+                    PRIORITY_MAX - level,
+                    rules.to_vec(),
+                );
+                let mut manifest = MqttAcl::new(&name, spec);
+                manifest.metadata.namespace = self.options.namespace.map(str::to_owned);
+                manifests.push(manifest);
+            }
+        }
+        Ok(manifests)
+    }
+}
+
+fn label(who: &Audience) -> String {
+    match who {
+        Audience::Users => "users".to_owned(),
+        Audience::External => "external".to_owned(),
+        Audience::User(name) => format!("user-{name}"),
+        Audience::ExternalUser(name) => format!("external-user-{name}"),
+        Audience::Group(name) => format!("group-{name}"),
+    }
+}
+
+fn subject(who: &Audience) -> Subject {
+    match who {
+        Audience::Users => Subject::users(UserSelector::default()),
+        Audience::External => Subject::group(EVERYONE),
+        Audience::User(name) => Subject::user(&object_name(name)),
+        Audience::ExternalUser(name) => Subject::group(&group_of_user(name)),
+        Audience::Group(name) => Subject::group(name),
+    }
+}
+
+fn rules(effect: Effect, topics: &BTreeSet<RuleTopic>) -> Vec<acl::AclRule> {
+    let mut by_kind: [Vec<String>; 3] = Default::default();
+    for topic in topics {
+        match topic {
+            RuleTopic::Publish(text) => by_kind[0].push(text.clone()),
+            RuleTopic::Subscribe(text) => by_kind[1].push(text.clone()),
+            RuleTopic::SubscribeLiteral(text) => by_kind[2].push(text.clone()),
+        }
+    }
+    let kinds = [
+        (RuleAction::Publish, TopicMatch::Pattern),
+        (RuleAction::Subscribe, TopicMatch::Pattern),
+        (RuleAction::Subscribe, TopicMatch::Literal),
+    ];
+    let rules = kinds.into_iter().zip(&by_kind).flat_map(|((action, match_), topics)| {
+        topics.chunks(TOPICS_MAX).map(move |topics| acl::AclRule {
+            effect,
+            actions: vec![action],
+            topics: topics.to_vec(),
+            match_,
+            priority: 0,
+        })
+    });
+    rules.collect()
+}

@@ -1,0 +1,106 @@
+//! Adds listeners under names and ports that an MqttCluster accepts.
+
+use serde_json::{Value, json};
+
+use super::Plan;
+use crate::Difference::{Different, Unsupported};
+use crate::{Setting, object_name};
+
+/// The ports between brokers and of the admin API.
+const RESERVED_PORTS: [u16; 2] = [7883, 8443];
+const LISTENERS_MAX: usize = 16;
+
+/// How a listener treats client certificates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientCertificates {
+    /// They are not requested.
+    Ignored,
+    /// One is required in addition to a password.
+    WithPassword,
+    /// One is required, and identifies the client.
+    Login,
+}
+
+/// A listener of the source.
+pub struct Listener<'a> {
+    /// Its name there.
+    pub name: &'a str,
+    /// `mqtt`, `mqtts`, `ws`, `wss` or `http`.
+    pub protocol: &'a str,
+    /// The address that it binds to.
+    pub host: &'a str,
+    /// Its port.
+    pub port: u16,
+    /// Whether it expects the PROXY protocol.
+    pub has_proxy: bool,
+    /// Its client certificates.
+    pub certificates: ClientCertificates,
+    /// The connection limits of an MqttCluster's listener.
+    pub limits: Value,
+}
+
+impl Plan<'_> {
+    /// The listeners so far.
+    #[must_use]
+    pub fn listeners(&self) -> &[Value] {
+        self.spec["listeners"].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    /// Adds a listener and returns its name, unless it is omitted.
+    pub fn add_listener(
+        &mut self,
+        listener: Listener<'_>,
+        setting: &Setting<'_>,
+    ) -> Option<String> {
+        let Listener { name, protocol, host, port: given, has_proxy, certificates, limits } =
+            listener;
+        let is_local = host == "localhost"
+            || host.starts_with("127.")
+            || host.trim_matches(['[', ']']) == "::1";
+        if is_local
+            && !self.keeps_without("a loopback address", "these listeners are", setting.describe())
+        {
+            self.note(Unsupported, "These listeners are omitted", setting);
+            return None;
+        }
+        let port =
+            if given < 1_024 || RESERVED_PORTS.contains(&given) { given + 10_000 } else { given };
+        if self.listeners().len() == LISTENERS_MAX
+            || self.listeners().iter().any(|it| it["port"] == port)
+        {
+            self.note(
+                Unsupported,
+                "A cluster has at most 16 listeners, each with its own port, so these are omitted",
+                setting,
+            );
+            return None;
+        }
+        if port != given {
+            let text =
+                "These listeners have their port plus 10000. Map the old port in the load balancer";
+            self.report.about(Different, text, setting.describe());
+        }
+        if has_proxy {
+            let text = "These listeners trust every peer's PROXY header, as before. Narrow proxy.trusted to your load balancer";
+            self.report.about(Different, text, setting.describe());
+        }
+        let is_valid = object_name(name) == name
+            && name.len() <= 15
+            && name.starts_with(|first: char| first.is_ascii_lowercase())
+            && !name.ends_with("brokers")
+            && self.listeners().iter().all(|it| it["name"] != name);
+        let name = if is_valid { name.to_owned() } else { format!("{protocol}-{port}") };
+        let listener = json!({
+            "name": name,
+            "protocol": protocol,
+            "port": port,
+            "acknowledgePlaintext": matches!(protocol, "mqtt" | "ws" | "http"),
+            "authentication": [if certificates == ClientCertificates::Login { "x509" } else { "password" }],
+            "clientCertificates": (certificates != ClientCertificates::Ignored).then_some("required"),
+            "proxy": has_proxy.then(|| json!({"protocol": true, "trusted": ["0.0.0.0/0", "::/0"]})),
+            "limits": limits,
+        });
+        self.push("listeners", listener);
+        Some(name)
+    }
+}

@@ -1,0 +1,229 @@
+//! Collects what an import has translated, and turns it into validated manifests.
+
+mod acls;
+mod finish;
+mod listeners;
+mod users;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_core::bans::Ban;
+use broker_core::router::Message;
+use jiff::Timestamp;
+use operator_core::user::SecretData;
+use serde_json::{Value, json};
+
+pub use acls::{AclRule, Audience, RuleTopic, expand_username};
+pub use listeners::{ClientCertificates, Listener};
+pub use users::{Password, User};
+
+use crate::Difference::{self, Translated, Unsupported, Wider};
+use crate::settings::Usage;
+use crate::{Error, Location, Manifests, Report, Setting, object_name};
+
+/// The largest packet that brokers pass to each other.
+const PACKET_BYTES_MAX: u64 = 7 << 20;
+
+/// Import options.
+#[derive(Clone, Copy, Default)]
+pub struct Options<'a> {
+    /// The name of the MqttCluster.
+    pub name: &'a str,
+    /// The namespace to set on the objects, if any.
+    pub namespace: Option<&'a str>,
+    /// The brokers' version.
+    pub version: &'a str,
+    /// The number of brokers, in place of the source's.
+    pub replicas: Option<i32>,
+    /// The certificate and key of the CA that devices trust, PEM. The certificate defaults to a listener's.
+    pub ca: Option<(Option<&'a [u8]>, &'a [u8])>,
+    /// Whether restrictions that Dunlin cannot express may be lost.
+    pub accepts_wider: bool,
+    /// Entries that expired before this time are omitted.
+    pub now: Timestamp,
+}
+
+/// The result of an import.
+pub struct Imported {
+    /// The objects to apply.
+    pub manifests: Manifests,
+    /// The backup to restore afterwards, if there is any state.
+    pub backup: Option<Vec<u8>>,
+    /// The differences.
+    pub report: Report,
+}
+
+/// A cluster under construction.
+pub struct Plan<'a> {
+    /// The options.
+    pub options: Options<'a>,
+    /// The differences so far.
+    pub report: Report,
+    /// The MqttCluster's spec. A `null` is unset.
+    pub spec: Value,
+    /// Retained messages by topic.
+    pub retained: BTreeMap<Arc<str>, Arc<Message>>,
+    /// Bans.
+    pub bans: Vec<Ban>,
+    /// The certificate of the CA that signs client certificates, PEM.
+    pub client_ca: Option<String>,
+    users: BTreeMap<String, User>,
+    acls: acls::Levels,
+    /// Sinks, bridges, rules and schemas, with where they come from.
+    objects: Vec<(Value, String)>,
+    secrets: BTreeMap<String, SecretData>,
+}
+
+impl<'a> Plan<'a> {
+    /// A cluster that admits nobody.
+    #[must_use]
+    pub fn new(options: Options<'a>) -> Self {
+        Self {
+            options,
+            report: Report::default(),
+            spec: json!({"version": options.version, "replicas": options.replicas}),
+            retained: BTreeMap::new(),
+            bans: Vec::new(),
+            client_ca: None,
+            users: BTreeMap::new(),
+            acls: acls::Levels::default(),
+            objects: Vec::new(),
+            secrets: BTreeMap::new(),
+        }
+    }
+
+    /// Sets a field of the spec by its dotted path.
+    pub fn set(&mut self, path: &str, value: impl Into<Value>) {
+        *path.split('.').fold(&mut self.spec, |object, key| &mut object[key]) = value.into();
+    }
+
+    /// Appends to an array of the spec.
+    pub fn push(&mut self, path: &str, value: Value) {
+        match path.split('.').fold(&mut self.spec, |object, key| &mut object[key]) {
+            Value::Array(items) => items.push(value),
+            unset => *unset = json!([value]),
+        }
+    }
+
+    /// Reports a setting with all below it. An absent one is reported as a default.
+    pub fn note(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
+        let leaves = setting.leaves();
+        if leaves.is_empty() || kind == Wider {
+            self.report.about(kind, text, setting.describe());
+        }
+        for (leaf, usage) in leaves {
+            if usage.replace(Usage::Reported) != Usage::Reported && kind != Wider {
+                self.report.about(kind, text, leaf.describe());
+            }
+        }
+    }
+
+    /// Reports the settings at or below `setting` that nothing has used.
+    pub fn note_unused(&mut self, kind: Difference, text: &str, setting: &Setting<'_>) {
+        for (leaf, _) in setting.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Unread) {
+            self.note(kind, text, leaf);
+        }
+    }
+
+    /// Reports all remaining settings of a configuration.
+    pub fn note_rest(&mut self, root: &Setting<'_>) {
+        let text = "Dunlin has no equivalent, so its own behaviour applies. Check whether you depend on these";
+        self.note_unused(Unsupported, text, root);
+        for (leaf, _) in root.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Read) {
+            self.note(Translated, "Settings", leaf);
+        }
+    }
+
+    /// Decides about something whose `restriction` Dunlin cannot enforce. Returns whether it is kept
+    /// without the restriction, which the user must have accepted.
+    pub fn keeps_without(&mut self, restriction: &str, what: &str, item: impl ToString) -> bool {
+        if self.options.accepts_wider {
+            self.report.about(
+                Wider,
+                &format!("Dunlin cannot enforce {restriction}, but {what} kept"),
+                item,
+            );
+        } else {
+            let text = format!(
+                "Dunlin cannot enforce {restriction}, so {what} omitted. To keep that access without the restriction, add --accept-wider"
+            );
+            self.report.about(Unsupported, &text, item);
+        }
+        self.options.accepts_wider
+    }
+
+    /// Stores values in a Secret that is named after `purpose`, and returns its name.
+    pub fn secret<'k>(
+        &mut self,
+        purpose: &str,
+        values: impl IntoIterator<Item = (&'k str, Vec<u8>)>,
+    ) -> String {
+        let name = object_name(&format!("{}-{purpose}", self.options.name));
+        let data = self.secrets.entry(name.clone()).or_default();
+        data.extend(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        name
+    }
+
+    /// Adds a sink, bridge, rule or schema. An invalid one is reported with its `origin`.
+    pub fn add_object(&mut self, kind: &str, name: &str, spec: Value, origin: String) {
+        let manifest = self.manifest(kind, name, spec);
+        self.objects.push((manifest, origin));
+    }
+
+    fn manifest(&self, kind: &str, name: &str, mut spec: Value) -> Value {
+        if kind != "MqttCluster" {
+            spec["clusterRef"] = json!({"name": self.options.name});
+        }
+        json!({
+            "apiVersion": format!("{}/{}", operator_api::GROUP, operator_api::VERSION),
+            "kind": kind,
+            "metadata": {"name": name, "namespace": self.options.namespace},
+            "spec": spec,
+        })
+    }
+
+    /// Admits every client under any username, on these listeners or on all.
+    pub fn accept_all(&mut self, listeners: &[String]) {
+        self.push(
+            "authentication",
+            json!({"name": "unauthenticated", "acceptAll": true, "listeners": listeners}),
+        );
+    }
+
+    /// Sets the packet size limit, which a cluster caps.
+    pub fn limit_packets(&mut self, bytes: u64, setting: &Setting<'_>) {
+        if bytes > PACKET_BYTES_MAX {
+            self.note(
+                Difference::Different,
+                "A cluster accepts packets of up to 7 MiB. Split larger messages",
+                setting,
+            );
+        }
+        let bytes = bytes.clamp(1_024, PACKET_BYTES_MAX);
+        self.set("brokerConfig.mqtt.packet_bytes_max", bytes);
+        self.set("brokerConfig.mqtt.output_bytes_max", (bytes > 4 << 20).then_some(bytes));
+    }
+
+    /// Sets the in-flight window and the queue limit, which includes the window in Dunlin.
+    pub fn limit_queues(&mut self, inflight: u64, queued: u64) {
+        let inflight = inflight.clamp(1, u16::MAX.into());
+        self.set("sessions.inflightMax", inflight);
+        self.set("sessions.queuedMessagesMax", queued.clamp(inflight, 100_000_000));
+    }
+
+    /// An error unless the user accepts the differences that allow more.
+    fn check_wider(&self) -> Result<(), Error> {
+        let list = self.report.list(Wider, 5);
+        if list.is_empty() || self.options.accepts_wider {
+            Ok(())
+        } else {
+            Err(Error::Wider { list })
+        }
+    }
+
+    /// Reports an entry of a file.
+    pub fn note_line(&mut self, kind: Difference, text: &str, at: &Location) {
+        self.report.about(kind, text, at);
+    }
+}

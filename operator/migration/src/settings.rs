@@ -1,0 +1,246 @@
+//! A configuration as a tree, which remembers the settings that an import has used.
+
+use std::cell::Cell;
+
+use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
+use indexmap::IndexMap;
+
+use crate::{Error, Location};
+
+/// Maximum nesting of a configuration.
+pub const DEPTH_MAX: usize = 48;
+
+/// A value with its origin.
+#[derive(Debug, Clone)]
+pub struct Node {
+    /// The value.
+    pub value: NodeValue,
+    /// Where it is set.
+    pub at: Location,
+    usage: Cell<Usage>,
+}
+
+/// The value of a [`Node`].
+#[derive(Debug, Clone)]
+pub enum NodeValue {
+    /// Any scalar.
+    Text(String),
+    /// Text with a `${VARIABLE}` whose value is not in the input.
+    Unresolved(String),
+    /// An array.
+    List(Vec<Node>),
+    /// An object, in the order of its keys.
+    Map(IndexMap<String, Node>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Unread,
+    Read,
+    Reported,
+}
+
+impl Node {
+    /// A value that nothing has read yet.
+    #[must_use]
+    pub const fn new(value: NodeValue, at: Location) -> Self {
+        Self { value, at, usage: Cell::new(Usage::Unread) }
+    }
+
+    /// An empty object.
+    #[must_use]
+    pub fn map(at: Location) -> Self {
+        Self::new(NodeValue::Map(IndexMap::new()), at)
+    }
+
+    /// The node as the root of a configuration.
+    #[must_use]
+    pub const fn root(&self) -> Setting<'_> {
+        Setting { node: Some(self), path: String::new() }
+    }
+}
+
+/// A setting, which may be absent.
+#[derive(Debug, Clone)]
+pub struct Setting<'a> {
+    node: Option<&'a Node>,
+    path: String,
+}
+
+impl<'a> Setting<'a> {
+    fn child(&self, key: &str, node: Option<&'a Node>) -> Self {
+        let dot = if self.path.is_empty() { "" } else { "." };
+        Self { node, path: format!("{}{dot}{key}", self.path) }
+    }
+
+    /// The member with this key, which may contain dots.
+    #[must_use]
+    pub fn member(&self, key: &str) -> Self {
+        match self.value() {
+            Some(NodeValue::Map(members)) => self.child(key, members.get(key)),
+            _ => self.child(key, None),
+        }
+    }
+
+    /// The setting at a dotted path.
+    #[must_use]
+    pub fn get(&self, path: &str) -> Self {
+        path.split('.').fold(self.clone(), |setting, key| setting.member(key))
+    }
+
+    /// This setting if it is set, and otherwise `other`.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        if self.is_set() { self } else { other }
+    }
+
+    /// Whether the configuration has it.
+    #[must_use]
+    pub const fn is_set(&self) -> bool {
+        self.node.is_some()
+    }
+
+    /// Its value, without counting as used.
+    #[must_use]
+    pub fn value(&self) -> Option<&'a NodeValue> {
+        Some(&self.node?.value)
+    }
+
+    /// Its dotted path.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Where it is set.
+    #[must_use]
+    pub fn location(&self) -> Location {
+        self.node.map_or_else(|| Location::of("(default)"), |node| node.at.clone())
+    }
+
+    /// Its location and path, for the report.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!("{} {}", self.location(), self.path)
+    }
+
+    /// An error about it. `reason` must not quote its value, which may be secret.
+    pub fn error(&self, reason: &str) -> Error {
+        self.location().error(format!("{} {reason}", self.path))
+    }
+
+    /// An object's members.
+    #[must_use]
+    pub fn members(&self) -> Vec<(&'a str, Self)> {
+        let Some(NodeValue::Map(members)) = self.value() else { return Vec::new() };
+        members.iter().map(|(key, node)| (key.as_str(), self.child(key, Some(node)))).collect()
+    }
+
+    /// An array's items, numbered from 1. Any other value is the only item, unless it is empty.
+    #[must_use]
+    pub fn items(&self) -> Vec<Self> {
+        let mut members = self.members();
+        match self.value() {
+            Some(NodeValue::List(items)) => (1..)
+                .zip(items)
+                .map(|(at, node): (usize, _)| self.child(&at.to_string(), Some(node)))
+                .collect(),
+            Some(NodeValue::Map(_))
+                if members.iter().all(|(key, _)| key.parse::<u32>().is_ok()) =>
+            {
+                members.sort_by_key(|(key, _)| key.parse::<u32>().ok());
+                members.into_iter().map(|(_, item)| item).collect()
+            }
+            Some(NodeValue::Text(text)) if text.is_empty() => Vec::new(),
+            None => Vec::new(),
+            Some(_) => vec![self.clone()],
+        }
+    }
+
+    /// Its text. The setting then counts as translated.
+    ///
+    /// # Errors
+    /// It is not a scalar, or its value is unknown.
+    pub fn text(&self) -> Result<Option<&'a str>, Error> {
+        let Some(node) = self.node else { return Ok(None) };
+        node.usage.set(if node.usage.get() == Usage::Unread {
+            Usage::Read
+        } else {
+            node.usage.get()
+        });
+        match &node.value {
+            NodeValue::Text(text) if text.contains(UNREADABLE) => Err(self.error(UNREADABLE_ADVICE)),
+            NodeValue::Text(text) => Ok(Some(text)),
+            NodeValue::Unresolved(_) => Err(self.error(
+                "depends on a variable whose value is not in the input: replace it, or define it in the Compose project's .env",
+            )),
+            _ => Err(self.error("must be a single value")),
+        }
+    }
+
+    /// Its text, or a default.
+    ///
+    /// # Errors
+    /// As [`Self::text`].
+    pub fn text_or(&self, default: &'a str) -> Result<&'a str, Error> {
+        Ok(self.text()?.unwrap_or(default))
+    }
+
+    /// Its text, which must be set.
+    ///
+    /// # Errors
+    /// As [`Self::text`], or it is absent from `parent`.
+    pub fn required(&self, key: &str) -> Result<&'a str, Error> {
+        self.get(key).text()?.ok_or_else(|| self.error(&format!("needs {key}")))
+    }
+
+    /// Its value, as converted by `parse`.
+    ///
+    /// # Errors
+    /// As [`Self::text`], or it is not what `expected` describes.
+    pub fn parsed<T>(
+        &self,
+        expected: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        let invalid = || self.error(&format!("must be {expected}"));
+        self.text()?
+            .map(|text| parse(&text.trim().to_ascii_lowercase()).ok_or_else(invalid))
+            .transpose()
+    }
+
+    /// Its value as a boolean, or a default.
+    ///
+    /// # Errors
+    /// As [`Self::parsed`].
+    pub fn flag(&self, default: bool) -> Result<bool, Error> {
+        let parse = |text: &str| match text {
+            "true" | "on" | "yes" => Some(true),
+            "false" | "off" | "no" => Some(false),
+            _ => None,
+        };
+        Ok(self.parsed("true or false", parse)?.unwrap_or(default))
+    }
+
+    /// Its value as a number. `infinity` and -1 are the largest one.
+    ///
+    /// # Errors
+    /// As [`Self::parsed`].
+    pub fn number(&self) -> Result<Option<u64>, Error> {
+        let parse = |text: &str| {
+            if matches!(text, "infinity" | "-1") { Some(u64::MAX) } else { text.parse().ok() }
+        };
+        self.parsed("a whole number", parse)
+    }
+
+    /// The scalars at or below it.
+    pub(crate) fn leaves(&self) -> Vec<(Self, &'a Cell<Usage>)> {
+        let Some(node) = self.node else { return Vec::new() };
+        let children = match &node.value {
+            NodeValue::Map(_) => self.members().into_iter().map(|(_, member)| member).collect(),
+            NodeValue::List(_) => self.items(),
+            _ => return vec![(self.clone(), &node.usage)],
+        };
+        children.iter().flat_map(Self::leaves).collect()
+    }
+}
