@@ -41,7 +41,7 @@ OLDEST  := ad1a8324
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
+.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -66,7 +66,8 @@ example-bridge: ## bridge a broker to Mosquitto
 example-schemas: ## validate JSON and Protobuf payloads with schemas
 example-stream: ## publish over HTTP, replay a stream and use a consumer group
 example-extension: ## convert binary frames to JSON with a Rust extension
-example-pipeline example-bridge example-schemas example-extension example-stream: build-quick
+example-migration: ## import an EMQX installation, and log in with its passwords
+example-pipeline example-bridge example-schemas example-extension example-stream example-migration: build-quick
 	./examples/$(@:example-%=%)/run.sh $(TARGET)/quick
 
 test: ## run the tests that need no Kubernetes cluster (SLOW=1, CRATE=broker-core, ONLY=word)
