@@ -8,7 +8,8 @@ use crate::Source;
 use crate::config::{bytes, millis};
 
 /// Settings that forbid something, and the value that does not.
-const RESTRICTIONS: [(&str, &str); 5] = [
+const RESTRICTIONS: [(&str, &str); 6] = [
+    ("max_clientid_len", "65535"),
     ("max_qos_allowed", "2"),
     ("retain_available", "true"),
     ("wildcard_subscription", "true"),
@@ -53,6 +54,12 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         "brokerConfig.sessions.subscriptions_max",
         subscriptions.unwrap_or(u64::MAX).min(1_000_000),
     );
+    add_protocol(source, plan)?;
+    add_features(root, plan)
+}
+
+fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let (root, mqtt) = (&source.config.root(), |key| source.mqtt(key));
     let keep_alive = mqtt("server_keepalive").parsed("seconds or disabled", |it| {
         if it == "disabled" { Some(0) } else { it.parse::<u16>().ok() }
     })?;
@@ -101,7 +108,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             plan.note(Wider, "An MqttCluster cannot enforce these limits on packets and client IDs. Use an extension, or an MqttUser's clientIDs", &mqtt(key));
         }
     }
-    add_features(root, plan)
+    Ok(())
 }
 
 fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
@@ -149,16 +156,10 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     }
     let text = "Rewrites use wildcards instead of regular expressions, and come before ACLs. Write them in spec.brokerConfig.rewrites";
     plan.note_unused(Unsupported, text, &root.get("rewrite"));
-    plan.note_unused(
-        Unsupported,
-        "Dunlin has no gateways for other protocols, and no TLS-PSK",
-        &root.get("gateway"),
-    );
-    plan.note_unused(
-        Unsupported,
-        "Dunlin has no gateways for other protocols, and no TLS-PSK",
-        &root.get("psk_authentication"),
-    );
+    for section in ["gateway", "psk_authentication"] {
+        let text = "Dunlin has no gateways for other protocols, and no TLS-PSK";
+        plan.note_unused(Unsupported, text, &root.get(section));
+    }
     plan.note_unused(
         Different,
         "Persistent sessions are always replicated and stored on disk",

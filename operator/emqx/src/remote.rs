@@ -78,8 +78,11 @@ impl Remote<'_> {
         }
         let address =
             self.setting.get("url").or(self.setting.get("server")).or(self.setting.get("endpoint"));
+        if self.setting.get("server").text_or("")?.contains("${") {
+            return Err(address.error("has a variable: replace it with its value"));
+        }
         if address.is_set() {
-            plan.report.about(Different, "Brokers connect to these addresses from their pods. Check that they can reach them", address.describe());
+            plan.report.about(Different, "These addresses are in the manifests. Check that the brokers' pods can reach them, and that no URL contains a token", address.describe());
         }
         Ok(tls)
     }

@@ -12,7 +12,10 @@ const TYPES: [(&str, &str); 4] = [
     ("tls-websocket-listener", "wss"),
 ];
 /// Settings that forbid something, and the value that does not.
-const RESTRICTIONS: [(&str, &str); 4] = [
+const RESTRICTIONS: [(&str, &str); 7] = [
+    ("restrictions.max-client-id-length", "65535"),
+    ("restrictions.max-topic-length", "65535"),
+    ("security.allow-empty-client-id.enabled", "true"),
     ("mqtt.quality-of-service.max-qos", "2"),
     ("mqtt.retained-messages.enabled", "true"),
     ("mqtt.wildcard-subscriptions.enabled", "true"),
@@ -140,6 +143,8 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         plan.set(&format!("brokerConfig.mqtt.{key}"), value);
     }
     plan.set("brokerConfig.sessions.subscriptions_max", 1_000_000);
+    // HiveMQ has no delayed messages, so no permission is meant to allow them.
+    plan.set("brokerConfig.delayed.messages_max", 0);
     for (path, harmless) in RESTRICTIONS {
         if config.get(path).text_or(harmless)? != harmless {
             plan.note(

@@ -54,6 +54,17 @@ fn is_disabled(input: &Input<'_>, name: &str) -> bool {
     extension_of(name).is_some_and(|dir| input.has(&format!("{dir}/DISABLED")))
 }
 
+/// Whether the extension that admits every client is turned off.
+fn denies_all(input: &Input<'_>) -> bool {
+    let is_off = |line: &str| line.contains("HIVEMQ_ALLOW_ALL_CLIENTS") && line.contains("false");
+    let has_variables =
+        |name: &str| [".yaml", ".yml", ".env", "Dockerfile"].iter().any(|end| name.ends_with(end));
+    input.names().any(|name| {
+        name.contains("allow-all") && is_disabled(input, name)
+            || has_variables(name) && input.text(name).is_ok_and(|text| text.lines().any(is_off))
+    })
+}
+
 /// Whether the input is HiveMQ's.
 #[must_use]
 pub fn is_source(input: &Input<'_>) -> bool {
@@ -114,7 +125,12 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     }
     if is_complete && files[1].is_some() {
         rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
-    } else if is_complete && files[0].is_some() && !has_rbac && !listeners.is_empty() {
+    } else if is_complete
+        && files[0].is_some()
+        && !has_rbac
+        && !denies_all(input)
+        && !listeners.is_empty()
+    {
         let text = "Any client can connect and use every topic, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
         plan.report.add(Different, text);
         plan.accept_all(&listeners);

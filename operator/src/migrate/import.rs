@@ -127,6 +127,10 @@ impl ImportArgs {
             is_emqx || users.is_empty(),
             "--users is for EMQX, and {source} has none of its files"
         );
+        ensure!(
+            !((is_emqx || is_hivemq) && (self.without_database || self.in_place)),
+            "--without-database and --in-place are for Mosquitto's files: remove them"
+        );
         Ok(match (is_emqx, is_hivemq) {
             (true, _) => Some(operator_emqx::import(input, &users, self.named(options, "emqx"))?),
             (_, true) => Some(operator_hivemq::import(&input, self.named(options, "hivemq"))?),

@@ -147,3 +147,31 @@ fn the_next_steps_quote_the_dir_for_a_shell() {
     let printed = Directory::with_volume().run("import volume -o a;b").unwrap();
     assert!(printed.contains("kubectl apply -f 'a;b'"), "{printed}");
 }
+
+#[test]
+fn an_emqx_import_reads_nothing_outside_its_directory() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("outside.conf", "mqtt.max_inflight = 7");
+    dir.write("emqx/emqx.conf", "include \"../outside.conf\"");
+    dir.refuses("import emqx", "../outside.conf is not in the input");
+    std::os::unix::fs::symlink("../outside.conf", dir.0.path().join("emqx/link.conf")).unwrap();
+    dir.write("emqx/emqx.conf", "include \"link.conf\"");
+    dir.refuses("import emqx/emqx.conf", "link.conf is not in the input");
+}
+
+#[test]
+fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write(
+        "both/emqx/emqx.conf",
+        "authentication {mechanism = password_based, backend = built_in_database}",
+    );
+    dir.write("both/hivemq/config.xml", "<hivemq/>");
+    dir.write("users.csv", "user_id;password\r\npump;pw\r\n");
+    dir.refuses("import both", "specify the directory of one");
+    dir.refuses("import both/emqx --without-database", "are for Mosquitto's files");
+    dir.refuses("import both/hivemq --users users.csv", "--users is for EMQX");
+    assert!(dir.run("import both/emqx --users users.csv -o e").unwrap().contains("users: 1"));
+    dir.run("import both/hivemq/config.xml -o h").unwrap();
+    assert!(String::from_utf8(dir.read("h/cluster.yaml")).unwrap().contains("name: hivemq"));
+}

@@ -49,12 +49,15 @@ impl StateSnapshot {
         for (topic, message) in &state.retained {
             retained.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
         }
+        // Without its owner, the operator would remove a record such as a ban.
+        let has_owners = policy.records().records().count() > policy.declared().records().count();
+        let feature = if has_owners { Feature::OwnedRecords } else { Feature::StreamedSnapshots };
         Self {
             records: policy.into(),
             retained,
             sessions: ReplicatedSnapshot::from_plain(&state.sessions),
             secret: None,
-            feature_level: Feature::StreamedSnapshots.level(),
+            feature_level: feature.level(),
         }
     }
 

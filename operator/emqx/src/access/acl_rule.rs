@@ -82,6 +82,15 @@ impl Who {
         }
     }
 
+    /// Whether it can match usernames that it does not mention.
+    pub(super) fn has_pattern(&self) -> bool {
+        match self {
+            Self::UsernameMatches(_) => self.names().is_empty(),
+            Self::And(parts) | Self::Or(parts) => parts.iter().any(Self::has_pattern),
+            _ => false,
+        }
+    }
+
     /// The usernames that it mentions, including those in patterns such as `^name$`.
     pub(super) fn names(&self) -> Vec<&str> {
         match self {

@@ -159,9 +159,10 @@ fn topics(rule: &Rule, topic: &Topic, clients: &Clients) -> (Vec<RuleTopic>, boo
             (rule.publishes && !(is_literal && has_wildcard(&filter)))
                 .then(|| RuleTopic::Publish(filter.clone())),
         );
-        all.extend(
-            with_hash_for_plus(&filter).filter(|_| rule.subscribes && !rule.allows && !is_literal),
-        );
+        let with_hash =
+            with_hash_for_plus(&filter).filter(|_| rule.subscribes && !rule.allows && !is_literal);
+        is_exact &= !matches!(with_hash, Some(RuleTopic::Subscribe(_)));
+        all.extend(with_hash);
         all.extend(rule.subscribes.then_some(if is_literal {
             RuleTopic::SubscribeLiteral(filter)
         } else {
@@ -196,6 +197,10 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
         return false;
     }
     let (audience, mut is_exact) = audience(rule, clients, plan);
+    if !clients.lacks_users && !audience.contains(&Audience::Users) && rule.who.has_pattern() {
+        let text = "The username patterns of these rules were applied to the imported users. Add new users to their MqttAcls";
+        plan.note_line(Different, text, &rule.at);
+    }
     let everything = ["#", "$SYS/#"].map(|text| Topic { text: text.to_owned(), is_literal: false });
     let (mut all, mut denies_any_root) = (Vec::new(), false);
     for topic in rule.topics.as_deref().unwrap_or(&everything) {

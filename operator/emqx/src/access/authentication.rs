@@ -3,7 +3,7 @@
 use broker_config::TemplatePurpose;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{Error, Plan};
+use operator_migration::{Error, Plan, Setting};
 use serde_json::{Value, json};
 
 use super::http;
@@ -24,13 +24,7 @@ pub(super) fn add(
     plan: &mut Plan<'_>,
 ) -> Result<Option<Vec<String>>, Error> {
     let root = source.config.root();
-    let mut chain = Vec::new();
-    for authenticator in root.get("authentication").items() {
-        match is_enabled(&authenticator)? {
-            true => chain.push(authenticator),
-            false => plan.note(Translated, "Disabled, and therefore omitted", &authenticator),
-        }
-    }
+    let chain = enabled(&root, plan)?;
     add_open_access(source, listeners, chain.is_empty() && files.is_empty(), plan)?;
     let mut files = files.to_vec();
     files.extend(
@@ -72,23 +66,14 @@ pub(super) fn add(
         is_first &= !can_reject;
         if is_built_in {
             superusers = Some(users::add(source, setting, &files, plan)?);
+            lacks_earlier |= plan.has_omitted_users;
             continue;
         }
         let name = format!("{}-{number}", backend.replace('_', "-"));
-        match provider(&Remote { source, setting, name: &name }, mechanism, backend, plan)? {
-            Ok(mut provider) if !listeners.authenticated.is_empty() => {
-                (provider["name"], provider["listeners"]) =
-                    (json!(name), json!(listeners.authenticated));
-                plan.push("authentication", provider);
-            }
-            Ok(_) => {
-                plan.note(Unsupported, "No imported listener uses these authenticators", setting)
-            }
-            Err(advice) => {
-                lacks_earlier |= can_reject;
-                plan.note(Unsupported, &format!("These authenticators are omitted, so their clients cannot connect. {advice}"), setting);
-            }
-        }
+        let provider =
+            provider(&Remote { source, setting, name: &name }, mechanism, backend, plan)?;
+        lacks_earlier |= can_reject && provider.is_err();
+        add_provider(provider, &name, setting, listeners, plan);
     }
     if superusers.is_none()
         && chain.is_empty()
@@ -105,6 +90,38 @@ pub(super) fn add(
         );
     }
     Ok(superusers)
+}
+
+fn enabled<'a>(root: &Setting<'a>, plan: &mut Plan<'_>) -> Result<Vec<Setting<'a>>, Error> {
+    let mut chain = Vec::new();
+    for authenticator in root.get("authentication").items() {
+        match is_enabled(&authenticator)? {
+            true => chain.push(authenticator),
+            false => plan.note(Translated, "Disabled, and therefore omitted", &authenticator),
+        }
+    }
+    Ok(chain)
+}
+
+fn add_provider(
+    provider: Provider,
+    name: &str,
+    setting: &Setting<'_>,
+    listeners: &Listeners,
+    plan: &mut Plan<'_>,
+) {
+    match provider {
+        Ok(mut provider) if !listeners.authenticated.is_empty() => {
+            (provider["name"], provider["listeners"]) =
+                (json!(name), json!(listeners.authenticated));
+            plan.push("authentication", provider);
+        }
+        Ok(_) => plan.note(Unsupported, "No imported listener uses these authenticators", setting),
+        Err(advice) => {
+            let text = "These authenticators are omitted, so their clients cannot connect";
+            plan.note(Unsupported, &format!("{text}. {advice}"), setting);
+        }
+    }
 }
 
 /// Admits every client on the listeners where EMQX does.
@@ -192,6 +209,15 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         if backend == "redis" { remote.redis(setting, plan)? } else { remote.sql(plan)? };
     if backend == "redis" {
         fields["key"] = json!(query.split_whitespace().nth(1));
+        let sources = remote.source.config.root().get("authorization.sources").items();
+        let is_redis =
+            |it: &Setting<'_>| it.get("type").text().is_ok_and(|kind| kind == Some("redis"));
+        if query.contains("mqtt_user:")
+            && !sources.iter().any(|it| is_redis(it) && is_enabled(it).unwrap_or(false))
+        {
+            let text = "Dunlin also applies the mqtt_acl: hash beside each user, which this EMQX does not read. Delete any such hashes";
+            plan.note(Wider, text, &setting.get("cmd"));
+        }
         plan.note(Different, "Redis users are read by their field names. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
     } else {
         let superusers = query
@@ -201,6 +227,20 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
             (json!(query), json!(true), json!(superusers));
     }
     Ok(Ok(json!({backend: fields, "hashScheme": scheme})))
+}
+
+/// The names and values of `verify_claims`, which is an object or an array.
+fn claims<'a>(given: &Setting<'a>) -> Result<Vec<(&'a str, &'a str)>, Error> {
+    let mut claims = Vec::new();
+    for entry in given.items() {
+        match (entry.get("name").text()?, entry.get("value").text()?) {
+            (Some(name), Some(value)) => claims.push((name, value)),
+            _ => entry.members().iter().try_for_each(|(name, value)| {
+                value.text_or("").map(|value| claims.push((name, value)))
+            })?,
+        }
+    }
+    Ok(claims)
 }
 
 fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
@@ -213,16 +253,7 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     let mut jwt =
         json!({"groupsClaim": "", "allowMissingExpiry": true, "leeway": "0s", "tokenFrom": from});
     let given = setting.get("verify_claims");
-    let mut claims = Vec::new();
-    for entry in given.items() {
-        match (entry.get("name").text()?, entry.get("value").text()?) {
-            (Some(name), Some(value)) => claims.push((name, value)),
-            _ => entry.members().iter().try_for_each(|(name, value)| {
-                value.text_or("").map(|value| claims.push((name, value)))
-            })?,
-        }
-    }
-    for (name, value) in claims {
+    for (name, value) in claims(&given)? {
         let (field, value) = match (name, value) {
             (_, "${username}") => ("usernameClaim", name),
             ("iss", _) if !value.contains("${") => ("issuer", value),

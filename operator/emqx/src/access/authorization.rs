@@ -175,6 +175,10 @@ fn add_privileges(
 ) {
     let everything =
         || clients.dollar_levels.iter().map(|level| format!("{level}/#")).chain(["#".to_owned()]);
+    if !superusers.is_empty() {
+        let text = "Superusers can use only those topics below $ that an ACL rule mentions. Add others to their MqttAcl";
+        plan.report.add(Different, text);
+    }
     for (names, may_subscribe) in [(superusers, true), (publishers, false)] {
         let audience = BTreeSet::from_iter(names.iter().cloned().map(Audience::User));
         let topics = everything().map(RuleTopic::Publish).collect();
@@ -185,6 +189,14 @@ fn add_privileges(
             topics: everything().map(RuleTopic::Subscribe).collect(),
         });
     }
+}
+
+/// EMQX needs a rule for `$delayed/…`, whereas Dunlin authorises the topic after the prefix.
+fn deny_delayed(plan: &mut Plan<'_>) {
+    let (audience, topic) = ([Audience::Users, Audience::External].into(), "$delayed/#".to_owned());
+    plan.add_rule(AclRule { allows: false, audience, topics: vec![RuleTopic::Publish(topic)] });
+    let text = "A delayed message needs Allow rules for both $delayed/SECONDS/TOPIC and TOPIC";
+    plan.report.add(Different, text);
 }
 
 fn dollar_levels(steps: &[Step<'_>]) -> BTreeSet<String> {
@@ -203,7 +215,7 @@ fn dollar_levels(steps: &[Step<'_>]) -> BTreeSet<String> {
             && !["$share", "$queue", "$client-id", "$client-username"].contains(level)
             && !level.starts_with("$CONTROL")
     };
-    levels.filter(is_plain).chain(["$SYS"]).map(str::to_owned).collect()
+    levels.filter(is_plain).chain(["$SYS", "$delayed"]).map(str::to_owned).collect()
 }
 
 /// The state of a walk through the chain.
@@ -229,6 +241,18 @@ impl Chain {
         {
             self.clients.grants = [0, 1].map(|kind| self.clients.grants[kind] && !users[kind]);
             self.may_default = false;
+        }
+    }
+
+    fn allow_rest(&self, at: &Location, plan: &mut Plan<'_>) {
+        if self.may_default && !self.denies_any_root {
+            return plan
+                .set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
+        }
+        // Default access would also allow the `$` topics that a Deny's wildcard may match in EMQX.
+        let [allow, all] = ["allow", "all"].map(|name| Term::Atom(name.to_owned()));
+        if let Some(rule) = Rule::new([&allow, &all, &all], Who::All, at) {
+            acl_translation::add(&rule, &self.clients, plan);
         }
     }
 
@@ -328,17 +352,11 @@ pub(super) fn add(
             }
         }
     }
-    if allows_rest && chain.may_default && !chain.denies_any_root {
-        plan.set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
-    } else if allows_rest {
-        // Default access would also allow the `$` topics that a Deny's wildcard may match in EMQX.
-        let all = Term::Atom("all".to_owned());
-        let rest = Rule::new(
-            [&Term::Atom("allow".to_owned()), &all, &all],
-            Who::All,
-            &section.get("no_match").location(),
-        );
-        rest.iter().for_each(|rule| _ = acl_translation::add(rule, &chain.clients, plan));
+    if allows_rest {
+        chain.allow_rest(&section.get("no_match").location(), plan);
+    }
+    if chain.has_rules && !(allows_rest && chain.may_default) {
+        deny_delayed(plan);
     }
     if section.get("deny_action").text_or("ignore")? == "disconnect" {
         plan.set("brokerConfig.mqtt.on_denial", "disconnect");

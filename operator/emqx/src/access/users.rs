@@ -323,7 +323,7 @@ pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<V
             },
             &bind,
         );
-        plan.report.add(Different, "Of EMQX's REST API, only POST /api/v5/publish and /api/v5/publish/bulk exist. Use the admin API for the rest");
+        plan.report.add(Different, "Of EMQX's REST API, only POST /api/v5/publish and /api/v5/publish/bulk exist. They also accept MQTT users, within their ACLs, and API keys can publish on the other listeners too");
     }
     Ok(names)
 }

@@ -193,6 +193,30 @@ fn object_data(input: &Input<'_>, name: &Value) -> Vec<(String, Vec<u8>)> {
     data
 }
 
+/// Adds the entries of mounted Secrets and ConfigMaps to the input.
+fn mount_volumes(input: &mut Input<'_>, file: &str, core: &Value) {
+    for mount in list(&core["extraVolumeMounts"]) {
+        let volume = list(&core["extraVolumes"])
+            .find(|it| it["name"] == mount["name"])
+            .unwrap_or(&Value::Null);
+        let name = volume["secret"].get("secretName").unwrap_or(&volume["configMap"]["name"]);
+        let (Some(path), Some(object)) = (mount["mountPath"].as_str(), name.as_str()) else {
+            continue;
+        };
+        let data = object_data(input, name);
+        if !data.is_empty() {
+            input.mount(
+                path,
+                format!("{file}/{object}/{}", mount["subPath"].as_str().unwrap_or_default())
+                    .trim_end_matches('/')
+                    .to_owned(),
+            );
+        }
+        data.into_iter()
+            .for_each(|(key, content)| input.add(format!("{file}/{object}/{key}"), content));
+    }
+}
+
 fn read_resource(
     input: &mut Input<'_>,
     file: &str,
@@ -223,26 +247,7 @@ fn read_resource(
         let name = scalar(&variable["name"]).unwrap_or_default();
         variables.insert(name.clone(), (value, line_of(file, &text, &name)));
     }
-    for mount in list(&core["extraVolumeMounts"]) {
-        let volume = list(&core["extraVolumes"])
-            .find(|it| it["name"] == mount["name"])
-            .unwrap_or(&Value::Null);
-        let name = volume["secret"].get("secretName").unwrap_or(&volume["configMap"]["name"]);
-        let (Some(path), Some(object)) = (mount["mountPath"].as_str(), name.as_str()) else {
-            continue;
-        };
-        let data = object_data(input, name);
-        if !data.is_empty() {
-            input.mount(
-                path,
-                format!("{file}/{object}/{}", mount["subPath"].as_str().unwrap_or_default())
-                    .trim_end_matches('/')
-                    .to_owned(),
-            );
-        }
-        data.into_iter()
-            .for_each(|(key, content)| input.add(format!("{file}/{object}/{key}"), content));
-    }
+    mount_volumes(input, file, core);
     let keys = list(&spec["bootstrapAPIKeys"])
         .filter_map(|it| Some(format!("{}:{}\n", scalar(&it["key"])?, scalar(&it["secret"])?)));
     if let keys @ [_, ..] = keys.collect::<String>().as_bytes() {

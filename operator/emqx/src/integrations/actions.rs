@@ -91,27 +91,27 @@ impl Integrations<'_, '_> {
             ),
         };
         let url = connector.required("url")?;
+        let (url, query) = url.split_once('?').unwrap_or((url, ""));
         let (origin, base) =
             url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
-        let path = match parameters.get("path").text_or("")? {
-            "" => template(base),
-            path => template(&format!(
-                "{}/{}",
-                base.trim_end_matches('/'),
-                path.trim_start_matches('/')
-            )),
+        let mut path = match parameters.get("path").text_or("")? {
+            "" => base.to_owned(),
+            path => format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/')),
         };
+        if !query.is_empty() {
+            path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
+        }
         let mut headers = Map::new();
         for (key, value) in
             [connector, parameters].into_iter().flat_map(|it| it.get("headers").members())
         {
             headers.insert(key.to_ascii_lowercase(), template(value.text_or("")?).into());
         }
-        let is_templated = |value: &Value| value.as_str().is_some_and(|it| it.contains("${"));
+        // The action's content type decides how its body is escaped.
         let (templated, constant): (Map<_, _>, Map<_, _>) =
-            headers.into_iter().partition(|(_, value)| is_templated(value));
-        // A constant URL may hold a token, which must not appear in a manifest.
-        let is_constant = !path.contains("${");
+            headers.into_iter().partition(|(key, value)| {
+                key == "content-type" || value.as_str().is_some_and(|it| it.contains("${"))
+            });
         if self.added.insert(name.clone()) {
             let remote = Remote { source: self.source, setting: connector, name: &name };
             let constant = constant.iter().filter_map(|(key, value)| {
@@ -120,9 +120,8 @@ impl Integrations<'_, '_> {
             let sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
             self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
         }
-        if is_constant && path.contains('?') {
-            self.plan.report.about(Different, "The query of these URLs is in the MqttRule. If it has a token, move that to a header's Secret", connector.describe());
-        }
+        let text = "The path, query, body and templated headers of these actions are in their MqttRules. Move any token to a Secret in the MqttSink's headers";
+        self.plan.report.about(Different, text, own.describe());
         self.plan.note_unused(
             Different,
             "Dunlin tunes its own connections, retries and queues",
@@ -131,7 +130,7 @@ impl Integrations<'_, '_> {
         Ok(json!({"sink": {
             "name": name,
             "method": parameters.get("method").text_or("post")?.to_ascii_uppercase(),
-            "path": path,
+            "path": template(&path),
             "body": parameters.get("body").text()?.filter(|it| !it.is_empty()).map(template),
             "headers": templated,
         }}))

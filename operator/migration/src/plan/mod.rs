@@ -68,6 +68,8 @@ pub struct Plan<'a> {
     pub bans: Vec<Ban>,
     /// The certificate of the CA that signs client certificates, PEM.
     pub client_ca: Option<String>,
+    /// Whether a user was omitted, so that its name is free for others.
+    pub has_omitted_users: bool,
     users: BTreeMap<String, User>,
     acls: acls::Levels,
     /// Sinks, bridges, rules and schemas, with where they come from.
@@ -86,6 +88,7 @@ impl<'a> Plan<'a> {
             retained: BTreeMap::new(),
             bans: Vec::new(),
             client_ca: None,
+            has_omitted_users: false,
             users: BTreeMap::new(),
             acls: acls::Levels::default(),
             objects: Vec::new(),

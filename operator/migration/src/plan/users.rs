@@ -61,6 +61,7 @@ impl Plan<'_> {
             });
         let item = format!("{} {username}", user.at);
         if let Err(reason) = checked {
+            self.has_omitted_users |= !self.users.contains_key(username);
             let text = "These users are omitted. Create MqttUsers for those that you need";
             self.report.about(Unsupported, text, format!("{item}: {reason}"));
             return false;

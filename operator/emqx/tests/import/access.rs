@@ -1,0 +1,223 @@
+//! Users, authenticators and authorisers.
+
+use broker_policy::Action::{Publish, Subscribe};
+use broker_policy::external_user::ExternalUser;
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use operator_migration::Imported;
+use serde_json::json;
+
+use crate::*;
+
+/// The password `pw` after the salt `4f1c`.
+pub(crate) const SHA256: &str = "547fed14f6abc170c29ed099d4ec8a943cb984781a59ea0f76880af605f32c7e";
+
+fn with_users(algorithm: &str, users: impl AsRef<[u8]>) -> Imported {
+    let conf = format!(
+        "authentication = {BUILT_IN}\nauthentication.password_hash_algorithm {{{algorithm}}}"
+    );
+    try_import(&[("emqx.conf", conf.as_bytes()), ("users.csv", users.as_ref())], false).unwrap()
+}
+
+#[test]
+fn passwords_keep_working_in_each_scheme_and_weak_ones_get_a_warning() {
+    for (algorithm, hash, is_weak) in [
+        ("", SHA256, true),
+        (
+            "name = sha256, salt_position = disable",
+            "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4",
+            true,
+        ),
+        (
+            "name = sha512, salt_position = suffix",
+            "7f8fe5240ac929701ec184ce33f54852e62620f7c97c0f1478d7d6746cdaf2f2a4faa1d9dd81e3fe46bf35af633fd6137db23c1097a57f44583ee1333e37e259",
+            true,
+        ),
+        ("name = md5, salt_position = suffix", "7415544fbd28de4c416c900af45462c9", true),
+        ("name = sha", "16c4ba681e24d5b67b7a05134527cd0995a2b7a1", true),
+        (
+            "name = pbkdf2, mac_fun = sha256, iterations = 2, dk_length = 20",
+            "d0abc28cc97a1eb88e7bd865e61c075c1b7e19fd",
+            true,
+        ),
+        ("name = bcrypt", "$2b$04$abcdefghijklmnopqrstuuyvPXIbu7xe6/CED2DzX8z6Si09MlzlW", false),
+        ("name = plain, salt_position = suffix", "pw4f1c", false),
+    ] {
+        let there =
+            with_users(algorithm, format!("user_id,password_hash,salt\npump,{hash},4f1c\n"));
+        assert!(
+            has_password(&there, "pump", "pw") && !has_password(&there, "pump", "Pw"),
+            "{algorithm}"
+        );
+        assert_eq!(there.report.list(Different, 9).contains("is weak"), is_weak, "{algorithm}");
+        assert!(!public_text(&there).contains(hash), "{algorithm}");
+    }
+}
+
+#[test]
+fn a_user_file_gives_the_same_users_however_it_was_saved() {
+    let plain = format!(
+        "user_id,password_hash,salt,is_superuser\npümp,{SHA256},4f1c,false\nroot,{SHA256},4f1c,true\n"
+    );
+    let user = |name, is_superuser| json!({"user_id": name, "password_hash": SHA256, "salt": "4f1c", "is_superuser": is_superuser});
+    let result = |there: Imported| (policy(&there).revision(), there.manifests.secrets);
+    let expected = result(with_users("", &plain));
+    for variant in [
+        format!("\u{FEFF}{}", plain.replace('\n', "\r\n")).into_bytes(),
+        plain.replace(',', ";").into(),
+        format!("sep=;\n{}", plain.replace(',', ";").replace("true", "TRUE")).into(),
+        plain.replace(',', "\t").replace(SHA256, &SHA256.to_uppercase()).into(),
+        format!("Salt,is_superuser,\"user_id\",password_hash\n4f1c,true,root,{SHA256}\n\n4f1c,,pümp,{SHA256}").into(),
+        format!("\u{FEFF}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        json!([user("pümp", false), user("root", true)]).to_string().into(),
+    ] {
+        assert!(result(with_users("", &variant)) == expected, "{}", String::from_utf8_lossy(&variant));
+    }
+}
+
+#[test]
+fn an_unusable_user_is_reported_with_its_line_and_a_superuser_skips_the_rules() {
+    let users = "user_id,password,password_hash,is_superuser\nroot,pw,,true\npump,pw,,\ncut,,abcd,\npump,other,,true\n";
+    let conf = format!("authentication = {BUILT_IN}");
+    let there = imported(&[
+        ("emqx.conf", &conf),
+        ("users.csv", users),
+        ("acl.conf", "{deny, all, all, [\"#\"]}."),
+    ]);
+    assert_says(&there, Unsupported, &["users.csv:4 cut", "users.csv:5 pump: an earlier user"]);
+    let may = |name| policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
+    assert!(may("root") && !may("pump") && has_password(&there, "pump", "pw"));
+}
+
+#[test]
+fn no_later_authenticator_gets_to_accept_an_omitted_user() {
+    let conf = format!(r#"authentication = [{BUILT_IN}, {{backend = http, url = "http://a/"}}]"#);
+    for (row, has_provider) in [("pump,pw", true), ("locked,", false)] {
+        let there =
+            imported(&[("emqx.conf", &conf), ("users.csv", &format!("user_id,password\n{row}"))]);
+        assert_eq!(spec(&there)["authentication"][0].is_object(), has_provider);
+    }
+}
+
+#[test]
+fn the_stock_acl_file_denies_everything_at_once_but_not_shared_subscriptions() {
+    let acl = r##"%% A comment.
+        {allow, {username, {re, "^dashboard$"}}, subscribe, ["$SYS/#"]}.
+        {allow, {ipaddr, "127.0.0.1"}, all, ["$SYS/#", "#"]}.
+        {deny, all, subscribe, ["$SYS/#", {eq, "#"}]}.
+        {allow, all}."##;
+    let conf = format!("authentication = {BUILT_IN}");
+    let users = "user_id,password\npump,pw\ndashboard,pw";
+    let there = imported(&[("emqx.conf", &conf), ("acl.conf", acl), ("users.csv", users)]);
+    let may = |name, filter| policy(&there).authorizer(Some(name), "c").allows(Subscribe, filter);
+    let filters = ["a/#", "$share/g/a/#", "#", "$share/g/#", "$SYS/#"];
+    assert_eq!(filters.map(|it| may("pump", it)), [true, true, false, false, false]);
+    assert!(may("dashboard", "$SYS/brokers/+/clients/#"));
+    assert_says(&there, Unsupported, &["acl.conf:3"]);
+    assert_says(&there, Translated, &["acl.conf:2", "acl.conf:4", "acl.conf:5"]);
+}
+
+#[test]
+fn a_username_pattern_covers_the_imported_users_and_says_so() {
+    let (conf, acl) =
+        (format!("authentication = {BUILT_IN}"), r#"{deny, {user, {re, "^pump-"}}, all, ["a"]}."#);
+    let users = "user_id,password\npump-1,pw\nann,pw";
+    let there = imported(&[("emqx.conf", &conf), ("acl.conf", acl), ("users.csv", users)]);
+    let may = |name| policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
+    assert!(may("ann") && !may("pump-1"));
+    assert_says(&there, Different, &["Add new users to their MqttAcls", "acl.conf:1"]);
+}
+
+#[test]
+fn an_acl_file_of_version_4_has_its_own_placeholders() {
+    let there = imported(&[("acl.conf", "{allow, all, pubsub, [\"d/%u/%c\"]}.\n{deny, all}.")]);
+    let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
+    let client = policy(&there).authorizer(Some(&name), "c");
+    assert!(client.allows(Publish, "d/ann/c") && client.allows(Subscribe, "d/ann/c"));
+    assert!(!client.allows(Publish, "d/bob/c") && !client.allows(Publish, "d/%u/%c"));
+}
+
+#[test]
+fn nothing_is_allowed_that_an_omitted_authoriser_could_deny_unless_the_user_accepts_it() {
+    let conf = format!(
+        "authentication = {BUILT_IN}\nauthorization.sources = [\n\
+         {{type = file, rules = \"{{allow, all, publish, [\\\"early\\\"]}}.\"}}\n{{type = mongodb}}\n\
+         {{type = file, rules = \"{{allow, all, publish, [\\\"late\\\"]}}.\"}}]"
+    );
+    for accepts_wider in [false, true] {
+        let files = [("emqx.conf", &*conf), ("users.csv", "user_id,password\npump,pw")];
+        let there = try_import(&files, accepts_wider).unwrap();
+        let client = policy(&there).authorizer(Some("pump"), "c");
+        let allowed = ["early", "late", "other"].map(|topic| client.allows(Publish, topic));
+        assert_eq!(allowed, [true, accepts_wider, accepts_wider]);
+        assert_says(&there, if accepts_wider { Wider } else { Unsupported }, &["emqx.conf:4"]);
+    }
+}
+
+#[test]
+fn http_services_keep_their_requests_and_their_secrets_go_into_secrets() {
+    let conf = r#"
+        authentication = [{
+          mechanism = password_based, backend = http, method = post
+          url = "http://login:8080/auth?key=query-secret"
+          headers { Authorization = "Bearer header-secret", "Content-Type" = "application/json" }
+          body { clientId = "${clientid}", password = "${password}", token = body-secret }
+        }, {mechanism = jwt, secret = jwt-secret, verify_claims {name = "${username}"}}]
+        authorization {
+          no_match = deny, deny_action = disconnect, cache.ttl = 2m
+          sources = [{type = http, method = get, url = "http://login/acl", body {a = "${action}"}}]
+        }"#;
+    let there = imported(&[("emqx.conf", conf)]);
+    let expected = json!({
+        "/authentication/0/httpTemplate/url": "http://login:8080/auth",
+        "/authentication/0/authorization/request/body": r#"{"a":"${action}"}"#,
+        "/authentication/0/authorization/request/method": "Get",
+        "/authentication/0/authorization/beforeAcls": true,
+        "/authentication/1/authorization/cache": "120s",
+        "/authentication/1/jwt/usernameClaim": "name",
+        "/brokerConfig/mqtt/on_denial": "disconnect",
+        "/policy/defaultAccess/publish": "Deny",
+    });
+    assert_fields(&spec(&there), &expected);
+    let secrets =
+        there.manifests.secrets.values().flat_map(|data| data.values().flatten().copied());
+    let secrets = String::from_utf8(secrets.collect()).unwrap();
+    for secret in ["query-secret", "header-secret", "body-secret", "jwt-secret"] {
+        assert!(secrets.contains(secret) && !public_text(&there).contains(secret), "{secret}");
+    }
+}
+
+#[test]
+fn a_database_keeps_its_query_and_its_hash_scheme() {
+    let conf = r#"authentication {
+        mechanism = password_based, backend = postgresql, server = "db:5432", database = mqtt
+        password = db-secret, password_hash_algorithm {name = md5, salt_position = suffix}
+        query = "SELECT password_hash, salt FROM users WHERE name = ${username} LIMIT 1"
+    }"#;
+    let there = imported(&[("emqx.conf", conf)]);
+    let expected = json!({
+        "/authentication/0/postgresql/query": "SELECT password_hash, salt FROM users WHERE name = $1 LIMIT 1",
+        "/authentication/0/hashScheme": "md5:suffix",
+    });
+    assert_fields(&spec(&there), &expected);
+    assert!(!public_text(&there).contains("db-secret"));
+}
+
+#[test]
+fn a_cluster_is_open_only_if_the_input_shows_that_emqx_is() {
+    for (file, is_open) in [
+        (("emqx.conf", "node.name = a"), true),
+        (("emqx.conf", "authentication = [{backend = http, enable = false}]"), true),
+        (
+            ("emqx.conf", "authentication = [{mechanism = password_based, backend = mongodb}]"),
+            false,
+        ),
+        (("emqx.conf", "allow_anonymous = false"), false),
+        (("cluster.hocon", "mqtt.max_inflight = 5"), false),
+    ] {
+        assert_eq!(
+            spec(&imported(&[file]))["authentication"][0]["acceptAll"] == true,
+            is_open,
+            "{file:?}"
+        );
+    }
+}

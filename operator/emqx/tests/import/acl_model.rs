@@ -1,0 +1,261 @@
+//! Property test: imported ACLs never allow what a model of EMQX's authorisation denies.
+
+use broker_policy::Action;
+use broker_policy::external_user::ExternalUser;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
+
+use crate::{BUILT_IN, imported, policy};
+
+const BUILT_IN_USERS: [&str; 3] = ["a", "ab", "a/b"];
+const EXTERNAL_USERS: [&str; 3] = ["x", "ax", "b/a"];
+const HTTP: &str = r#"{mechanism = password_based, backend = http, url = "http://login/"}"#;
+/// What an MqttAcl expresses exactly comes first.
+const WHO: [&str; 11] = [
+    "all",
+    r#"{user, "a"}"#,
+    r#"{username, "x"}"#,
+    r#"{username, {re, "^ab$"}}"#,
+    r#"{username, {re, "^a"}}"#,
+    r#"{clientid, "b"}"#,
+    r#"{ipaddr, "10.0.0.0/8"}"#,
+    r#"{'and', [{user, "a"}, {clientid, "b"}]}"#,
+    r#"{'and', [{user, "x"}, {ipaddr, "10.0.0.0/8"}]}"#,
+    r#"{'or', [{user, "a"}, {user, "x"}]}"#,
+    r#"{'or', [{user, "ab"}, {clientid, "b"}]}"#,
+];
+const ACTIONS: [&str; 5] =
+    ["publish", "subscribe", "all", "{publish, [{retain, true}]}", "{all, [{qos, 1}]}"];
+const FILTERS: [&str; 23] = [
+    "#",
+    "+",
+    "a",
+    "a/#",
+    "a/+",
+    "a/b",
+    "+/b",
+    "b/#",
+    "${username}/#",
+    "a/${clientid}",
+    "+/+/#",
+    "x-${username}/#",
+    "x-${clientid}/b",
+    "%u/b",
+    "$SYS/#",
+    "$x/#",
+    "$delayed/+/a/#",
+    "$share/g/a",
+    "${cert_cn}/#",
+    "eq #",
+    "eq a/+",
+    "eq a/b",
+    "eq ${username}/b",
+];
+const TOPICS: [&str; 18] = [
+    "a",
+    "b",
+    "a/a",
+    "a/b",
+    "b/b",
+    "x/b",
+    "ab/b",
+    "a/b/c",
+    "b/a/b",
+    "a/c",
+    "x-a/b",
+    "x-b/b",
+    "x-x/b",
+    "x-a/b/c",
+    "%u/b",
+    "${username}/b",
+    "$x/b",
+    "$SYS/b",
+];
+const SUBSCRIPTIONS: [&str; 11] =
+    ["#", "+", "+/#", "a/#", "a/+", "+/b", "+/+", "b/#", "a/+/#", "$SYS/#", "$x/#"];
+
+/// A rule, as indexes of [`WHO`], [`ACTIONS`] and [`FILTERS`].
+#[derive(Debug, Clone)]
+struct Rule {
+    allows: bool,
+    who: usize,
+    action: usize,
+    filters: Vec<usize>,
+}
+
+/// What EMQX knows about a packet.
+#[derive(Debug, Clone, Copy)]
+struct Request<'a> {
+    username: &'a str,
+    client_id: &'a str,
+    is_publish: bool,
+    topic: &'a str,
+    /// Whether the address, QoS and RETAIN flag meet the rules' conditions.
+    meets_conditions: bool,
+    /// Whether a leading wildcard matches `$`, which depends on EMQX's version.
+    wildcards_match_dollar: bool,
+}
+
+/// A subscription's wildcards are ordinary levels.
+fn matches(topic: &[&str], filter: &[&str]) -> bool {
+    match (topic, filter) {
+        (_, ["#"]) | ([], []) => true,
+        ([level, topic @ ..], [own, filter @ ..]) => {
+            (level == own || *own == "+") && matches(topic, filter)
+        }
+        _ => false,
+    }
+}
+
+impl Rule {
+    fn text(&self) -> String {
+        let filters = self.filters.iter().map(|at| match FILTERS[*at].strip_prefix("eq ") {
+            Some(literal) => format!("{{eq, {literal:?}}}"),
+            None => format!("{:?}", FILTERS[*at]),
+        });
+        let (who, action, filters) =
+            (WHO[self.who], ACTIONS[self.action], Vec::from_iter(filters).join(", "));
+        format!(
+            "{{{}, {who}, {action}, [{filters}]}}.\n",
+            if self.allows { "allow" } else { "deny" }
+        )
+    }
+
+    fn matches(&self, it: Request<'_>) -> bool {
+        let (name, is_b, meets) = (it.username, it.client_id == "b", it.meets_conditions);
+        let who = [
+            true,
+            name == "a",
+            name == "x",
+            name == "ab",
+            name.starts_with('a'),
+            is_b,
+            meets,
+            name == "a" && is_b,
+            name == "x" && meets,
+            name == "a" || name == "x",
+            name == "ab" || is_b,
+        ];
+        let action = [it.is_publish, !it.is_publish, true, it.is_publish && meets, meets];
+        let has_topic = |filter: &str| match filter.strip_prefix("eq ") {
+            Some(literal) => literal == it.topic,
+            None if it.topic.starts_with('$')
+                && filter.starts_with(['+', '#'])
+                && !it.wildcards_match_dollar =>
+            {
+                false
+            }
+            None => {
+                let filter =
+                    filter.replace("${username}", name).replace("${clientid}", it.client_id);
+                matches(&Vec::from_iter(it.topic.split('/')), &Vec::from_iter(filter.split('/')))
+            }
+        };
+        who[self.who]
+            && action[self.action]
+            && self.filters.iter().any(|at| has_topic(FILTERS[*at]))
+    }
+}
+
+fn rules(who: usize, actions: usize, filters: usize) -> impl Strategy<Value = Vec<Rule>> {
+    let who = prop_oneof![Just(0), 0..who];
+    let rule = (any::<bool>(), who, 0..actions, vec(0..filters, 1..3));
+    vec(rule.prop_map(|(allows, who, action, filters)| Rule { allows, who, action, filters }), 0..7)
+}
+
+/// Calls `check` with each request, and whether EMQX and Dunlin allow it.
+fn compare(
+    rules: &[Rule],
+    no_match: &str,
+    (has_database, has_service): (bool, bool),
+    check: impl Fn(Request<'_>, bool, bool),
+) {
+    let chain =
+        [(has_database, BUILT_IN), (has_service, HTTP)].map(|(has, it)| if has { it } else { "" });
+    let conf =
+        format!("authentication = [{}]\nauthorization.no_match = {no_match}", chain.join("\n"));
+    let users =
+        format!("user_id,password\n{}", BUILT_IN_USERS.map(|name| format!("{name},pw\n")).concat());
+    let acl = String::from_iter(rules.iter().map(Rule::text));
+    let policy =
+        policy(&imported(&[("emqx.conf", &conf), ("acl.conf", &acl), ("users.csv", &users)]));
+    let external = ExternalUser { source: "web".into(), ..ExternalUser::default() };
+    let built_in =
+        BUILT_IN_USERS.map(|name| (name, name.into())).into_iter().filter(|_| has_database);
+    let others = EXTERNAL_USERS.map(|name| (name, external.stored_name(name)));
+    let questions = Vec::from_iter(
+        TOPICS
+            .into_iter()
+            .chain(["$delayed/1/a/b", "$delayed/1/b"])
+            .map(|it| (true, it))
+            .chain(TOPICS.iter().chain(&SUBSCRIPTIONS).map(|it| (false, *it))),
+    );
+    for (username, stored) in
+        built_in.chain(others.into_iter().filter(|_| has_service || !has_database))
+    {
+        for client_id in ["b", "c", "b/c"] {
+            let authorizer = policy.authorizer(Some(&stored), client_id);
+            for &(is_publish, topic) in &questions {
+                let subscribes =
+                    |prefix| authorizer.allows(Action::Subscribe, &format!("{prefix}{topic}"));
+                let here = match is_publish {
+                    true => match topic.strip_prefix("$delayed/1/") {
+                        Some(topic) => {
+                            authorizer.allows(Action::Publish, topic)
+                                && authorizer.delay_denial(1, topic).is_none()
+                        }
+                        None => authorizer.allows(Action::Publish, topic),
+                    },
+                    false => subscribes("") || subscribes("$share/g/"),
+                };
+                for [meets_conditions, wildcards_match_dollar] in
+                    [[false; 2], [true, false], [false, true], [true; 2]]
+                {
+                    let request = Request {
+                        username,
+                        client_id,
+                        is_publish,
+                        topic,
+                        meets_conditions,
+                        wildcards_match_dollar,
+                    };
+                    let first = rules.iter().find(|rule| rule.matches(request));
+                    check(request, first.map_or(no_match == "allow", |rule| rule.allows), here);
+                }
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(49), failure_persistence: None, max_shrink_iters: 200,
+        ..ProptestConfig::with_cases(std::env::var("PROPTEST_CASES").map_or(96, |cases| cases.parse().unwrap()))
+    })]
+
+    #[test]
+    fn the_result_never_allows_more(
+        rules in rules(WHO.len(), ACTIONS.len(), FILTERS.len()),
+        no_match in select(vec!["allow", "deny"]),
+        chain in any::<(bool, bool)>(),
+    ) {
+        compare(&rules, no_match, chain, |request, there, here| {
+            assert!(there || !here, "{request:?}\n{}", String::from_iter(rules.iter().map(Rule::text)));
+        });
+    }
+
+    #[test]
+    fn ordinary_rules_decide_the_same_about_ordinary_topics(
+        rules in rules(4, 3, 10),
+        no_match in select(vec!["allow", "deny"]),
+        chain in any::<(bool, bool)>(),
+    ) {
+        compare(&rules, no_match, chain, |request, there, here| {
+            let has_slash = request.username.contains('/') || request.client_id.contains('/');
+            let is_ordinary = !has_slash && !request.topic.contains(['$', '+', '#']);
+            assert!(there == here || !is_ordinary, "{request:?}\n{}", String::from_iter(rules.iter().map(Rule::text)));
+        });
+    }
+}

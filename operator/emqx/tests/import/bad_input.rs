@@ -1,0 +1,59 @@
+//! Damaged and hostile files get an error with their line.
+
+use crate::*;
+
+#[test]
+fn an_error_names_the_file_the_line_and_what_to_change() {
+    let users = format!("authentication = {BUILT_IN}");
+    let deep = 100_000;
+    for (name, text, expected) in [
+        ("emqx.conf", "\nmqtt {\n a = 1", "emqx.conf:2: this bracket needs a closing }"),
+        ("emqx.conf", "\na = \"b", "emqx.conf:2: this string needs a closing quote"),
+        (
+            "emqx.conf",
+            "mqtt.max_packet_size = big",
+            "emqx.conf:1: mqtt.max_packet_size must be a size",
+        ),
+        (
+            "emqx.conf",
+            r#"authentication {backend = redis, cmd = "GET ${username}", server = "${HOST}"}"#,
+            "emqx.conf:1: authentication.server has a variable",
+        ),
+        ("emqx.conf", "listener.tcp.external = 1883", "specify acl.conf itself"),
+        ("emqx.conf", &"a {".repeat(deep), "levels deep"),
+        ("emqx.conf", &format!("a = {}", "[".repeat(deep)), "levels deep"),
+        ("emqx.conf", &format!("{}a = 1", "a.".repeat(deep)), "levels deep"),
+        ("emqx.conf", "include \"emqx.conf\"", "levels deep"),
+        ("emqx.conf", &"include \"users.csv\"\n".repeat(deep), "more than 64 includes"),
+        ("emqx.conf", "include \"../../etc/passwd\"", "../../etc/passwd is not in the input"),
+        ("emqx.conf", "include \"/etc/passwd\"", "/etc/passwd is not in the input"),
+        ("acl.conf", "\n{allow, all}", "acl.conf:2: this rule needs a full stop"),
+        ("acl.conf", "{deny, all, write, [\"a\"]}.", "acl.conf:1: a rule must be"),
+        ("acl.conf", &"{".repeat(deep), "levels deep"),
+        ("users.csv", "user_id,password\npump,p,w", "users.csv:2: this record has more fields"),
+        ("users.csv", "name,password\npump,pw", "users.csv:2: this user needs a user_id"),
+        ("users.csv", "[\n{\"user_id\": }]", "users.csv:2: this is not a JSON array"),
+        (
+            "a.env",
+            &format!("EMQX_{}=1", "A__".repeat(deep)),
+            "a.env:1: the variable's name has more",
+        ),
+    ] {
+        // A later file replaces an earlier one of the same name.
+        let error = error(&[("emqx.conf", &*users), ("users.csv", ""), (name, text)]);
+        assert!(error.contains(expected), "{text:.60}: {error}");
+    }
+}
+
+#[test]
+fn variables_that_double_with_each_line_are_bounded() {
+    let lines = (1..64).map(|at| format!("V{at}=${{V{0}}}${{V{0}}}\n", at - 1));
+    let env = format!("V0=1\n{}EMQX_MQTT__MAX_INFLIGHT=${{V63}}", String::from_iter(lines));
+    assert!(error(&[("a.env", env)]).contains("a.env:65"));
+}
+
+#[test]
+fn two_files_that_could_both_be_meant_are_an_error() {
+    let error = error(&[("a/emqx.conf", ""), ("b/emqx.conf", "")]);
+    assert!(error.contains("a/emqx.conf") && error.contains("b/emqx.conf"), "{error}");
+}

@@ -1,0 +1,165 @@
+//! The layers of the configuration, listeners, limits and the report.
+
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use serde_json::json;
+
+use crate::*;
+
+#[test]
+fn emqx_defaults_are_carried_over_or_reported() {
+    let there = imported(&[("emqx.conf", "")]);
+    let expected = json!({
+        "/sessions/inflightMax": 32,
+        "/sessions/queuedMessagesMax": 1_000,
+        "/brokerConfig/sessions/mqtt3_expiry_seconds": 7_200,
+        "/brokerConfig/mqtt/packet_bytes_max": 1 << 20,
+        "/brokerConfig/mqtt/emqx_compatibility": true,
+        "/policy/defaultAccess/publish": "Allow",
+    });
+    assert_fields(&spec(&there), &expected);
+    let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
+    assert_eq!(Vec::from_iter(ports), [1883, 8883, 8083, 8084]);
+    assert_says(&there, Different, &["mqtt.mqueue_store_qos0", "mqtt.max_mqueue_len"]);
+}
+
+#[test]
+fn each_way_to_write_hocon_gives_the_same_manifests() {
+    let plain = "mqtt.max_packet_size = 2MB\nmqtt.session_expiry_interval = 90m\nlisteners.tcp.default.bind = 1884\n";
+    let expected = spec(&imported(&[("emqx.conf", plain)]));
+    assert_fields(
+        &expected,
+        &json!({"/brokerConfig/mqtt/packet_bytes_max": 2 << 20, "/listeners/0/port": 1884}),
+    );
+    for variant in [
+        &format!("\u{FEFF}{}", plain.replace('\n', "\r\n")),
+        r#"{"mqtt": {"max_packet_size": "2048KB", "session_expiry_interval": "1h30m"}, "listeners": {"tcp": {"default": {"bind": "0.0.0.0:1884"}}}}"#,
+        "mqtt { max_packet_size: 1KB } # old\n// newer\nmqtt {\n max_packet_size = \"\"\"2mb\"\"\",\n}\ninclude \"more.conf\"",
+        "size = 2MB\nmqtt.max_packet_size = ${size}\ninclude required(\"/opt/emqx/etc/more.conf\")",
+    ] {
+        let more = plain.split_once('\n').unwrap().1;
+        assert_eq!(
+            spec(&imported(&[("emqx.conf", variant), ("more.conf", more)])),
+            expected,
+            "{variant}"
+        );
+    }
+}
+
+#[test]
+fn variables_override_the_file_which_overrides_the_dashboard() {
+    let files = [
+        (
+            "data/configs/cluster.hocon",
+            "mqtt {max_inflight = 1, max_mqueue_len = 100, max_packet_size = 10KB}",
+        ),
+        (
+            "etc/emqx.conf",
+            "mqtt {max_inflight = 2, max_mqueue_len = 200}\nauthentication = [{mechanism = password_based, backend = http, url = \"http://old/\"}]",
+        ),
+    ];
+    let env =
+        "export EMQX_MQTT__MAX_INFLIGHT=3 # three\r\nEMQX_AUTHENTICATION__1__URL='http://new/'\r\n";
+    let compose = "services:\n  db: {image: postgres}\n  broker:\n    image: emqx/emqx:5.8.0\n    environment:\n      \
+        - EMQX_MQTT__MAX_INFLIGHT=${WINDOW}\n      - EMQX_AUTHENTICATION__1__URL=http://${HOST:-new}/\n";
+    let expected = json!({
+        "/sessions/inflightMax": 3,
+        "/sessions/queuedMessagesMax": 200,
+        "/brokerConfig/mqtt/packet_bytes_max": 10_240,
+        "/authentication/0/httpTemplate/url": "http://new/",
+    });
+    for (more, place) in [
+        (&[("emqx.env", env)][..], "emqx.env:1"),
+        (&[("compose.yaml", compose), (".env", "WINDOW=3")], "compose.yaml:6"),
+    ] {
+        let there = imported(&[&files, more].concat());
+        assert_fields(&spec(&there), &expected);
+        assert_says(&there, Translated, &[&format!("{place} mqtt.max_inflight")]);
+    }
+    assert!(
+        error(&[("compose.yaml", compose)])
+            .contains("compose.yaml:6: mqtt.max_inflight depends on a variable")
+    );
+}
+
+#[test]
+fn a_resource_brings_its_count_its_service_and_the_users_of_its_secret() {
+    let yaml = r#"apiVersion: apps.emqx.io/v2beta1
+kind: EMQX
+spec:
+  image: emqx:5.8
+  config:
+    data: |
+      authentication = [{mechanism = password_based, backend = built_in_database, bootstrap_file = "/users/all.json"}]
+      flapping_detect.enable = true
+  coreTemplate:
+    spec:
+      replicas: 5
+      extraVolumes: [{name: users, secret: {secretName: users}}]
+      extraVolumeMounts: [{name: users, mountPath: /users}]
+  listenersServiceTemplate: {spec: {type: LoadBalancer}}
+---
+kind: Secret
+metadata: {name: users}
+stringData: {all.json: '[{"user_id": "pump", "password": "pw"}]'}
+"#;
+    let there = imported(&[("emqx.yaml", yaml)]);
+    assert_fields(
+        &spec(&there),
+        &json!({"/replicas": 5, "/listeners/0/service/type": "LoadBalancer"}),
+    );
+    assert!(has_password(&there, "pump", "pw"));
+    assert_says(&there, Unsupported, &["emqx.yaml:8 flapping_detect.enable"]);
+}
+
+#[test]
+fn the_report_lists_each_setting_once_with_its_line() {
+    let settings = [
+        ("mqtt.max_inflight", "5", Translated),
+        ("node.cookie", "cookie-secret", Different),
+        ("listeners.quic.default.bind", "14567", Unsupported),
+        ("gateway.coap.enable", "true", Unsupported),
+        ("never.heard", "of", Unsupported),
+    ];
+    let conf = settings.map(|(key, value, _)| format!("{key} = {value}\n")).concat();
+    let there = imported(&[("emqx.conf", &conf)]);
+    let text = public_text(&there);
+    for (line, (key, _, kind)) in (1..).zip(settings) {
+        assert_says(&there, kind, &[&format!("emqx.conf:{line} {key}")]);
+        assert_eq!(text.matches(&format!(" {key}`")).count(), 1, "{key}");
+    }
+    assert!(!text.contains("cookie-secret"));
+}
+
+#[test]
+fn a_listener_with_a_restriction_that_dunlin_lacks_is_omitted_unless_the_user_accepts_it() {
+    for restriction in [
+        "mountpoint = \"t/\"",
+        "access_rules = [\"deny 10.0.0.0/8\"]",
+        "zone = z",
+        "bind = \"127.0.0.1:1883\"",
+    ] {
+        let files = [("emqx.conf", format!("listeners.tcp.default.{restriction}"))];
+        for accepts_wider in [false, true] {
+            let there = try_import(&files, accepts_wider).unwrap();
+            let has_it = there.manifests.cluster.spec.listeners.iter().any(|it| it.port == 1883);
+            assert_eq!(has_it, accepts_wider, "{restriction}");
+            assert_says(&there, if accepts_wider { Wider } else { Unsupported }, &["emqx.conf:1"]);
+        }
+    }
+}
+
+#[test]
+fn the_import_stops_where_it_cannot_allow_less() {
+    for setting in [
+        "mqtt.retain_available = false",
+        "exhook.servers = [{name = a}]",
+        "mqtt.use_username_as_clientid = true",
+        "mqtt.max_clientid_len = 23",
+        r#"authentication {backend = redis, server = r, cmd = "HMGET mqtt_user:${username} salt"}"#,
+    ] {
+        let files = [("emqx.conf", format!("\n{setting}"))];
+        let error = error(&files);
+        assert!(error.contains("emqx.conf:2") && error.contains("--accept-wider"), "{error}");
+        assert_says(&try_import(&files, true).unwrap(), Wider, &["emqx.conf:2"]);
+    }
+}

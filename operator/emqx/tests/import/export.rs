@@ -1,0 +1,195 @@
+//! The archive of `emqx ctl data export`.
+
+use std::sync::Arc;
+
+use broker_backup::BackupReader;
+use broker_core::cluster_state::{ClusterState, StateSnapshot};
+use broker_core::message_store::FileRange;
+use broker_policy::Action::Publish;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use operator_emqx::{Term, parse_terms};
+use operator_migration::Location;
+
+use crate::access::SHA256;
+use crate::*;
+
+const NAME: &str = "emqx-export-1.tar.gz";
+const CONF: &str = "authentication = [{mechanism = password_based, backend = built_in_database}]
+    authorization {no_match = deny, sources = [{type = built_in_database}]}";
+
+/// Erlang's external format. A list after the atom `map` has the entries of a map.
+fn encode(term: &Term) -> Vec<u8> {
+    let sized = |tag, length: usize, rest: &[u8]| {
+        [&[tag][..], &(length as u32).to_be_bytes(), rest].concat()
+    };
+    let all = |terms: &[Term]| Vec::from_iter(terms.iter().flat_map(encode));
+    match term {
+        Term::Atom(name) => [&[119, name.len() as u8], name.as_bytes()].concat(),
+        Term::Integer(number) => [&[110, 8, 0][..], &number.to_le_bytes()].concat(),
+        Term::Bytes(bytes) => sized(109, bytes.len(), bytes),
+        Term::List(items) if items.first() == Some(&Term::Atom("map".into())) => {
+            sized(116, items.len() / 2, &all(&items[1..]))
+        }
+        Term::List(items) => [sized(108, items.len(), &all(items)), vec![106]].concat(),
+        Term::Tuple(items) => sized(105, items.len(), &all(items)),
+        _ => unreachable!(),
+    }
+}
+
+/// A table's file, from rows in Erlang's syntax.
+fn table(rows: &str) -> Vec<u8> {
+    let rows =
+        parse_terms(&format!("{{log_header}}. {{schema, name, []}}. {rows}"), Location::of(""))
+            .unwrap();
+    let items = rows.iter().flat_map(|(row, _)| {
+        let term = [vec![131], encode(row)].concat();
+        let digest = vec![0; if term.len() >= 65_528 { 16 } else { 0 }];
+        [&(term.len() as u32).to_be_bytes()[..], b"bWLA", &digest, &term].concat()
+    });
+    b"\x01\x02\x03\x04cXM\x0b".iter().copied().chain(items).collect()
+}
+
+fn archive(tables: &[(&str, Vec<u8>)]) -> Vec<u8> {
+    let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+    let files = [("META.hocon", "version = \"5.8.0\""), ("cluster.hocon", CONF)];
+    let files = files.map(|(name, text)| (name.to_owned(), text.as_bytes()));
+    for (name, content) in
+        files.into_iter().chain(tables.iter().map(|(name, it)| (format!("mnesia/{name}"), &it[..])))
+    {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        builder.append_data(&mut header, format!("export/{name}"), content).unwrap();
+    }
+    builder.into_inner().unwrap().finish().unwrap()
+}
+
+fn import_rows(tables: &[(&str, &str)]) -> Result<Imported, Error> {
+    let tables = Vec::from_iter(tables.iter().map(|(name, rows)| (*name, table(rows))));
+    try_import(&[(NAME, archive(&tables))], false)
+}
+
+#[test]
+fn users_and_their_rules_are_imported_in_the_order_that_emqx_asks() {
+    let user = |name| {
+        format!(r#"{{emqx_authn_mnesia, {{'mqtt:global', "{name}"}}, "{SHA256}", "4f1c", false}}."#)
+    };
+    let rules = r##"{emqx_acl, 0, [{deny, publish, "a/b"}, {allow, all, "a/#"}]}.
+        {emqx_acl, {1, "ann"}, [{allow, publish, "a/b"}]}.
+        {emqx_acl, {2, "banned"}, [{deny, publish, "a/c"}]}."##;
+    let there =
+        import_rows(&[("emqx_authn_mnesia", &(user("ann") + &user("bob"))), ("emqx_acl", rules)])
+            .unwrap();
+    assert!(has_password(&there, "ann", "pw") && there.backup.is_none());
+    let may = |name| {
+        ["a/a", "a/b", "a/c", "b"]
+            .map(|topic| policy(&there).authorizer(Some(name), "banned").allows(Publish, topic))
+    };
+    assert_eq!([may("ann"), may("bob")], [[true, true, false, false], [true, false, false, false]]);
+}
+
+#[test]
+fn retained_messages_and_bans_are_in_the_backup_unless_they_have_expired() {
+    let message = |topic: &str, payload: &str, expiry: i64| {
+        let headers = r#"[map, properties, [map, 'Content-Type', "a/b"]]"#;
+        format!(
+            r#"{{emqx_retainer_message, [], {{message, "id", 1, "c", [map], {headers}, "{topic}", "{payload}", 1, []}}, {expiry}}}."#
+        )
+    };
+    let large = "x".repeat(70_000);
+    let messages = [
+        message("kept", "1", 0),
+        message("large", &large, (NOW + 60) * 1_000),
+        message("expired", "2", (NOW - 60) * 1_000),
+        message("$SYS/brokers", "3", 0),
+    ];
+    let bans = format!(
+        r#"{{emqx_banned, {{clientid, "thief"}}, "admin", "stolen", 1, infinity}}.
+        {{emqx_banned, {{peerhost, {{192, 0, 2, 1}}}}, "admin", "", 1, {}}}.
+        {{emqx_banned, {{username, "forgiven"}}, "admin", "", 1, {}}}."#,
+        NOW + 60,
+        NOW - 60
+    );
+    let there =
+        import_rows(&[("emqx_retainer_message", &messages.concat()), ("emqx_banned", &bans)])
+            .unwrap();
+    assert_eq!(spec(&there)["foundedFrom"], "Backup");
+    let mut reader = BackupReader::default();
+    reader.push(there.backup.as_ref().unwrap()).unwrap();
+    let content = reader.finish().unwrap().1;
+    let snapshot =
+        StateSnapshot::read(&FileRange::new(Arc::new(content.clone()), 0, content.len() as u64))
+            .unwrap();
+    let retained = snapshot.to_plain().unwrap().retained;
+    let messages = Vec::from_iter(retained.values().map(|it| it.publish().unwrap()));
+    let found = messages.iter().map(|it| (it.topic, it.payload.len(), it.properties.content_type));
+    assert_eq!(
+        Vec::from_iter(found),
+        [("kept", 1, Some("a/b")), ("large", large.len(), Some("a/b"))]
+    );
+    let mut state = ClusterState::default();
+    state.install(snapshot);
+    let declared = state.policy().declared().records().count();
+    assert_eq!(
+        state.policy().records().records().count(),
+        declared + 2,
+        "the operator must not own a ban"
+    );
+    let records = format!("{:?}", Vec::from_iter(state.policy().records().records()));
+    assert_eq!(
+        ["thief", "192.0.2.1", "forgiven"].map(|it| records.contains(it)),
+        [true, true, false]
+    );
+}
+
+#[test]
+fn a_ban_by_pattern_stops_the_import() {
+    let ban =
+        r#"{emqx_banned_rules, {clientid_re, {"compiled", "^a"}}, "admin", "", 1, infinity}."#;
+    let error = import_rows(&[("emqx_banned_rules", ban)]).err().unwrap().to_string();
+    assert!(error.contains("emqx_banned_rules:1") && error.contains("--accept-wider"), "{error}");
+}
+
+#[test]
+fn an_api_key_can_only_publish_over_http() {
+    let conf = "api_key.bootstrap_file = keys\nauthorization.no_match = deny";
+    let there = imported(&[
+        ("emqx.conf", conf),
+        ("keys", "backend:pw\nwatcher:pw:viewer\n"),
+        ("acl.conf", ""),
+    ]);
+    assert!(has_password(&there, "backend", "pw") && !has_password(&there, "watcher", "pw"));
+    let policy = policy(&there);
+    assert!(policy.authorizer(Some("backend"), "c").allows(Publish, "a"));
+    assert!(policy.admits(Some("backend"), "device").is_err());
+    assert!(there.manifests.cluster.spec.listeners.iter().any(|it| it.port == 18_083));
+}
+
+#[test]
+fn a_damaged_or_oversized_archive_is_refused() {
+    let rows = table(r#"{emqx_banned, {clientid, "thief"}, "admin", "", 1, infinity}."#);
+    let whole = archive(&[("emqx_banned", rows.clone())]);
+    let mut header = tar::Header::new_gnu();
+    header.set_size(2 << 30);
+    header.set_cksum();
+    let mut bomb = GzEncoder::new(Vec::new(), Compression::fast());
+    std::io::Write::write_all(&mut bomb, header.as_bytes()).unwrap();
+    let endless = [&rows[..8], &[0, 0, 0, 6], b"bWLA", &[131, 108, 255, 255, 255, 255]].concat();
+    let deep =
+        [&rows[..8], &60_001_u32.to_be_bytes(), b"bWLA", &[131], &[104, 1].repeat(30_000)].concat();
+    for (bytes, expected) in [
+        (whole[..whole.len() - 4].to_vec(), "it is damaged"),
+        (b"PK".to_vec(), "not a .tar.gz file"),
+        (bomb.finish().unwrap(), "1 GiB"),
+        (archive(&vec![("a", Vec::new()); 10_000]), "more than 10000 files"),
+        (
+            archive(&[("emqx_banned", rows[..rows.len() - 1].to_vec())]),
+            "emqx_banned: it is damaged at byte",
+        ),
+        (archive(&[("emqx_banned", endless)]), "damaged at byte 8"),
+        (archive(&[("emqx_banned", deep)]), "damaged at byte 8"),
+    ] {
+        let error = error(&[(NAME, bytes)]);
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+}

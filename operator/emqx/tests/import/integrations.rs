@@ -1,0 +1,92 @@
+//! Rules, sinks and bridges.
+
+use operator_migration::Difference::Unsupported;
+use serde_json::{Value, json};
+
+use crate::*;
+
+const CONF: &str = r#"
+connectors {
+  http.hook {url = "http://hook:8080/in?v=1", headers {content-type = "application/x-www-form-urlencoded", Authorization = "Bearer hook-secret"}}
+  pgsql.db {server = "db:5432", database = d, username = u, password = db-secret}
+  kafka_producer.log {bootstrap_hosts = "k1:9092, k2:9092", authentication {mechanism = scram_sha_256, username = u, password = kafka-secret}}
+  redis.cache {parameters {server = "cache:6379", password = redis-secret}}
+  mqtt.cloud {server = "cloud:8883", proto_ver = v5, username = u, password = cloud-secret, ssl {enable = true, verify = verify_peer}}
+  influxdb.old {server = "influx:8086"}
+}
+actions {
+  http.hook {connector = hook, parameters {path = "/${clientid}", method = put, body = "${.payload}"}}
+  pgsql.db {connector = db, parameters.sql = "INSERT INTO m (p) VALUES (${payload})"}
+  kafka_producer.log {connector = log, parameters {topic = mqtt, message {key = "${.topic}", value = "${.}"}}}
+  redis.cache {connector = cache, parameters.command_template = [SET, "${topic}", "${payload}"]}
+  mqtt.cloud {connector = cloud, parameters {topic = "up/${topic}", qos = 1}}
+  influxdb.old {connector = old}
+}
+sources.mqtt.down {connector = cloud, parameters {topic = "down/#", qos = 1}}
+rule_engine.rules {
+  all {
+    sql = "SELECT * FROM \"t/#\""
+    actions = ["http:hook", "pgsql:db", "kafka_producer:log", "redis:cache", "mqtt:cloud", "influxdb:old"
+      {function = republish, args {topic = "copy/${topic}", qos = "${qos}", retain = true}}]
+  }
+  down {
+    sql = "SELECT * FROM \"$bridges/mqtt:down\""
+    actions = [{function = republish, args {topic = "cloud/${topic}"}}]
+  }
+  broken {sql = "SELECT FROM", actions = [{function = console}]}
+  off {enable = false, sql = "SELECT * FROM \"a\"", actions = ["http:hook"]}
+}"#;
+
+fn specs(there: &Imported) -> Value {
+    let all = there.manifests.integrations.iter().map(|it| it.to_json());
+    all.map(|mut it| {
+        let name = format!(
+            "{} {}",
+            it["kind"].as_str().unwrap(),
+            it["metadata"]["name"].as_str().unwrap()
+        );
+        (name, it["spec"].take())
+    })
+    .collect()
+}
+
+#[test]
+fn rules_bring_their_sinks_and_bridges_and_the_rest_is_reported() {
+    let there = imported(&[("emqx.conf", CONF)]);
+    let expected = json!({
+        "/MqttRule all/actions/0/sink/path": "/in/${clientid}?v=1",
+        "/MqttRule all/actions/0/sink/headers/content-type": "application/x-www-form-urlencoded",
+        "/MqttRule all/actions/0/sink/body": "${payload}",
+        "/MqttRule all/actions/1/sink/statement": "INSERT INTO m (p) VALUES (${payload})",
+        "/MqttRule all/actions/2/sink/key": "${topic}",
+        "/MqttRule all/actions/3/sink/command": ["SET", "${topic}", "${payload}"],
+        "/MqttRule all/actions/4/bridge/topic": "up/${topic}",
+        "/MqttRule all/actions/5/republish/qosFrom": "${qos}",
+        "/MqttSink http-hook/http/url": "http://hook:8080",
+        "/MqttSink pgsql-db/postgresql/address": "db:5432",
+        "/MqttBridge mqtt-cloud/remote/address": "mqtts://cloud:8883",
+        "/MqttBridge mqtt-down-in/topics/0/filter": "down/#",
+        "/MqttBridge mqtt-down-in/topics/0/localPrefix": "cloud/",
+    });
+    assert_fields(&specs(&there), &expected);
+    assert_eq!(there.manifests.integrations.len(), 7, "{}", there.report.render(9));
+    assert_says(
+        &there,
+        Unsupported,
+        &["connectors.influxdb.old.server", "rules.all.actions.6", "Correct the SQL"],
+    );
+    assert!(!public_text(&there).contains("-secret"));
+}
+
+#[test]
+fn a_bridge_of_an_older_version_becomes_a_rule_with_a_sink() {
+    let conf =
+        r#"bridges.webhook.w {url = "http://hook/in", local_topic = "t/#", body = "${payload}"}"#;
+    let specs = specs(&imported(&[("emqx.conf", conf)]));
+    let rule = specs.as_object().unwrap().iter().find(|(name, _)| name.starts_with("MqttRule"));
+    assert_fields(
+        rule.unwrap().1,
+        &json!({"/sql": "SELECT * FROM \"t/#\"", "/actions/0/sink/name": "http-w"}),
+    );
+    assert_eq!(specs["MqttSink http-w"]["http"]["url"], "http://hook");
+}

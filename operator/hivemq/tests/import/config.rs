@@ -1,0 +1,87 @@
+//! `config.xml` and the extensions beside it.
+
+use operator_migration::Difference::{Different, Translated, Unsupported};
+
+use crate::*;
+
+const CONFIG: &str = r#"<?xml version="1.0"?>
+<hivemq>
+  <listeners>
+    <tcp-listener><port>1884</port><bind-address>0.0.0.0</bind-address></tcp-listener>
+    <tls-websocket-listener><port>8001</port>
+      <tls><keystore><password>store-secret</password></keystore></tls>
+    </tls-websocket-listener>
+  </listeners>
+  <mqtt>
+    <packets><max-packet-size>2048</max-packet-size></packets>
+    <queued-messages><strategy>discard-oldest</strategy></queued-messages>
+  </mqtt>
+</hivemq>"#;
+
+#[test]
+fn listeners_limits_and_defaults_are_carried_over_however_the_file_was_saved() {
+    let there = imported(&[("config.xml", CONFIG)]);
+    let spec = spec(&there);
+    let listeners =
+        [0, 1].map(|at| json!([spec["listeners"][at]["protocol"], spec["listeners"][at]["port"]]));
+    assert_eq!(listeners, [json!(["mqtt", 1884]), json!(["wss", 8001])]);
+    assert_eq!(
+        [&spec["sessions"]["inflightMax"], &spec["sessions"]["queuedMessagesMax"]],
+        [50, 1_000]
+    );
+    assert_eq!(spec["sessions"]["expiryMax"], "4294967295s");
+    assert_eq!(spec["brokerConfig"]["mqtt"]["packet_bytes_max"], 2_048);
+    assert_eq!(spec["brokerConfig"]["mqtt"]["on_denial"], "disconnect_publisher");
+    assert_says(&there, Translated, "config.xml:10 mqtt.packets.max-packet-size");
+    assert_says(&there, Different, "config.xml:11 mqtt.queued-messages.strategy");
+    assert_says(
+        &there,
+        Unsupported,
+        "config.xml:6 listeners.tls-websocket-listener.tls.keystore.password",
+    );
+    assert!(!there.report.render(99).contains("store-secret"));
+    let windows = imported(&[("config.xml", &format!("\u{FEFF}{}", CONFIG.replace('\n', "\r\n")))]);
+    assert_eq!((crate::spec(&windows), windows.report.render(99)), (spec, there.report.render(99)));
+}
+
+#[test]
+fn a_cluster_is_open_only_without_an_extension_that_could_reject_clients() {
+    for (extension, is_open) in [
+        (&["extensions/hivemq-allow-all-extension/a.jar"][..], true),
+        (&["extensions/own/a.jar", "extensions/own/DISABLED"], true),
+        (&["extensions/own/a.jar"], false),
+        (&["extensions/hivemq-allow-all-extension/DISABLED"], false),
+        (&["compose.yaml"], false),
+        (&["extensions/hivemq-file-rbac-extension/a.jar"], false),
+    ] {
+        let content = "HIVEMQ_ALLOW_ALL_CLIENTS: 'false'";
+        let files =
+            extension.iter().map(|name| (*name, content)).chain([("conf/config.xml", CONFIG)]);
+        let spec = spec(&imported(&Vec::from_iter(files)));
+        assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{extension:?}");
+        assert_eq!(spec["policy"]["defaultAccess"]["publish"] == "Allow", is_open);
+    }
+}
+
+#[test]
+fn entities_nesting_and_mistakes_are_refused_with_what_to_change() {
+    for (text, expected) in [
+        ("<!DOCTYPE a [<!ENTITY e SYSTEM 'other.xml'>]><hivemq>&e;</hivemq>", "remove the DOCTYPE"),
+        (&format!("<hivemq>{}", "<a b='/>'>".repeat(100_000)), "config.xml:1: elements are nested"),
+        ("<hivemq>\n<mqtt></hivemq>", "config.xml:2: this is not valid XML"),
+        (
+            &CONFIG.replace("1884", "${PORT}"),
+            "config.xml:4: listeners.tcp-listener.port depends on a variable",
+        ),
+        (
+            &CONFIG.replace(
+                "<mqtt>",
+                "<mqtt><retained-messages><enabled>false</enabled></retained-messages>",
+            ),
+            "--accept-wider",
+        ),
+    ] {
+        let error = error(&[("config.xml", text)]);
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,77 @@
+//! Data Hub's schemas and data policies.
+
+use data_encoding::BASE64;
+
+use crate::*;
+
+fn schemas() -> String {
+    let schema = |id, version, kind: &str| {
+        let definition = BASE64.encode(json!({"type": kind}).to_string().as_bytes());
+        json!({"id": id, "version": version, "type": "JSON", "schemaDefinition": definition})
+    };
+    json!({"items": [schema("a", 1, "null"), schema("a", 2, "number"), schema("b", 1, "string")]})
+        .to_string()
+}
+
+fn policy(strategy: &str, on_success: &str, on_failure: &Value) -> String {
+    let schemas =
+        json!([{"schemaId": "a", "version": "latest"}, {"schemaId": "b", "version": "1"}]);
+    let policy = json!({
+        "id": "p",
+        "matching": {"topicFilter": "plant/#"},
+        "validation": {"validators": [{"type": "schema", "arguments": {"strategy": strategy, "schemas": schemas}}]},
+        "onSuccess": {"pipeline": [{"functionId": on_success}]},
+        "onFailure": {"pipeline": [on_failure]},
+    });
+    policy.to_string()
+}
+
+fn specs(policy: &str) -> Vec<Value> {
+    let there = imported(&[("policy.json", policy), ("schemas.json", &schemas())]);
+    there.manifests.integrations.iter().map(|it| it.to_json()["spec"].take()).collect()
+}
+
+#[test]
+fn a_strategy_becomes_versions_or_several_schemas() {
+    for (strategy, expected) in
+        [("ANY_OF", &[&["number", "string"][..]][..]), ("ALL_OF", &[&["number"], &["string"]])]
+    {
+        let specs = specs(&policy(strategy, "System.log", &json!({"functionId": "Mqtt.drop"})));
+        assert_eq!(specs.len(), expected.len());
+        for (spec, kinds) in specs.iter().zip(expected) {
+            let versions = spec["versions"].as_array().unwrap();
+            assert!(
+                spec["topics"] == json!(["plant/#"]) && versions.len() == kinds.len(),
+                "{spec}"
+            );
+            assert!(
+                versions.iter().zip(*kinds).all(|(it, kind)| it.to_string().contains(kind)),
+                "{spec}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_failure_pipeline_becomes_the_schemas_action() {
+    for (function, action) in [
+        ("Mqtt.drop", "Refuse"),
+        ("Mqtt.disconnect", "Disconnect"),
+        ("Delivery.redirectTo", "Divert"),
+    ] {
+        let step = json!({"functionId": function, "arguments": {"topic": "invalid/${clientId}"}});
+        assert_eq!(specs(&policy("ANY_OF", "System.log", &step))[0]["onFailure"]["action"], action);
+    }
+}
+
+#[test]
+fn a_policy_that_would_be_lost_stops_the_import() {
+    let drop = json!({"functionId": "Mqtt.drop"});
+    let missing = error(&[("policy.json", &policy("ANY_OF", "System.log", &drop))]);
+    assert!(missing.contains(r#"policy.json:1: add the schema "a""#), "{missing}");
+    let script = error(&[
+        ("policy.json", &policy("ANY_OF", "fn:mask:1", &drop)),
+        ("schemas.json", &schemas()),
+    ]);
+    assert!(script.contains("Add a transform"), "{script}");
+}

@@ -1,0 +1,163 @@
+//! File RBAC: passwords, and a property test against a model of its permissions.
+
+use broker_policy::{Action, Policy};
+use operator_migration::Difference::{Different, Unsupported, Wider};
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::RngSeed;
+
+use crate::*;
+
+/// The password `pw`.
+const HASH: &str = "c2FsdCBvZiBhIHB1bXA=:100:vZ0aLCevNisvcPdb4z7l+7xbfNpAAQ9aLCCLKcot8yvnqsIj1Zi6V8IBmuvFApBhMXN1YlsSubXb4ACj7RH5fQ==";
+const USERS: [&str; 3] = ["a", "b", "a/b"];
+/// Their MqttUsers must not share a group.
+const ROLES: [&str; 2] = ["Role 1", "role-1"];
+/// What an MqttAcl expresses exactly comes first.
+const FILTERS: [&str; 14] = [
+    "#",
+    "+",
+    "a",
+    "a/#",
+    "a/+",
+    "+/b",
+    "${{username}}/#",
+    "a/${{clientid}}",
+    "x-${{username}}/b",
+    "x-${{clientid}}/#",
+    "%u/b",
+    "${username}/b",
+    "$SYS/#",
+    "$share/g/#",
+];
+const CONDITIONS: [&str; 5] = [
+    "",
+    "<qos>ZERO</qos>",
+    "<retain>NOT_RETAINED</retain>",
+    "<shared-subscription>NOT_SHARED</shared-subscription>",
+    "<shared-group>other</shared-group>",
+];
+const TOPICS: [&str; 16] = [
+    "a", "b", "a/a", "a/b", "b/b", "a/b/c", "x-a/b", "x-b/b", "%u/b", "$SYS/b", "#", "+", "a/#",
+    "a/+", "+/b", "x-b/#",
+];
+
+/// A filter, an activity and a condition.
+type Permission = (&'static str, &'static str, &'static str);
+
+fn credentials(password: &str, held: &[Vec<usize>], roles: &[Vec<Permission>]) -> String {
+    let users = USERS.iter().zip(held).map(|(name, held)| {
+        let ids = String::from_iter(held.iter().map(|at| format!("<id>{}</id>", ROLES[*at])));
+        format!(
+            "<user><name>{name}</name><password>{password}</password><roles>{ids}</roles></user>\n"
+        )
+    });
+    let roles = ROLES.iter().zip(roles).map(|(id, permissions)| {
+        let all = String::from_iter(permissions.iter().map(|(topic, activity, condition)| {
+            format!("<permission><topic>{topic}</topic><activity>{activity}</activity>{condition}</permission>\n")
+        }));
+        format!("<role><id>{id}</id><permissions>{all}</permissions></role>")
+    });
+    format!(
+        "<file-rbac><users>{}</users><roles>{}</roles></file-rbac>",
+        String::from_iter(users),
+        String::from_iter(roles)
+    )
+}
+
+fn policy(there: &Imported) -> Policy {
+    there.manifests.compile().records.into()
+}
+
+#[test]
+fn hashed_and_plain_passwords_keep_working() {
+    let plain =
+        "<extension-configuration><password-type>PLAIN</password-type></extension-configuration>";
+    let hashed = imported(&[("credentials.xml", &credentials(HASH, &[vec![]], &[]))]);
+    let unhashed = imported(&[
+        ("credentials.xml", &credentials("pw", &[vec![]], &[])),
+        ("extension-config.xml", plain),
+    ]);
+    for there in [&hashed, &unhashed] {
+        let hash = policy(there).client("a").unwrap().password.clone().unwrap();
+        assert!(hash.verify(b"pw") && !hash.verify(HASH.as_bytes()));
+    }
+    assert_says(&hashed, Different, "is weak");
+    let unknown = imported(&[("credentials.xml", &credentials("pw", &[vec![]], &[]))]);
+    assert_says(&unknown, Unsupported, "add extension-config.xml");
+}
+
+#[test]
+fn a_permission_with_a_condition_is_omitted_unless_the_user_accepts_it() {
+    let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", CONDITIONS[2])]]);
+    for accepts_wider in [false, true] {
+        let there = try_import(&[("credentials.xml", &text)], accepts_wider).unwrap();
+        let client = policy(&there).authorizer(Some("a"), "c");
+        assert_eq!(
+            [Action::Subscribe, Action::Publish].map(|it| client.allows(it, "a")),
+            [true, accepts_wider]
+        );
+        assert_says(&there, if accepts_wider { Wider } else { Unsupported }, "credentials.xml:2");
+    }
+}
+
+/// Whether the filter matches every topic that `topic` does.
+fn covers(filter: &[&str], topic: &[&str]) -> bool {
+    match (filter, topic) {
+        (["#"], _) | ([], []) => true,
+        ([own, filter @ ..], [level, topic @ ..]) => {
+            (own == level || *own == "+" && *level != "#") && covers(filter, topic)
+        }
+        _ => false,
+    }
+}
+
+/// Whether HiveMQ allows the action with every QoS, RETAIN flag and share name.
+fn allows(
+    (filter, activity, condition): Permission,
+    [name, id]: [&str; 2],
+    action: Action,
+    topic: &str,
+) -> bool {
+    let filter = filter.replace("${{username}}", name).replace("${{clientid}}", id);
+    let (own, ignored) =
+        if action == Action::Publish { ("PUBLISH", "<shared") } else { ("SUBSCRIBE", "<retain") };
+    [own, "ALL"].contains(&activity)
+        && (condition.is_empty() || condition.starts_with(ignored))
+        && covers(&Vec::from_iter(filter.split('/')), &Vec::from_iter(topic.split('/')))
+}
+
+fn permission() -> impl Strategy<Value = Permission> {
+    let condition = prop_oneof![Just(""), select(CONDITIONS.to_vec())];
+    (select(FILTERS.to_vec()), select(vec!["PUBLISH", "SUBSCRIBE", "ALL"]), condition)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(49), failure_persistence: None, max_shrink_iters: 200,
+        ..ProptestConfig::with_cases(std::env::var("PROPTEST_CASES").map_or(96, |cases| cases.parse().unwrap()))
+    })]
+
+    #[test]
+    fn the_result_never_allows_more_and_keeps_ordinary_permissions(
+        held in vec(vec(0..2_usize, 0..3), 3),
+        roles in vec(vec(permission(), 0..4), 2),
+    ) {
+        let policy = policy(&imported(&[("credentials.xml", &credentials(HASH, &held, &roles))]));
+        for ((name, held), id) in USERS.iter().zip(&held).flat_map(|user| ["b", "b/c"].map(|id| (user, id))) {
+            let client = policy.authorizer(Some(name), id);
+            let questions = TOPICS[..10].iter().map(|it| (Action::Publish, *it));
+            for (action, topic) in questions.chain(TOPICS.map(|it| (Action::Subscribe, it))) {
+                let own = held.iter().flat_map(|at| &roles[*at]);
+                let granting = Vec::from_iter(own.filter(|it| allows(**it, [name, id], action, topic)));
+                let here = client.allows(action, topic);
+                let is_shared = action == Action::Subscribe && client.allows(action, &format!("$share/g/{topic}"));
+                prop_assert!(!granting.is_empty() || !here && !is_shared, "{name} {id} {action:?} {topic}");
+                let is_ordinary = !format!("{name}{id}").contains('/') && !topic.starts_with('$')
+                    && granting.iter().any(|it| FILTERS[..9].contains(&it.0));
+                prop_assert!(here || !is_ordinary, "{name} {id} {action:?} {topic}");
+            }
+        }
+    }
+}
