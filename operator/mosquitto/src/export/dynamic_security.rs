@@ -18,7 +18,10 @@ pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, Inva
     let mut roles = BTreeMap::new();
     let mut assign = |username: Option<&str>| {
         let mut assigned = Vec::new();
-        for (priority, role) in (0..).zip(in_order(policy, username).into_iter().rev()) {
+        let ordered = in_order(policy, username);
+        // Rules for $SYS come before every role's guard against leading wildcards.
+        let system = Vec::from_iter(ordered.iter().filter_map(|role| system_role(role)));
+        for (priority, role) in (0..).zip(system.iter().chain(ordered).rev()) {
             let is_personal = role.acls.iter().any(|acl| has_level(&acl.topic, "%u"));
             let own = username.filter(|_| is_personal);
             let name = own.map_or_else(|| role.name.clone(), |own| format!("{}:{own}", role.name));
@@ -39,6 +42,12 @@ pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, Inva
         roles.into_iter().map(|(name, acls)| Record::Role(Role { acls, ..Role::new(name) })),
     );
     Ok(export(&Policy::from_records(records)?, DocumentForm::V2_0))
+}
+
+fn system_role(role: &Role) -> Option<Role> {
+    let acls =
+        Vec::from_iter(role.acls.iter().filter(|acl| acl.topic.starts_with("$SYS")).cloned());
+    (!acls.is_empty()).then(|| Role { name: format!("{}:$SYS", role.name), acls, ..role.clone() })
 }
 
 fn acls(policy: &Policy, role: &Role, username: Option<&str>, report: &mut Report) -> Vec<Acl> {

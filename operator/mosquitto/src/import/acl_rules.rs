@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_policy::{Acl, AclType, DefaultAccess, Role, Substitution, bad_placeholders};
+use broker_policy::{Acl, AclType, Role, Substitution, bad_placeholders};
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 use operator_core::policy::check_topic;
 
@@ -23,12 +23,7 @@ pub(super) fn is_personal(role: &Role) -> bool {
 }
 
 /// The rules in the order of their evaluation, with priorities from 0 downwards.
-pub(super) fn rules(
-    role: &Role,
-    username: Option<&str>,
-    defaults: DefaultAccess,
-    report: &mut Report,
-) -> Vec<AclRule> {
+pub(super) fn rules(role: &Role, username: Option<&str>, report: &mut Report) -> Vec<AclRule> {
     if !role.allow_wildcard_subscriptions {
         let text = "There is no allowwildcardsubs. Users of these roles may subscribe with wildcards where a rule allows it";
         report.about(Wider, text, &role.name);
@@ -39,8 +34,8 @@ pub(super) fn rules(
     for acl in
         role.acls.iter().flat_map(|acl| [Some(acl.clone()), with_placeholders(acl)]).flatten()
     {
-        let (action, is_default) = action(acl.acl_type, defaults);
-        let Some((topic, is_literal)) = topic(role, &acl, username, is_default, report) else {
+        let action = action(acl.acl_type);
+        let Some((topic, is_literal)) = topic(role, &acl, username, report) else {
             continue;
         };
         if action == RuleAction::Subscribe && acl.allow {
@@ -88,18 +83,13 @@ fn with_placeholders(acl: &Acl) -> Option<Acl> {
     (!acl.allow && has_placeholder).then(|| Acl { acl_type, ..acl.clone() })
 }
 
-/// The action, and whether it is allowed by default.
-fn action(acl_type: AclType, defaults: DefaultAccess) -> (RuleAction, bool) {
+const fn action(acl_type: AclType) -> RuleAction {
     match acl_type {
-        AclType::PublishClientSend => (RuleAction::Publish, defaults.publish_client_send),
-        AclType::PublishClientReceive => (RuleAction::Receive, defaults.publish_client_receive),
-        AclType::SubscribeLiteral | AclType::SubscribePattern => {
-            (RuleAction::Subscribe, defaults.subscribe)
-        }
-        AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => {
-            (RuleAction::Unsubscribe, defaults.unsubscribe)
-        }
-        AclType::Replay => (RuleAction::Replay, false),
+        AclType::PublishClientSend => RuleAction::Publish,
+        AclType::PublishClientReceive => RuleAction::Receive,
+        AclType::SubscribeLiteral | AclType::SubscribePattern => RuleAction::Subscribe,
+        AclType::UnsubscribeLiteral | AclType::UnsubscribePattern => RuleAction::Unsubscribe,
+        AclType::Replay => RuleAction::Replay,
     }
 }
 
@@ -109,7 +99,6 @@ fn topic(
     role: &Role,
     acl: &Acl,
     username: Option<&str>,
-    is_default: bool,
     report: &mut Report,
 ) -> Option<(String, bool)> {
     if acl.allow && bad_placeholders::foreign(&acl.topic).is_some() {
@@ -145,18 +134,16 @@ fn topic(
     }
     let item = format!("{}: {}", role.name, acl.topic);
     if check_topic(&topic).is_err() || acl.topic.starts_with('$') != topic.starts_with('$') {
-        let is_closed =
-            !is_default && acl.topic.starts_with("$SYS") || acl.topic.starts_with("$CONTROL");
         if acl.allow {
             report.about(
                 Gap,
-                "An MqttAcl cannot refer to $SYS, $CONTROL or $share. These permissions are omitted",
+                "An MqttAcl cannot refer to $CONTROL or $share. These permissions are omitted",
                 item,
             );
-        } else if !is_closed {
+        } else if !acl.topic.starts_with("$CONTROL") {
             report.about(
                 Wider,
-                "An MqttAcl cannot refer to $SYS or $share. These denials are omitted",
+                "An MqttAcl cannot refer to $share. These denials are omitted",
                 item,
             );
         }

@@ -107,8 +107,7 @@ pub(super) fn add(
 ) -> Result<(), Error> {
     let mut taken = BTreeSet::new();
     for ((role, priority, username), holding) in holdings(manifests, policy)? {
-        let rules =
-            rules(holding.role, username.as_deref(), policy.settings().default_access, report);
+        let rules = rules(holding.role, username.as_deref(), report);
         if rules.is_empty() {
             continue;
         }
