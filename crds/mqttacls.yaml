@@ -133,8 +133,8 @@ spec:
                               message: "in a topic %u and %c must be a whole level, as in fleet/%u/telemetry"
                               rule: "!self.matches('[^/]%[uc]|%[uc][^/]')"
                             -
-                              message: "topics below $SYS and $CONTROL can't be granted here: they are reserved for the broker"
-                              rule: "!self.matches('^\\\\$(SYS|CONTROL)(/|$)')"
+                              message: "topics below $CONTROL can't be granted here: they are reserved for the broker"
+                              rule: "!self.matches('^\\\\$CONTROL(/|$)')"
                             -
                               message: "write the topic without $share/<group>/: a shared subscription is authorised by its filter"
                               rule: "!self.startsWith('$share/')"

@@ -60,7 +60,7 @@ spec:
                       description: "Password authentication."
                       properties:
                         hashSecretRef:
-                          description: "Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, or Mosquitto's `$7$` and\n`$6$`. The user's Secret then contains no password."
+                          description: "Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, Mosquitto's `$7$` and `$6$`, or\n`$emqx$`. The user's Secret then contains no password."
                           properties:
                             "key":
                               description: "The key within the Secret."

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod cluster;
+mod emqx_api;
 mod logins;
 mod standalone;
 mod statuses;

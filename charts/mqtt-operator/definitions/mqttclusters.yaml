@@ -99,6 +99,176 @@ spec:
                   items:
                     description: "An external identity provider. Exactly one provider type must be set."
                     properties:
+                      acceptAll:
+                        description: "Accepts every client without checking a password, unless it uses an MqttUser's username."
+                        type: "boolean"
+                      authorization:
+                        description: "A web service that authorises this provider's users."
+                        properties:
+                          beforeAcls:
+                            description: "Whether the service decides before the MqttAcls, and can override a Deny. By default, it\ndecides if no rule matches."
+                            type: "boolean"
+                          cache:
+                            description: "How long a connection caches a decision; default: 60s."
+                            maxLength: 32
+                            minLength: 1
+                            type: "string"
+                            x-kubernetes-validations:
+                              -
+                                message: "must be a duration of whole seconds from 0s to 86400s, as in 30s or 1m"
+                                rule: "self.matches('^([0-9]{1,6}(h|m|s))+$') && duration(self) >= duration('0s') && duration(self) <= duration('86400s')"
+                          request:
+                            description: "The request."
+                            properties:
+                              body:
+                                description: "A JSON object as text, with placeholders in its strings. With `Get`, it is sent as the query."
+                                maxLength: 4096
+                                minLength: 2
+                                type: "string"
+                              bodySecretRef:
+                                description: "The body, if it contains a secret; default key: `body`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              headers:
+                                description: "Request headers. `Content-Type` selects JSON (default) or a form."
+                                items:
+                                  description: "An HTTP request header."
+                                  properties:
+                                    name:
+                                      description: "The header's name."
+                                      maxLength: 128
+                                      minLength: 1
+                                      type: "string"
+                                    secretRef:
+                                      description: "A value from a Secret; default key: `value`."
+                                      properties:
+                                        "key":
+                                          description: "The key within the Secret."
+                                          maxLength: 253
+                                          type: "string"
+                                        name:
+                                          description: "The name of the Secret."
+                                          maxLength: 253
+                                          minLength: 1
+                                          type: "string"
+                                      required:
+                                        - "name"
+                                      type: "object"
+                                    value:
+                                      description: "A literal, non-sensitive value."
+                                      maxLength: 1024
+                                      minLength: 1
+                                      type: "string"
+                                  required:
+                                    - "name"
+                                  type: "object"
+                                  x-kubernetes-validations:
+                                    -
+                                      message: "a header requires exactly one of value and secretRef"
+                                      rule: "has(self.value) != has(self.secretRef)"
+                                    -
+                                      message: "a header's name consists of letters, digits and - _ ."
+                                      rule: "self.name.matches('^[-A-Za-z0-9_.]+$')"
+                                    -
+                                      message: "a header's value consists of printable ASCII characters"
+                                      rule: "!has(self.value) || self.value.matches('^[ -~]+$')"
+                                maxItems: 16
+                                type: "array"
+                                x-kubernetes-list-map-keys:
+                                  - "name"
+                                x-kubernetes-list-type: "map"
+                              method:
+                                description: "The request method. Default: `Post`."
+                                enum:
+                                  - "Post"
+                                  - "Get"
+                                type: "string"
+                              querySecretRef:
+                                description: "An addition to the URL's query, such as `key=SECRET`; default key: `query`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              "tls":
+                                description: "TLS settings for the connection."
+                                properties:
+                                  caSecretRef:
+                                    description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
+                                    properties:
+                                      "key":
+                                        description: "The key within the Secret."
+                                        maxLength: 253
+                                        type: "string"
+                                      name:
+                                        description: "The name of the Secret."
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: "string"
+                                    required:
+                                      - "name"
+                                    type: "object"
+                                  certificateSecretRef:
+                                    description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                    properties:
+                                      name:
+                                        description: "The name of the Secret."
+                                        maxLength: 253
+                                        minLength: 1
+                                        type: "string"
+                                    required:
+                                      - "name"
+                                    type: "object"
+                                  mode:
+                                    description: "How the server is verified. Default: `VerifyFull`."
+                                    enum:
+                                      - "VerifyFull"
+                                      - "VerifyCa"
+                                      - "Require"
+                                      - "Disable"
+                                    type: "string"
+                                type: "object"
+                                x-kubernetes-validations:
+                                  -
+                                    message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
+                                    rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                                  -
+                                    message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
+                                    rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                              "url":
+                                description: "The URL, with placeholders in its path and query. Plain `http://` needs `tls.mode: Disable`."
+                                maxLength: 2048
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "url"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "set body or bodySecretRef, not both"
+                                rule: "!has(self.body) || !has(self.bodySecretRef)"
+                        required:
+                          - "request"
+                        type: "object"
                       cache:
                         description: "How long a response is cached; default: 60s."
                         maxLength: 32
@@ -303,6 +473,11 @@ spec:
                               rule: "!self.matches('[\\\\x00-\\\\x1f\\\\x7f-\\\\x{9f}]')"
                         maxItems: 32
                         type: "array"
+                      hashScheme:
+                        description: "For databases with EMQX's hexadecimal hashes: the digest algorithm, and `prefix`, `suffix`,\n`none` or the number of PBKDF2 iterations, as in `md5:suffix` or `sha256:4096`."
+                        maxLength: 32
+                        minLength: 1
+                        type: "string"
                       http:
                         description: "A web service that checks passwords."
                         properties:
@@ -462,6 +637,155 @@ spec:
                           -
                             message: "url must be encrypted: use https://, or set tls.mode to Disable"
                             rule: "(has(self.tls) && has(self.tls.mode) && self.tls.mode == 'Disable') || self.url.matches('^(https://|http://(localhost|127[.][0-9.]+|.::1.)([:/?]|$))')"
+                      httpTemplate:
+                        description: "A web service that was written for EMQX."
+                        properties:
+                          body:
+                            description: "A JSON object as text, with placeholders in its strings. With `Get`, it is sent as the query."
+                            maxLength: 4096
+                            minLength: 2
+                            type: "string"
+                          bodySecretRef:
+                            description: "The body, if it contains a secret; default key: `body`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          headers:
+                            description: "Request headers. `Content-Type` selects JSON (default) or a form."
+                            items:
+                              description: "An HTTP request header."
+                              properties:
+                                name:
+                                  description: "The header's name."
+                                  maxLength: 128
+                                  minLength: 1
+                                  type: "string"
+                                secretRef:
+                                  description: "A value from a Secret; default key: `value`."
+                                  properties:
+                                    "key":
+                                      description: "The key within the Secret."
+                                      maxLength: 253
+                                      type: "string"
+                                    name:
+                                      description: "The name of the Secret."
+                                      maxLength: 253
+                                      minLength: 1
+                                      type: "string"
+                                  required:
+                                    - "name"
+                                  type: "object"
+                                value:
+                                  description: "A literal, non-sensitive value."
+                                  maxLength: 1024
+                                  minLength: 1
+                                  type: "string"
+                              required:
+                                - "name"
+                              type: "object"
+                              x-kubernetes-validations:
+                                -
+                                  message: "a header requires exactly one of value and secretRef"
+                                  rule: "has(self.value) != has(self.secretRef)"
+                                -
+                                  message: "a header's name consists of letters, digits and - _ ."
+                                  rule: "self.name.matches('^[-A-Za-z0-9_.]+$')"
+                                -
+                                  message: "a header's value consists of printable ASCII characters"
+                                  rule: "!has(self.value) || self.value.matches('^[ -~]+$')"
+                            maxItems: 16
+                            type: "array"
+                            x-kubernetes-list-map-keys:
+                              - "name"
+                            x-kubernetes-list-type: "map"
+                          method:
+                            description: "The request method. Default: `Post`."
+                            enum:
+                              - "Post"
+                              - "Get"
+                            type: "string"
+                          querySecretRef:
+                            description: "An addition to the URL's query, such as `key=SECRET`; default key: `query`."
+                            properties:
+                              "key":
+                                description: "The key within the Secret."
+                                maxLength: 253
+                                type: "string"
+                              name:
+                                description: "The name of the Secret."
+                                maxLength: 253
+                                minLength: 1
+                                type: "string"
+                            required:
+                              - "name"
+                            type: "object"
+                          "tls":
+                            description: "TLS settings for the connection."
+                            properties:
+                              caSecretRef:
+                                description: "PEM CA certificates, replacing the public CAs; default key: `ca.crt`."
+                                properties:
+                                  "key":
+                                    description: "The key within the Secret."
+                                    maxLength: 253
+                                    type: "string"
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              certificateSecretRef:
+                                description: "A Secret with the brokers' client certificate in `tls.crt` and `tls.key`."
+                                properties:
+                                  name:
+                                    description: "The name of the Secret."
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: "string"
+                                required:
+                                  - "name"
+                                type: "object"
+                              mode:
+                                description: "How the server is verified. Default: `VerifyFull`."
+                                enum:
+                                  - "VerifyFull"
+                                  - "VerifyCa"
+                                  - "Require"
+                                  - "Disable"
+                                type: "string"
+                            type: "object"
+                            x-kubernetes-validations:
+                              -
+                                message: "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"
+                                rule: "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)"
+                              -
+                                message: "a client certificate needs TLS: use another mode, or remove certificateSecretRef"
+                                rule: "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)"
+                          "url":
+                            description: "The URL, with placeholders in its path and query. Plain `http://` needs `tls.mode: Disable`."
+                            maxLength: 2048
+                            minLength: 1
+                            type: "string"
+                        required:
+                          - "url"
+                        type: "object"
+                        x-kubernetes-validations:
+                          -
+                            message: "set body or bodySecretRef, not both"
+                            rule: "!has(self.body) || !has(self.bodySecretRef)"
                       "jwt":
                         description: "JSON Web Tokens, such as those of an OpenID Connect provider."
                         properties:
@@ -975,7 +1299,7 @@ spec:
                               - "Utf8"
                             type: "string"
                           superuserQuery:
-                            description: "For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic."
+                            description: "Selects a count or a boolean. A user with a count above 0, or true, may use every topic."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1088,7 +1412,7 @@ spec:
                               - "Utf8"
                             type: "string"
                           superuserQuery:
-                            description: "For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic."
+                            description: "Selects a count or a boolean. A user with a count above 0, or true, may use every topic."
                             maxLength: 4096
                             minLength: 1
                             type: "string"
@@ -1310,8 +1634,8 @@ spec:
                     type: "object"
                     x-kubernetes-validations:
                       -
-                        message: "an identity provider requires exactly one of jwt, http, postgresql, mysql, redis, ldap and certificates: use a separate entry for each"
-                        rule: "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + (has(self.certificates) ? 1 : 0) == 1"
+                        message: "an identity provider requires exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates, httpTemplate and acceptAll: use a separate entry for each"
+                        rule: "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + (has(self.certificates) ? 1 : 0) + (has(self.httpTemplate) ? 1 : 0) + (has(self.acceptAll) && self.acceptAll ? 1 : 0) == 1"
                       -
                         message: "an identity provider's name consists of lower-case letters, digits and - between them"
                         rule: "self.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"

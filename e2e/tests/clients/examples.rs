@@ -45,6 +45,17 @@ fn the_bridge_carries_both_ways_and_through_an_outage_of_mosquitto() {
 }
 
 #[test]
+fn the_migration_keeps_the_passwords_and_the_acls_of_emqx() {
+    let texts = [
+        "dashboard logs in with its old password",
+        "A wrong password is rejected",
+        "dashboard receives plant/pump-1/pressure 4.2",
+        "and the denied one did not",
+    ];
+    assert_prints("migration", &["mosquitto_pub", "mosquitto_sub"], &texts);
+}
+
+#[test]
 fn the_schemas_refuse_bad_messages_turn_protobuf_into_json_and_refuse_a_breaking_version() {
     assert_prints(
         "schemas",

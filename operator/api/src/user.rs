@@ -44,8 +44,8 @@ pub struct PasswordAuthentication {
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretKeyRef>,
-    /// Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, or Mosquitto's `$7$` and
-    /// `$6$`. The user's Secret then contains no password.
+    /// Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, Mosquitto's `$7$` and `$6$`, or
+    /// `$emqx$`. The user's Secret then contains no password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hash_secret_ref: Option<SecretKeyRef>,
     /// Also allows SCRAM-SHA-256 (MQTT 5.0), which does not transmit the password. Weak passwords

@@ -68,7 +68,7 @@ pub struct Mqtt {
     #[serde(skip_serializing_if = "is_default")]
     pub on_denial: OnDenial,
     /// Whether to publish EMQX's `$SYS/brokers/NODE/clients/ID/connected` and `disconnected` topics,
-    /// and serve `POST /api/v5/publish` on HTTP listeners.
+    /// serve `POST /api/v5/publish` on HTTP listeners, and select all fields in `FOREACH` without `DO`.
     #[serde(skip_serializing_if = "is_default")]
     pub emqx_compatibility: bool,
 }

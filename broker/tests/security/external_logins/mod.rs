@@ -3,6 +3,7 @@
 mod certificates;
 mod chain;
 mod databases;
+mod emqx_services;
 mod restrictions;
 
 use broker_admin_api::path;

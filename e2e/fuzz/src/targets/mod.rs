@@ -3,6 +3,7 @@
 mod chain;
 mod decode;
 mod extension;
+mod import;
 mod mosquitto_conf;
 mod rule;
 mod schema;
@@ -32,6 +33,11 @@ pub const TARGETS: &[Target] = &[
     stream_address::TARGET,
     session::TARGET,
     mosquitto_conf::TARGET,
+    import::HOCON_TARGET,
+    import::VARIABLES_TARGET,
+    import::ACL_TARGET,
+    import::TABLE_TARGET,
+    import::XML_TARGET,
     rule::TARGET,
     chain::TARGET,
     schema::JSON_TARGET,

@@ -119,9 +119,7 @@
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: ["a/#/c"]}]}}
 - says: "%u and %c must be a whole level"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: ["a/x%u/c"]}]}}
-- says: "$SYS and $CONTROL can't be granted"
-  manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Subscribe], topics: ["$SYS/#"]}]}}
-- says: "$SYS and $CONTROL can't be granted"
+- says: "$CONTROL can't be granted"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Publish], topics: ["$CONTROL/dynamic-security/v1"]}]}}
 - says: "without $share/<group>/"
   manifest: {kind: MqttAcl, metadata: {name: l}, spec: {clusterRef: {name: a}, subjects: [{user: u}], rules: [{effect: Allow, actions: [Subscribe], topics: ["$share/g/a"]}]}}

@@ -294,11 +294,18 @@ fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
 }
 
 #[test]
-fn a_bcrypt_hash_is_held_back_from_brokers_that_would_refuse_the_whole_policy() {
+fn a_foreign_hash_is_held_back_from_brokers_that_would_refuse_the_whole_policy() {
+    assert_held_back_below(4, &format!("$2b$04${}", ".".repeat(53)));
+    assert_held_back_below(9, &format!("$emqx$md5$suffix$${}", "0".repeat(32)));
+}
+
+fn assert_held_back_below(needed: u32, hash: &str) {
     let (mut world, user) = (World::new(), user("old"));
-    let hash = broker_policy::PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53)));
+    let hash = broker_policy::PasswordHash::parse_any(hash);
     let credential = UserCredential::Password(hash.unwrap(), None);
-    for (level, has_password, reason) in [(3, false, "BrokersTooOld"), (4, true, "Propagating")] {
+    for (level, has_password, reason) in
+        [(needed - 1, false, "BrokersTooOld"), (needed, true, "Propagating")]
+    {
         for broker in world.survey.answers.values_mut() {
             (broker.feature_level, broker.cluster_feature_level) = (level, level);
         }

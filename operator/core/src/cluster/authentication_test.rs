@@ -114,3 +114,23 @@ fn a_cap_that_comes_after_the_raise_removes_no_source() {
     assert_eq!(raised.hold_back(&history), None);
     assert_eq!(raised.authentication.len(), 2);
 }
+
+#[test]
+fn emqx_settings_wait_for_level_9_and_no_later_provider_decides_instead() {
+    let spec = "{version: 0.1.0, authentication: [
+        {name: first, http: {url: 'https://a/'}},
+        {name: web, httpTemplate: {url: 'https://a/${clientid}'}},
+        {name: later, http: {url: 'https://b/'}}],
+        brokerConfig: {cluster: {feature_level_max: 8}, mqtt: {on_denial: disconnect, emqx_compatibility: true}}}";
+    for (level, providers) in [(8, 1), (9, 3)] {
+        let mut cluster = validated(spec);
+        let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
+        assert_eq!(cluster.hold_back(&history).is_some(), level == 8);
+        let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
+        assert_eq!(Config::parse(&text).unwrap().authentication.len(), providers);
+        assert_eq!(
+            ["on_denial", "emqx_compatibility"].map(|key| text.contains(key)),
+            [level == 9; 2]
+        );
+    }
+}

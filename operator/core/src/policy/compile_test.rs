@@ -150,7 +150,7 @@ spec:
   subjects: [{user: odd}, {user: odd, group: g}, {user: ghost}, {group: g}, {anonymous: true}]
   rules:
   - {effect: Allow, actions: [Publish], topics: ["ok/#"]}
-  - {effect: Deny, actions: [Publish], topics: ["secret/#", "a/#/b", "$SYS/x", "$share/g/x", "f%u/x"]}
+  - {effect: Deny, actions: [Publish], topics: ["secret/#", "a/#/b", "$CONTROL/x", "$share/g/x", "f%u/x"]}
   - {effect: Allow, actions: [Publish, Subscribe], match: Literal, topics: ["a", "%u"]}
   - {effect: Allow, actions: [], topics: []}
 "##;

@@ -148,7 +148,10 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
         }
         &UserCredential::HeldBack(reason, level) => problems.push(Problem::new(
             reason,
-            format!("this kind of password hash needs feature level {level}: upgrade all brokers"),
+            match reason {
+                ProblemReason::Propagating => format!("this kind of password hash waits until the cluster reaches feature level {level}"),
+                _ => format!("this kind of password hash needs feature level {level}: upgrade all brokers"),
+            },
         )),
         UserCredential::Missing => problems.push(Problem::new(
             ProblemReason::CredentialsMissing,

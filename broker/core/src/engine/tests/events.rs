@@ -158,7 +158,8 @@ fn connected_has_the_fields_of_emqx_and_an_identifier_stays_text() {
     let expected = json!({
         "event": "client.connected", "clientid": client_id, "proto_name": "MQTT", "proto_ver": 5,
         "keepalive": 30, "clean_start": false, "expiry_interval": 3600, "is_bridge": false,
-        "timestamp": rig.now.0, "connected_at": rig.now.0,
+        "timestamp": rig.now.0, "connected_at": rig.now.0, "receive_maximum": 1,
+        "conn_props": {"Session-Expiry-Interval": 3600, "User-Property": {}},
     });
     assert_eq!(events(&rig), [expected]);
 }

@@ -17,6 +17,7 @@ mod durable_options;
 mod durable_retained;
 mod durable_session;
 mod durable_shared;
+mod emqx_compatibility;
 mod enhanced_auth;
 mod events;
 mod external_acl;

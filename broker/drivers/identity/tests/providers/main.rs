@@ -5,6 +5,7 @@
 
 mod faulty_servers;
 mod http_service;
+mod http_template;
 mod jwt;
 mod ldap;
 mod redis;

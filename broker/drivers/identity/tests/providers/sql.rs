@@ -75,6 +75,15 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
     for (column, value, expected) in CASES {
         assert_answer(&dialect.selecting(&format!("'{value}' AS {column}")), "pw", expected).await;
     }
+    let salted =
+        QUERY.replace('*', "'7415544fbd28de4c416c900af45462c9' AS password_hash, '4f1c' AS salt");
+    for (scheme, expected) in [("md5:suffix", "pump []"), ("md5:prefix", "WrongPassword")] {
+        let [postgresql, mysql] = dialect.config(|sql| sql.query.clone_from(&salted));
+        let hash_scheme = Some(scheme.into());
+        let driver =
+            build(RawProvider { postgresql, mysql, hash_scheme, ..RawProvider::default() });
+        expect(&driver, "pump", expected).await;
+    }
     let denying = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
     let denying = dialect.with(|sql| sql.acl_query = Some(denying.into()));
     expect(&denying, "pump", "Unusable…the column permission").await;

@@ -24,7 +24,7 @@ pub struct SqlSource {
     /// For mosquitto-go-auth: whether only the first row of `query` is used.
     #[serde(skip_serializing_if = "is_default")]
     pub first_row: bool,
-    /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
+    /// Selects a count or a boolean. A user with a count above 0, or true, may use every topic.
     pub superuser_query: Option<String>,
     /// For mosquitto-go-auth: selects topic filters by username and access (1, 2 or 4).
     pub acl_query: Option<String>,

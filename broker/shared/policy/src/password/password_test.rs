@@ -159,3 +159,52 @@ fn the_hashes_of_spring_django_and_emqx_verify_but_enter_no_record() {
     assert!(PasswordHash::parse_outside(salt_first, "").is_err());
     assert!(PasswordHash::parse_outside("{noop}pw", "").is_err());
 }
+
+/// Computed with OpenSSL from the password `correct horse` and the salt `4f1c`.
+const EMQX: &[(&str, &str)] = &[
+    ("md5:suffix", "a2470aaf0faca8e0976e0cbe462462fd"),
+    ("sha:prefix", "5b567131a4a11a6b38d72ed10628d8985440ed6f"),
+    ("sha256:prefix", "a521b0c8f91af0c7621d364c8eb1b9409cde2cdef5585939bcd48e34a09bc89d"),
+    ("sha256:suffix", "9099888a422407a6fdab9d1164620f0e4f5fcec52512c2b7d506d5e347221331"),
+    ("sha256:none", "4104d36f8da2c254349f85836793ebe029e0c957063a34c91c2e9203187b5631"),
+    (
+        "sha512:suffix",
+        "302f7369b156f10199ef0c497d532d8bc8daa0f5426340220283e648d3b039a9f5fff3284ebf89f25265ea8e8233e5a9b1c27d8a50b9a07780da6213d8761c93",
+    ),
+    ("md5:3", "b68d6355b4ab9742a985f68bf9b49712"),
+    ("ripemd160:3", "693c639f8e7df49d07ac06a33a097a9d0df2a1de"),
+    ("sha:3", "f58e30907ece89fe63ce9dec605bc8af6c8689a00de5a06fc6dc1c98c28dc236"),
+    ("sha224:3", "6cca094cbe5684b65b685479db8de3989ecd618191aa2462ab86d8bc"),
+    ("sha256:3", "535768806e20286edf17f3f0932c9ae6f143181d"),
+    ("sha384:3", "05c717c05fe57ac3f96b5dd621c7daf6"),
+    ("sha512:3", "aaae0322e887725406968c9c5322cdbc0022bed3eda0cffd"),
+    ("md4:3", "3f72b1af3b8c0a63e75b524920876939"),
+];
+
+#[test]
+fn each_emqx_scheme_verifies_in_either_case_and_after_being_stored() {
+    for (scheme, hex) in EMQX {
+        for hex in [hex.to_lowercase(), hex.to_uppercase()] {
+            let hash = PasswordHash::from_emqx(scheme, &hex, b"4f1c").unwrap();
+            let hash = PasswordHash::parse_any(hash.as_str()).unwrap();
+            assert!(hash.is_emqx_form() && hash.verify(b"correct horse"), "{scheme}");
+            assert!(!hash.verify(b"Correct horse") && !hash.verify(b""), "{scheme}");
+        }
+    }
+}
+
+#[test]
+fn an_emqx_hash_that_is_cut_short_or_too_costly_is_refused() {
+    let hex = "ab".repeat(32);
+    for (scheme, hex) in [
+        ("sha256:prefix", &hex[2..]),
+        ("sha256:prefix", ""),
+        ("sha256:4096", &hex[..14]),
+        ("sha256:0", &hex),
+        ("sha256:4000000000", &hex),
+        ("sha256:middle", &hex),
+        ("crc32:prefix", &hex),
+    ] {
+        assert!(PasswordHash::from_emqx(scheme, hex, b"s").is_err(), "{scheme} {hex}");
+    }
+}

@@ -169,3 +169,15 @@ fn what_only_pcre_can_do_is_refused_with_advice() {
     ";
     table(cases, |pattern| value(&format!("regex_match('', '{pattern}')"), b""));
 }
+
+#[test]
+fn with_emqx_compatibility_foreach_without_do_selects_all_fields_and_the_item() {
+    let query = broker_sql::Query::parse("FOREACH payload.s FROM 't'").unwrap();
+    let [own, emqx] = [false, true].map(|emqx_compatibility| {
+        let context = broker_sql::Context { emqx_compatibility, ..crate::CONTEXT };
+        query.run(&crate::message(br#"{"s": [{"k": 1}, {"k": 2}]}"#), &context).unwrap()[1]
+            .to_json()
+    });
+    assert!(!own.contains("clientid"), "{own}");
+    assert!(emqx.contains(r#""clientid":"pump""#) && emqx.contains(r#""item":{"k":2}"#), "{emqx}");
+}

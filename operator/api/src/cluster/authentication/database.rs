@@ -27,7 +27,7 @@ pub struct SqlSource {
     /// For mosquitto-go-auth: whether only the first row of `query` is used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub first_row: bool,
-    /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
+    /// Selects a count or a boolean. A user with a count above 0, or true, may use every topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]
     pub superuser_query: Option<String>,
