@@ -48,7 +48,7 @@ pub enum Command {
     Plan(crate::capacity_plan::PlanArgs),
     /// Inspect and operate the clusters of `local up`, with the commands of `kubectl mqtt`.
     Ctl(crate::ctl::CtlArgs),
-    /// Convert Mosquitto files or AWS IoT Core policies to manifests, and report the differences.
+    /// Convert the files of Mosquitto, EMQX, HiveMQ or AWS IoT Core to manifests, and report the differences.
     Import(crate::migrate::ImportArgs),
     /// Convert manifests and a backup to Mosquitto files.
     Export(crate::migrate::ExportArgs),

@@ -16,7 +16,6 @@ mod state;
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
 
-pub use config::hocon::{Include, parse as parse_hocon};
 pub use config::is_source;
 pub use erlang::{Term, binary::table_rows, text::parse as parse_terms};
 
@@ -51,6 +50,8 @@ struct Source<'a> {
     config: Node,
     /// Whether the input has the node's own configuration, so that an absent setting has its default.
     is_complete: bool,
+    /// The container's paths that are mounted from elsewhere.
+    mounts: Vec<String>,
     /// The directory of the export's tables.
     tables: Option<String>,
 }

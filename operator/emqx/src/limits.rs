@@ -39,8 +39,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     let queued =
         mqtt("max_mqueue_len").number()?.map_or(1_000, |it| if it == 0 { u64::MAX } else { it });
     plan.limit_queues(mqtt("max_inflight").number()?.unwrap_or(32), queued);
-    let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
-    plan.note(Different, text, &mqtt("max_mqueue_len"));
+    plan.note_drops_oldest(&mqtt("max_mqueue_len"));
     if mqtt("mqueue_store_qos0").flag(true)? {
         let text = "QoS 0 messages are not queued for an offline session. Publish and subscribe at QoS 1 where that matters";
         plan.note(Different, text, &mqtt("mqueue_store_qos0"));

@@ -55,7 +55,7 @@ pub(crate) fn add(
         } else {
             ClientCertificates::Ignored
         };
-        if let Some(restriction) = restriction(source, &setting, certificates)?
+        if let Some(restriction) = restriction(source, &setting, certificates, plan)?
             && !plan.keeps_without(restriction, "these listeners are", setting.describe())
         {
             plan.note(Unsupported, "These listeners are omitted", &setting);
@@ -152,7 +152,13 @@ fn restriction(
     source: &Source<'_>,
     listener: &Setting<'_>,
     certificates: ClientCertificates,
+    plan: &Plan<'_>,
 ) -> Result<Option<&'static str>, Error> {
+    let tls = listener.get("ssl_options");
+    let versions = tls.get("versions").items();
+    let versions = versions.iter().map(|it| it.text_or("")).collect::<Result<Vec<_>, _>>()?;
+    let has_other_ca = certificates == ClientCertificates::WithPassword
+        && plan.adopts_other_ca(source.pem(&tls.get("cacertfile"))?.as_deref());
     let mut filters_addresses = false;
     for rule in listener.get("access_rules").items() {
         filters_addresses |= !rule.text_or("")?.starts_with("allow all")
@@ -177,8 +183,11 @@ fn restriction(
             is_login && username_field(source)?.is_some_and(|field| field != "cn"),
             "a username other than the certificate's Common Name",
         ),
+        (versions == ["tlsv1.3"], "TLS 1.3 as the only version"),
+        (has_other_ca, "a second CA for clients that also need a password"),
         (
-            is_login && listener.get("ssl_options.enable_crl_check").flag(false)?,
+            certificates != ClientCertificates::Ignored
+                && tls.get("enable_crl_check").flag(false)?,
             "CRL checks without crlURLs",
         ),
     ];
@@ -239,13 +248,15 @@ fn add_client_ca(
     let setting = listener.get("ssl_options.cacertfile");
     let pem =
         source.pem(&setting)?.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
-    plan.client_ca = plan.client_ca.take().or(pem.clone());
+    if !plan.adopts_other_ca(pem.as_deref()) {
+        plan.client_ca = plan.client_ca.take().or(pem.clone());
+    }
     match (mode, pem) {
         (ClientCertificates::Ignored, _) => {}
         (ClientCertificates::Login, Some(pem)) => {
             let secret = plan.secret(&format!("{name}-clients"), [("ca.crt", pem.into())]);
             plan.push("authentication", json!({"name": format!("certificates-{name}"), "listeners": [name], "certificates": {"caSecretRef": {"name": secret}}}));
-            let text = "On these listeners, the username is the certificate's Common Name. Clients must send that username, or none";
+            let text = "These listeners require a certificate, whose Common Name is the username. Clients must send that username or none, and it must not be an MqttUser's";
             plan.report.about(Different, text, listener.describe());
         }
         (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}

@@ -27,7 +27,7 @@ impl Source<'_> {
         let Some(name) = name.filter(|name| self.input.has(name)) else { return Ok(Vec::new()) };
         let file = Location::of(&name);
         let rows = table_rows(&self.input.bytes(&name)?, table).map_err(|offset| {
-            file.error(format!("it is damaged at byte {offset}: export again"))
+            file.error(format!("it is damaged or too large at byte {offset}: export again"))
         })?;
         Ok(rows.into_iter().zip(1..).map(|(row, number)| (row, file.plus(number))).collect())
     }

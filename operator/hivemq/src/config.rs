@@ -1,7 +1,7 @@
 //! Translates the listeners and limits of `config.xml`, with HiveMQ's defaults.
 
 use operator_migration::Difference::{Different, Unsupported, Wider};
-use operator_migration::{ClientCertificates, Error, Listener, Plan, Setting};
+use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
 use serde_json::json;
 
 /// HiveMQ's listener elements, with Dunlin's protocol.
@@ -31,14 +31,8 @@ const OPERATIONAL: [&str; 7] = [
     "license",
 ];
 
-/// Returns the names of the listeners. `secured`: those that file RBAC serves, if not all.
-pub(crate) fn add(
-    config: &Setting<'_>,
-    secured: &Setting<'_>,
-    plan: &mut Plan<'_>,
-) -> Result<Vec<String>, Error> {
-    let secured =
-        secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
+/// Each listener's element name, protocol and settings.
+fn listeners<'a>(config: &Setting<'a>) -> Vec<(&'static str, &'static str, Setting<'a>)> {
     let mut all = Vec::new();
     for (kind, protocol) in TYPES {
         all.extend(
@@ -53,10 +47,21 @@ pub(crate) fn add(
     if all.is_empty() {
         all.push(("tcp-listener", "mqtt", config.get("listeners.tcp-listener")));
     }
+    all
+}
+
+/// Returns the names of the listeners. `secured`: those that file RBAC serves, if not all.
+pub(crate) fn add(
+    config: &Setting<'_>,
+    secured: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<String>, Error> {
+    let secured =
+        secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
     let connections =
         config.get("restrictions.max-connections").number()?.filter(|it| *it <= 10_000_000);
-    let mut names = Vec::new();
-    for (kind, protocol, setting) in all {
+    let (mut names, mut first_truststore) = (Vec::new(), None);
+    for (kind, protocol, setting) in listeners(config) {
         let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
         let default_name = format!("{kind}-{port}");
         let name = setting.get("name").text_or(&default_name)?;
@@ -75,6 +80,14 @@ pub(crate) fn add(
             "REQUIRED" => ClientCertificates::WithPassword,
             _ => ClientCertificates::Ignored,
         };
+        let truststore = setting.get("tls.truststore.path");
+        if certificates == ClientCertificates::WithPassword
+            && has_other_value(&truststore, &mut first_truststore)
+            && !plan.keeps_without("a second truststore", "these listeners are", setting.describe())
+        {
+            plan.note(Unsupported, "These listeners are omitted", &setting);
+            continue;
+        }
         let (host, has_proxy) =
             (setting.get("bind-address").text_or("")?, setting.get("proxy-protocol").flag(false)?);
         let limits = json!({"connections": connections});
@@ -100,6 +113,14 @@ pub(crate) fn add(
     Ok(names)
 }
 
+/// Compares a setting with the first one, without counting it as translated.
+fn has_other_value(setting: &Setting<'_>, first: &mut Option<String>) -> bool {
+    let Some(NodeValue::Text(text) | NodeValue::Unresolved(text)) = setting.value() else {
+        return false;
+    };
+    first.get_or_insert_with(|| text.clone()) != text
+}
+
 fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let mqtt = config.get("mqtt");
     let packet = mqtt.get("packets.max-packet-size");
@@ -107,8 +128,7 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     plan.limit_queues(50, mqtt.get("queued-messages.max-queue-size").number()?.unwrap_or(1_000));
     let strategy = mqtt.get("queued-messages.strategy");
     if strategy.text_or("discard")? != "discard" {
-        let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
-        plan.note(Different, text, &strategy);
+        plan.note_drops_oldest(&strategy);
     }
     let seconds =
         |path| Ok::<_, Error>(mqtt.get(path).number()?.filter(|it| *it < u32::MAX.into()));

@@ -54,14 +54,26 @@ fn is_disabled(input: &Input<'_>, name: &str) -> bool {
     extension_of(name).is_some_and(|dir| input.has(&format!("{dir}/DISABLED")))
 }
 
-/// Whether the extension that admits every client is turned off.
-fn denies_all(input: &Input<'_>) -> bool {
-    let is_off = |line: &str| line.contains("HIVEMQ_ALLOW_ALL_CLIENTS") && line.contains("false");
-    let has_variables =
+fn is_known(extension: &str) -> bool {
+    extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
+}
+
+/// Whether the allow-all extension is turned off, or a deployment adds one that could reject clients.
+fn may_reject(input: &Input<'_>) -> bool {
+    let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
+    let is_added = |rest: &str| {
+        let name = rest.split(|it: char| !it.is_alphanumeric() && !"-_".contains(it)).next();
+        name.is_some_and(|it| it.contains("file-rbac") || !it.is_empty() && !is_known(it))
+    };
+    let restricts = |text: String| {
+        text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
+            || text.split("hivemq/extensions/").skip(1).any(is_added)
+    };
+    let is_deployment =
         |name: &str| [".yaml", ".yml", ".env", "Dockerfile"].iter().any(|end| name.ends_with(end));
     input.names().any(|name| {
         name.contains("allow-all") && is_disabled(input, name)
-            || has_variables(name) && input.text(name).is_ok_and(|text| text.lines().any(is_off))
+            || is_deployment(name) && input.text(name).is_ok_and(restricts)
     })
 }
 
@@ -93,14 +105,12 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         None => Ok(Node::map(Location::of("(default)"))),
     };
     let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
-    let is_unknown =
-        |dir: &&str| !KNOWN_EXTENSIONS.iter().any(|known| file_name(dir).contains(known));
     let mut unknown = Vec::from_iter(
         input
             .names()
             .filter(|name| !is_disabled(input, name))
             .filter_map(extension_of)
-            .filter(is_unknown),
+            .filter(|dir| !is_known(file_name(dir))),
     );
     let security = find(input, "enterprise-security-extension")?;
     unknown.extend(security.as_deref());
@@ -128,7 +138,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     } else if is_complete
         && files[0].is_some()
         && !has_rbac
-        && !denies_all(input)
+        && !may_reject(input)
         && !listeners.is_empty()
     {
         let text = "Any client can connect and use every topic, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";

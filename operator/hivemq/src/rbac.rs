@@ -8,8 +8,6 @@ use operator_migration::{
     object_name,
 };
 
-/// With fewer PBKDF2 iterations, a hash counts as weak.
-const ITERATIONS_STRONG: u32 = 10_000;
 const GROUPS_MAX: usize = 64;
 
 type Action = fn(String) -> RuleTopic;
@@ -22,7 +20,7 @@ fn hash(text: &str) -> Result<Password, String> {
     let hash = PasswordHash::parse_any(&format!("PBKDF2$sha512${iterations}${salt}${key}"));
     Ok(Password::Hash(
         hash.map_err(|error| error.to_string())?,
-        iterations.parse().unwrap_or(0) < ITERATIONS_STRONG,
+        iterations.parse().unwrap_or(0) < Password::ITERATIONS_STRONG,
     ))
 }
 

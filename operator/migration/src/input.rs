@@ -132,8 +132,7 @@ impl<'a> Input<'a> {
     }
 
     /// The name that a container's path has in the input, if a mount covers it. The file may be missing.
-    #[must_use]
-    pub fn mounted(&self, path: &str) -> Option<String> {
+    fn mounted(&self, path: &str) -> Option<String> {
         self.mounts.iter().rev().find_map(|(target, name)| {
             let rest =
                 path.strip_prefix(target).filter(|it| it.is_empty() || it.starts_with('/'))?;

@@ -78,6 +78,8 @@ impl<'a> Setting<'a> {
     pub fn member(&self, key: &str) -> Self {
         match self.value() {
             Some(NodeValue::Map(members)) => self.child(key, members.get(key)),
+            // Its members are as unknown as it is.
+            Some(NodeValue::Unresolved(_)) => self.clone(),
             _ => self.child(key, None),
         }
     }

@@ -160,6 +160,20 @@ fn an_emqx_import_reads_nothing_outside_its_directory() {
 }
 
 #[test]
+fn a_named_emqx_file_is_merged_with_the_variables_beside_it() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    let rules = "authorization.sources = [{type = file, rules = \"\"\"\n{deny, all}.\n\"\"\"}]";
+    dir.write("emqx/cluster.hocon", rules);
+    dir.write(
+        "emqx/emqx.env",
+        "EMQX_AUTHENTICATION__1__BACKEND=built_in_database\nEMQX_MQTT__MAX_INFLIGHT=7",
+    );
+    dir.run("import emqx/cluster.hocon").unwrap();
+    let cluster = String::from_utf8(dir.read("imported/cluster.yaml")).unwrap();
+    assert!(cluster.contains("inflightMax: 7") && !cluster.contains("acceptAll"), "{cluster}");
+}
+
+#[test]
 fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     let dir = Directory(tempfile::tempdir().unwrap());
     dir.write(

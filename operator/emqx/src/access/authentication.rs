@@ -3,7 +3,7 @@
 use broker_config::TemplatePurpose;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{Error, Plan, Setting};
+use operator_migration::{Error, Password, Plan, Setting};
 use serde_json::{Value, json};
 
 use super::http;
@@ -186,8 +186,11 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         Scheme::Bcrypt => None,
         Scheme::Hex(scheme, is_weak) => {
             if is_weak {
-                let text = "These passwords keep working, but their hash scheme is weak. Give the devices new passwords when you can";
-                plan.note(Different, text, &setting.get("password_hash_algorithm"));
+                plan.note(
+                    Different,
+                    Password::WEAK_ADVICE,
+                    &setting.get("password_hash_algorithm"),
+                );
             }
             Some(scheme)
         }

@@ -82,7 +82,7 @@ fn default_steps<'a>(
         .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
     let rules = match named.or(source.find(DEFAULT_FILE)?) {
         Some(name) => file_rules(source, &name)?,
-        None if source.is_complete && source.input.mounted("/opt/emqx/etc/acl.conf").is_none() => {
+        None if source.is_complete && !source.is_mounted("etc/acl.conf") => {
             plan.report.add(Different, "The input has no acl.conf, so the rules of a new installation are assumed. If you have edited it, add it and import again");
             parse_file(DEFAULT_RULES, Location::of("(default) acl.conf"), false)?
         }

@@ -16,8 +16,6 @@ use crate::Source;
 use crate::erlang::Term;
 
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
-/// With fewer PBKDF2 iterations, a hash counts as weak.
-const ITERATIONS_STRONG: u64 = 10_000;
 
 /// How an authenticator hashes passwords.
 pub(super) enum Scheme {
@@ -43,7 +41,7 @@ impl Scheme {
                 let iterations = algorithm.get("iterations").number()?.unwrap_or(4_096);
                 Self::Hex(
                     format!("{}:{iterations}", algorithm.required("mac_fun")?),
-                    iterations < ITERATIONS_STRONG,
+                    iterations < Password::ITERATIONS_STRONG,
                 )
             }
             name @ ("md5" | "sha" | "sha256" | "sha512") => {

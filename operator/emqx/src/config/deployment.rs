@@ -1,11 +1,14 @@
 //! Reads the EMQX service of a Compose file, or an `EMQX` resource.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
 use data_encoding::BASE64;
-use operator_migration::Difference::{Translated, Unsupported};
+use operator_migration::Difference::Translated;
 use operator_migration::{Error, Input, Location, Plan, beside, file_name};
 use serde_json::{Value, json};
 
-use super::variables::{Variables, interpolate, read_env_file};
+use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file};
 
 /// How EMQX is run.
 #[derive(Default)]
@@ -16,6 +19,10 @@ pub(super) struct Deployment {
     pub(super) image: String,
     /// The Service of the listeners.
     pub(super) service: Value,
+    /// The container's paths that are mounted from elsewhere.
+    pub(super) mounts: Vec<String>,
+    /// Where it refers to variables that are not in the input.
+    pub(super) missing_variables: Vec<Location>,
 }
 
 pub(super) fn is_yaml(name: &str) -> bool {
@@ -33,8 +40,8 @@ fn is_resource(document: &Value) -> bool {
     document["kind"] == "EMQX"
 }
 
-fn compose_service(document: &Value) -> Option<&Value> {
-    let mut services = document["services"].as_object()?.iter();
+fn compose_services(document: &Value) -> impl Iterator<Item = &Value> {
+    let services = document["services"].as_object().into_iter().flatten();
     let is_emqx = |(name, service): &(&String, &Value)| match service["image"].as_str() {
         // An initialisation container may use the same image.
         Some(image) if file_name(image).starts_with("emqx") => {
@@ -47,7 +54,19 @@ fn compose_service(document: &Value) -> Option<&Value> {
                 || service["environment"].to_string().contains("EMQX_NODE__")
         }
     };
-    Some(services.find(is_emqx)?.1)
+    services.filter(is_emqx).map(|(_, service)| service)
+}
+
+/// A service's variables about authentication and authorisation.
+fn access_variables(service: &Value) -> BTreeSet<String> {
+    let all: Vec<_> = match service["environment"].as_object() {
+        Some(pairs) => pairs
+            .iter()
+            .map(|(name, it)| format!("{name}={}", scalar(it).unwrap_or_default()))
+            .collect(),
+        None => list(&service["environment"]).filter_map(scalar).collect(),
+    };
+    all.into_iter().filter(|line| line.starts_with("EMQX_AUTH")).collect()
 }
 
 /// Whether the file deploys EMQX. A damaged one counts if it mentions EMQX's settings.
@@ -55,7 +74,9 @@ pub(super) fn deploys_emqx(input: &Input<'_>, name: &str) -> bool {
     let text = if is_yaml(name) { input.text(name).unwrap_or_default() } else { String::new() };
     text.to_ascii_lowercase().contains("emqx")
         && match documents(input, name) {
-            Ok(all) => all.iter().any(|it| is_resource(it) || compose_service(it).is_some()),
+            Ok(all) => {
+                all.iter().any(|it| is_resource(it) || compose_services(it).next().is_some())
+            }
             Err(_) => text.contains("EMQX_") || text.contains("apps.emqx.io"),
         }
 }
@@ -86,13 +107,22 @@ pub(super) fn read(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let documents = documents(input, name)?;
+    let variants =
+        BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(access_variables));
+    if variants.len() > 1 {
+        return Err(Location::of(name).error("its EMQX services have different EMQX_AUTH… variables: remove all but one of the services"));
+    }
     let mut resources = documents.iter().filter(|it| is_resource(it));
-    match (resources.next(), resources.next(), documents.iter().find_map(compose_service)) {
+    match (
+        resources.next(),
+        resources.next(),
+        documents.iter().find_map(|it| Some((compose_services(it).next()?, &it["configs"]))),
+    ) {
         (Some(_), Some(_), _) => {
             Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
         }
         (Some(resource), ..) => read_resource(input, name, &resource["spec"], plan),
-        (.., Some(service)) => read_service(input, name, service, plan),
+        (.., Some((service, configs))) => read_service(input, name, service, configs),
         _ => Err(Location::of(name)
             .error("it has no EMQX resource, and no Compose service with an emqx image")),
     }
@@ -102,7 +132,7 @@ fn read_service(
     input: &mut Input<'_>,
     file: &str,
     service: &Value,
-    plan: &mut Plan<'_>,
+    configs: &Value,
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
     let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
@@ -110,14 +140,15 @@ fn read_service(
         None => Variables::new(),
     };
     project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
-    let expand = |value: &str| interpolate(value, &project, false);
-    let mut variables = Variables::new();
+    let room = Cell::new(EXPANSION_BYTES_MAX);
+    let expand = |value: &str| interpolate(value, &project, false, &room);
+    let (mut variables, mut missing_variables) = (Variables::new(), Vec::new());
     for entry in list(&service["env_file"]) {
         let path = scalar(entry.get("path").unwrap_or(entry))
             .and_then(|path| beside(file, &expand(&path)?));
         match path.filter(|name| input.has(name)) {
             Some(name) => variables.extend(read_env_file(&name, &input.text(&name)?)),
-            None => missing_variables(&line_of(file, &text, "env_file"), plan),
+            None => missing_variables.push(line_of(file, &text, "env_file")),
         }
     }
     let pairs: Vec<(String, Option<String>)> = match &service["environment"] {
@@ -137,31 +168,31 @@ fn read_service(
             (expand(&value.unwrap_or_else(|| format!("${name}"))), line_of(file, &text, &name));
         variables.insert(name, (value, at));
     }
-    for volume in list(&service["volumes"]) {
-        let short = scalar(volume).filter(|_| !volume.is_object()).and_then(|it| expand(&it));
-        let both = short.unwrap_or_else(|| {
-            [&volume["source"], &volume["target"]]
-                .map(|it| scalar(it).unwrap_or_default())
-                .join(":")
-        });
-        if let [source, target, ..] = both.split(':').collect::<Vec<_>>()[..]
-            && source.starts_with(['.', '/'])
-        {
-            // A source outside the input matches no file.
-            let name = beside(file, source).unwrap_or_else(|| source.to_owned());
-            let is_copied = input.names().any(|it| it.starts_with(&name));
-            if is_copied || source.starts_with("./") {
-                input.mount(target, name);
-            }
+    let volumes = list(&service["volumes"]).filter_map(|volume| match volume.is_object() {
+        true => Some((expand(&scalar(&volume["source"])?)?, scalar(&volume["target"])?)),
+        false => {
+            let both = expand(&scalar(volume)?)?;
+            let mut parts = both.split(':').map(str::to_owned);
+            parts.next().zip(parts.next())
         }
+    });
+    let configs = list(&service["configs"]).filter_map(|config| {
+        let name = config["source"].as_str()?;
+        let source = scalar(&configs[name]["file"]).unwrap_or_else(|| format!("{file}/{name}"));
+        Some((format!("./{source}"), scalar(&config["target"])?))
+    });
+    let mut mounts = Vec::new();
+    for (source, target) in volumes.chain(configs).filter(|(it, _)| it.starts_with(['.', '/', '~']))
+    {
+        // A file from outside the input may have been copied into it.
+        let name = beside(file, &source).unwrap_or_else(|| source.clone());
+        if input.names().any(|it| it.starts_with(&name)) || source.starts_with("./") {
+            input.mount(&target, name);
+        }
+        mounts.push(target);
     }
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
-    Ok(Deployment { variables, image, ..Deployment::default() })
-}
-
-fn missing_variables(at: &Location, plan: &mut Plan<'_>) {
-    let text = "These variables are not in the input, and may override any setting. Add them, and import again";
-    plan.note_line(Unsupported, text, at);
+    Ok(Deployment { variables, image, mounts, missing_variables, ..Deployment::default() })
 }
 
 /// The entries of the input's Secret or ConfigMap with this name.
@@ -224,13 +255,13 @@ fn read_resource(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let mut variables = Variables::new();
+    let (mut variables, mut missing_variables) = (Variables::new(), Vec::new());
     for source in list(&core["envFrom"]) {
         let data =
             object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
         let at = line_of(file, &text, "envFrom");
         if data.is_empty() {
-            missing_variables(&at, plan);
+            missing_variables.push(at.clone());
         }
         variables.extend(
             data.into_iter()
@@ -285,5 +316,8 @@ fn read_resource(
     let service = &spec["listenersServiceTemplate"];
     let service =
         json!({"type": service["spec"]["type"], "annotations": service["metadata"]["annotations"]});
-    Ok(Deployment { variables, config, image: scalar(&spec["image"]).unwrap_or_default(), service })
+    let mounts =
+        list(&core["extraVolumeMounts"]).filter_map(|it| scalar(&it["mountPath"])).collect();
+    let image = scalar(&spec["image"]).unwrap_or_default();
+    Ok(Deployment { variables, config, image, service, mounts, missing_variables })
 }

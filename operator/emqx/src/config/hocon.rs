@@ -3,12 +3,15 @@
 
 use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
 
-/// Loads an included file for the directive at a location. `None` if it does not exist.
-pub type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Option<Node>, Error>;
+use super::variables::Variables;
+
+/// Loads an included file for the directive at a location and depth.
+type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Node, Error>;
 
 struct Parser<'a> {
     rest: &'a str,
     at: Location,
+    variables: &'a Variables,
     include: Include<'a>,
 }
 
@@ -16,13 +19,14 @@ struct Parser<'a> {
 ///
 /// # Errors
 /// The first syntax error, with its line.
-pub fn parse<'a>(
+pub(super) fn parse<'a>(
     text: &'a str,
     start: Location,
     depth: usize,
+    variables: &'a Variables,
     include: Include<'a>,
 ) -> Result<Node, Error> {
-    let mut parser = Parser { rest: text, at: start, include };
+    let mut parser = Parser { rest: text, at: start, variables, include };
     parser.skip(true);
     let root = match parser.eat("{") {
         true => parser.members(depth, Some("}"))?,
@@ -35,7 +39,8 @@ pub fn parse<'a>(
 pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
     let include =
         &mut |_: &str, at: &Location, _| Err(at.error("a variable cannot include a file"));
-    let mut parser = Parser { rest: text.trim(), at: at.clone(), include };
+    let mut parser =
+        Parser { rest: text.trim(), at: at.clone(), variables: &Variables::new(), include };
     let plain = Node::new(NodeValue::Text(text.to_owned()), at.clone());
     match parser.rest.chars().next() {
         Some(first @ ('{' | '[' | '"')) => {
@@ -159,7 +164,7 @@ impl<'a> Parser<'a> {
                 self.skip(true);
                 self.value(depth)?.map(|value| nested(path, value))
             } else if path == ["include"] {
-                self.included(&at, depth)?
+                Some(self.included(&at, depth)?)
             } else {
                 return Err(at.error("a key must be followed by =, : or {"));
             };
@@ -168,7 +173,7 @@ impl<'a> Parser<'a> {
         Ok(object)
     }
 
-    fn included(&mut self, at: &Location, depth: usize) -> Result<Option<Node>, Error> {
+    fn included(&mut self, at: &Location, depth: usize) -> Result<Node, Error> {
         let brackets = ["required(", "file("].map(|word| self.eat(word));
         let name = self.quoted()?.ok_or_else(|| at.error("include needs a file name in quotes"))?;
         brackets.into_iter().filter(|is_open| *is_open).for_each(|_| _ = self.eat(")"));
@@ -235,22 +240,30 @@ impl<'a> Parser<'a> {
             let before = self.rest;
             self.skip(false);
             // EMQX also separates the members of `{a = 1 b = 2}` at a space.
-            let word = self
-                .rest
-                .trim_start_matches(|next: char| next.is_alphanumeric() || "_-.\"".contains(next));
+            let is_word = |next: char| next.is_alphanumeric() || "_-.\"".contains(next);
             let is_key = before.len() > self.rest.len()
-                && word.trim_start_matches(' ').starts_with(['=', '{']);
+                && self
+                    .rest
+                    .trim_start_matches(is_word)
+                    .trim_start_matches(' ')
+                    .starts_with(['=', '{']);
             if is_key || self.rest.is_empty() || self.rest.starts_with([',', '}', ']', '\n']) {
                 break;
             }
             text += if is_quoted { "" } else { &before[..before.len() - self.rest.len()] };
         }
         Ok(match text.as_str() {
-            _ if has_variable && parts == 1 && text.starts_with("${?") => None,
+            _ if has_variable && parts == 1 && self.is_unset_option(&text) => None,
             _ if has_variable => Some(NodeValue::Unresolved(text)),
             "null" if !is_quoted => None,
             _ => Some(NodeValue::Text(text)),
         })
+    }
+
+    /// Whether this is `${?NAME}` for an unset variable. A lower-case name may be another setting.
+    fn is_unset_option(&self, text: &str) -> bool {
+        let name = text.strip_prefix("${?").and_then(|rest| rest.strip_suffix('}'));
+        name.is_some_and(|it| !self.variables.contains_key(it) && !it.contains(char::is_lowercase))
     }
 
     fn quoted(&mut self) -> Result<Option<String>, Error> {

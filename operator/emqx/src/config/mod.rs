@@ -1,11 +1,11 @@
 //! Finds EMQX's configuration in the input, and merges its layers as EMQX does.
 
 mod deployment;
-pub(crate) mod hocon;
+mod hocon;
 mod variables;
 
 use broker_config::replace_placeholders;
-use operator_migration::Difference::Note;
+use operator_migration::Difference::{Note, Unsupported};
 use operator_migration::{
     Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name,
 };
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::{Source, access, archive};
 use deployment::{Deployment, deploys_emqx, is_yaml};
-use variables::read_env_file;
+use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
 
 const HOME: &str = "/opt/emqx";
 /// The configuration files. A later one overrides the earlier ones.
@@ -58,13 +58,14 @@ fn kind_of(input: &Input<'_>, name: &str) -> Option<Kind> {
             rest.trim_start().starts_with(['.', '{', '=', ':']) && rest.contains(['{', '='])
         })
     };
-    if access::is_acl_file(&text) || access::is_user_file(&text) {
+    if name.ends_with(".hocon") || file_name(name) == "emqx.conf" {
+        Some(Kind::Hocon)
+    } else if access::is_acl_file(&text) || access::is_user_file(&text) {
         Some(Kind::Access)
     } else if lines.clone().any(|line| line.starts_with("EMQX_")) {
         Some(Kind::Variables)
     } else {
-        (name.ends_with(".hocon") || file_name(name) == "emqx.conf" || lines.any(is_section))
-            .then_some(Kind::Hocon)
+        lines.any(is_section).then_some(Kind::Hocon)
     }
 }
 
@@ -98,8 +99,10 @@ pub(crate) fn load<'a>(
         main.as_ref().is_some_and(|(kind, _)| matches!(kind, Kind::Archive | Kind::Access));
     let choose = |input: &Input<'_>, kind, is_candidate: &dyn Fn(&str) -> bool| match &main {
         Some((own, name)) if *own == kind => Ok(Some(name.clone())),
-        Some(_) => Ok(None),
-        None => input.only(input.names().filter(|name| is_candidate(name))),
+        Some((own, _)) if is_alone || (*own, kind) == (Kind::Variables, Kind::Deployment) => {
+            Ok(None)
+        }
+        _ => input.only(input.names().filter(|name| is_candidate(name))),
     };
     let mut read = Vec::new();
     let deployed = choose(&input, Kind::Deployment, &|name| deploys_emqx(&input, name))?;
@@ -123,14 +126,19 @@ pub(crate) fn load<'a>(
         .map(|dir| format!("{dir}/cluster.hocon"))
         .filter(|it| input.has(it))
         .or(layers[1].take());
-    let is_complete = deployment.is_some() || layers[2].is_some();
-    let Deployment { variables, config: inline, image, service } = deployment.unwrap_or_default();
+    let is_complete = match &deployment {
+        Some(deployment) => has_all_settings(deployment, &layers, plan),
+        None => layers[2].is_some(),
+    };
+    let Deployment { variables, config: inline, image, service, mounts, .. } =
+        deployment.unwrap_or_default();
     let version = image
         .rsplit_once(':')
         .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
     check_version(version.is_some_and(|major| major < 5), deployed.as_deref())?;
     read.extend(deployed);
-    let mut reader = Reader { input: &input, read, is_version_known: version.is_some() };
+    let mut reader =
+        Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
     let mut config = Node::map(Location::of("(default)"));
     for name in layers.iter().flatten() {
         hocon::merge(&mut config, reader.file(name, 0)?);
@@ -140,7 +148,11 @@ pub(crate) fn load<'a>(
     }
     variables::apply(&variables, &mut config)?;
     let known = config.clone();
-    substitute(&mut config, &|name| match known.root().get(name).value() {
+    substitute(&mut config, &mut { EXPANSION_BYTES_MAX }, &|name| match known
+        .root()
+        .get(name)
+        .value()
+    {
         Some(NodeValue::Text(text)) => Some(text.clone()),
         _ => variables.get(name)?.0.clone(),
     });
@@ -149,7 +161,31 @@ pub(crate) fn load<'a>(
         .iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
-    Ok((Source { input, config, is_complete, tables }, service))
+    Ok((Source { input, config, is_complete, mounts, tables }, service))
+}
+
+fn is_mounted(mounts: &[String], file: &str) -> bool {
+    let path = format!("{HOME}/{file}/");
+    mounts.iter().any(|target| path.starts_with(&format!("{}/", target.trim_end_matches('/'))))
+}
+
+/// Whether the input has every file that the deployment takes settings from. Reports the others.
+fn has_all_settings(
+    deployment: &Deployment,
+    layers: &[Option<String>],
+    plan: &mut Plan<'_>,
+) -> bool {
+    let mut missing = Vec::from_iter(deployment.missing_variables.iter().map(Location::to_string));
+    for (layer, _) in LAYERS.iter().zip(layers).filter(|(_, found)| found.is_none()) {
+        // A mounted directory need not have the optional layers.
+        let is_named = deployment.mounts.iter().any(|target| target.ends_with(layer));
+        if is_named || *layer == LAYERS[2] && is_mounted(&deployment.mounts, layer) {
+            missing.push(format!("{HOME}/{layer}"));
+        }
+    }
+    let text = "These files or variables are not in the input, and may override any setting, so no default that allows access is assumed. Add them, and import again";
+    missing.iter().for_each(|item| plan.report.about(Unsupported, text, item));
+    missing.is_empty()
 }
 
 fn find_layers(
@@ -179,6 +215,7 @@ fn check_version(is_older: bool, file: Option<&str>) -> Result<(), Error> {
 
 struct Reader<'a> {
     input: &'a Input<'a>,
+    variables: &'a Variables,
     read: Vec<String>,
     is_version_known: bool,
 }
@@ -194,7 +231,7 @@ impl Reader<'_> {
     }
 
     fn text(&mut self, text: &str, start: Location, depth: usize) -> Result<Node, Error> {
-        hocon::parse(text, start, depth, &mut |path, at, depth| {
+        hocon::parse(text, start, depth, self.variables, &mut |path, at, depth| {
             if self.read.len() > INCLUDES_MAX {
                 return Err(at.error(format!(
                     "there are more than {INCLUDES_MAX} includes: remove any cycle"
@@ -211,26 +248,26 @@ impl Reader<'_> {
                     "{path} is not in the input: copy it there, or remove the include"
                 ))
             })?;
-            self.file(&name, depth).map(Some)
+            self.file(&name, depth)
         })
     }
 }
 
 /// Resolves unquoted `${…}` from other settings or the environment.
-fn substitute(node: &mut Node, find: &dyn Fn(&str) -> Option<String>) {
-    const BYTES_MAX: usize = 64 << 10;
+fn substitute(node: &mut Node, room: &mut usize, find: &dyn Fn(&str) -> Option<String>) {
     match &mut node.value {
         NodeValue::Unresolved(text) if !text.is_empty() => {
-            let mut room = BYTES_MAX;
             let resolved = replace_placeholders(text, |name| {
                 let value = find(name.trim_start_matches('?')).ok_or(())?;
-                room = room.checked_sub(value.len()).ok_or(())?;
+                *room = room.checked_sub(value.len()).ok_or(())?;
                 Ok::<_, ()>(value)
             });
             resolved.into_iter().for_each(|text| node.value = NodeValue::Text(text));
         }
-        NodeValue::List(items) => items.iter_mut().for_each(|item| substitute(item, find)),
-        NodeValue::Map(members) => members.values_mut().for_each(|member| substitute(member, find)),
+        NodeValue::List(items) => items.iter_mut().for_each(|item| substitute(item, room, find)),
+        NodeValue::Map(members) => {
+            members.values_mut().for_each(|member| substitute(member, room, find))
+        }
         _ => {}
     }
 }
@@ -248,6 +285,11 @@ impl Source<'_> {
     pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
         let root = self.config.root();
         root.get("zones.default.mqtt").get(key).or(root.get("mqtt").get(key))
+    }
+
+    /// Whether the deployment replaces this file of the image.
+    pub(crate) fn is_mounted(&self, file: &str) -> bool {
+        is_mounted(&self.mounts, file)
     }
 
     /// The input's name for a configured path.

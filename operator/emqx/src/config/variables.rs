@@ -1,13 +1,14 @@
 //! `EMQX_…` environment variables, env files, and Compose's interpolation.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
 
 use super::hocon::{merge, nested, parse_value};
 
-/// Limits the result of interpolation, which can double a value with each line.
-const VALUE_BYTES_MAX: usize = 1 << 20;
+/// Limits all substitutions in a file together, since each line can double a value.
+pub(super) const EXPANSION_BYTES_MAX: usize = 16 << 20;
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -15,7 +16,7 @@ pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
 /// Reads `NAME=VALUE` lines, with optional `export` and quotes.
 pub(super) fn read_env_file(file: &str, text: &str) -> Variables {
     let mut variables = Variables::new();
-    let mut rest = text;
+    let (mut rest, room) = (text, Cell::new(EXPANSION_BYTES_MAX));
     let mut at = Location::of(file).plus(1);
     while !rest.is_empty() {
         let mut end = rest.find('\n').unwrap_or(rest.len());
@@ -29,14 +30,17 @@ pub(super) fn read_env_file(file: &str, text: &str) -> Variables {
                         .find('\n')
                         .map_or(rest.len(), |more| start + length + more);
                     if rest[start..].starts_with('"') {
-                        interpolate(&value, &variables, true)
+                        interpolate(&value, &variables, true, &room)
                     } else {
                         Some(value)
                     }
                 }
-                None => {
-                    interpolate(value.split(" #").next().unwrap_or(value).trim(), &variables, true)
-                }
+                None => interpolate(
+                    value.split(" #").next().unwrap_or(value).trim(),
+                    &variables,
+                    true,
+                    &room,
+                ),
             };
             let name = name.trim().trim_start_matches("export ").trim();
             variables.insert(name.to_owned(), (value, at.clone()));
@@ -75,6 +79,7 @@ pub(super) fn interpolate(
     mut text: &str,
     variables: &Variables,
     is_lenient: bool,
+    room: &Cell<usize>,
 ) -> Option<String> {
     let mut made = String::new();
     while let Some((before, rest)) = text.split_once('$') {
@@ -95,7 +100,10 @@ pub(super) fn interpolate(
                 text = rest.strip_prefix('$').unwrap_or(rest);
             }
             Some(Some("")) if modifier.starts_with(":-") => made += default?,
-            Some(value) => made += value?,
+            Some(value) => {
+                room.set(room.get().checked_sub(value?.len())?);
+                made += value?;
+            }
             None if is_lenient
                 && default.is_none()
                 && name.contains(|it: char| it.is_ascii_lowercase()) =>
@@ -104,7 +112,6 @@ pub(super) fn interpolate(
             }
             None => made += default.filter(|it| !it.contains('$'))?,
         }
-        (made.len() <= VALUE_BYTES_MAX).then_some(())?;
     }
     Some(made + text)
 }

@@ -9,15 +9,22 @@ const ITEM_MAGIC: &[u8] = b"bWLA";
 const LARGE_ITEM_BYTES: usize = 65_528;
 const VERSION: u8 = 131;
 
-struct Reader<'a>(&'a [u8]);
+/// A term needs up to 32 times more memory than its encoding.
+const TERMS_PER_ITEM_MAX: usize = 1 << 20;
+const TERMS_MAX: usize = 32 << 20;
+
+/// The remaining bytes, and how many more terms may be read.
+struct Reader<'a>(&'a [u8], usize);
 
 /// The rows of a table, each without the leading table name.
 ///
 /// # Errors
-/// The offset of the first damaged item.
+/// The offset of the first item that is damaged or exceeds the limits.
 pub fn table_rows(bytes: &[u8], table: &str) -> Result<Vec<Vec<Term>>, usize> {
-    let mut file =
-        Reader(bytes.strip_prefix(FILE_MAGIC).and_then(|rest| rest.get(1..)).ok_or(0_usize)?);
+    let mut file = Reader(
+        bytes.strip_prefix(FILE_MAGIC).and_then(|rest| rest.get(1..)).ok_or(0_usize)?,
+        TERMS_MAX,
+    );
     let mut rows = Vec::new();
     while !file.0.is_empty() {
         let offset = bytes.len() - file.0.len();
@@ -50,7 +57,11 @@ impl<'a> Reader<'a> {
         let length = self.number(4)?;
         (self.take(4)? == ITEM_MAGIC).then_some(())?;
         self.take(if length >= LARGE_ITEM_BYTES { 16 } else { 0 })?;
-        Reader(self.take(length)?.strip_prefix(&[VERSION])?).term(0)
+        let room = self.1.min(TERMS_PER_ITEM_MAX);
+        let mut item = Reader(self.take(length)?.strip_prefix(&[VERSION])?, room);
+        let term = item.term(0);
+        self.1 -= room - item.1;
+        term
     }
 
     fn terms(&mut self, length_bytes: usize, depth: usize) -> Option<Vec<Term>> {
@@ -66,6 +77,7 @@ impl<'a> Reader<'a> {
     /// Source: the External Term Format chapter of the ERTS User's Guide.
     fn term(&mut self, depth: usize) -> Option<Term> {
         let atom = |bytes: &[u8]| Term::Atom(String::from_utf8_lossy(bytes).into());
+        self.1 = self.1.checked_sub(1)?;
         Some(match self.take(1).filter(|_| depth <= DEPTH_MAX)?[0] {
             97 => Term::Integer(self.number(1)? as i64),
             98 => Term::Integer((self.number(4)? as i32).into()),

@@ -32,6 +32,13 @@ fn an_error_names_the_file_the_line_and_what_to_change() {
         ("acl.conf", &"{".repeat(deep), "levels deep"),
         ("users.csv", "user_id,password\npump,p,w", "users.csv:2: this record has more fields"),
         ("users.csv", "name,password\npump,pw", "users.csv:2: this user needs a user_id"),
+        ("a.env", "EMQX_AUTHORIZATION=${UNSET}", "a.env:1: authorization depends on a variable"),
+        ("emqx.conf", &format!("a = {} {{", "\"x\"".repeat(deep)), "emqx.conf:1: "),
+        (
+            "a.yaml",
+            "services: {a: {image: emqx}, b: {image: emqx, environment: [EMQX_AUTHORIZATION__NO_MATCH=deny]}}",
+            "remove all but one",
+        ),
         ("users.csv", "[\n{\"user_id\": }]", "users.csv:2: this is not a JSON array"),
         (
             "a.env",
@@ -50,6 +57,13 @@ fn variables_that_double_with_each_line_are_bounded() {
     let lines = (1..64).map(|at| format!("V{at}=${{V{0}}}${{V{0}}}\n", at - 1));
     let env = format!("V0=1\n{}EMQX_MQTT__MAX_INFLIGHT=${{V63}}", String::from_iter(lines));
     assert!(error(&[("a.env", env)]).contains("a.env:65"));
+}
+
+#[test]
+fn many_copies_of_a_large_value_are_bounded_together() {
+    let (large, copies) = ("1".repeat(1 << 20), "B=$A\n".repeat(16));
+    let env = format!("A={large}\n{copies}EMQX_MQTT__RESPONSE_INFORMATION=$A");
+    assert!(error(&[("a.env", env)]).contains("a.env:18"));
 }
 
 #[test]

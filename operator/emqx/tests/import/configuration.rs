@@ -163,3 +163,42 @@ fn the_import_stops_where_it_cannot_allow_less() {
         assert_says(&try_import(&files, true).unwrap(), Wider, &["emqx.conf:2"]);
     }
 }
+
+#[test]
+fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
+    let closed =
+        "authentication.backend = built_in_database\nauthorization {no_match = deny, sources = []}";
+    for (service, expected) in [
+        ("volumes: ['./data:/opt/emqx/data']", [true, true]),
+        ("volumes: ['./missing.conf:/opt/emqx/etc/emqx.conf']", [false, false]),
+        ("volumes: ['/etc/emqx:/opt/emqx/etc/:ro']", [false, false]),
+        (
+            "volumes: [{source: ../c.hocon, target: /opt/emqx/data/configs/cluster.hocon}]",
+            [false, false],
+        ),
+        ("volumes: ['/etc/emqx/acl.conf:/opt/emqx/etc/acl.conf']", [true, false]),
+        ("configs: [{source: main, target: /opt/emqx/etc/emqx.conf}]", [false, false]),
+        ("env_file: missing.env", [false, false]),
+    ] {
+        let compose = format!(
+            "{{services: {{a: {{image: emqx, {service}}}}}, configs: {{main: {{file: closed.conf}}}}}}"
+        );
+        let spec = spec(&imported(&[("compose.yaml", &compose), ("closed.conf", closed)]));
+        let is_open = [
+            spec["authentication"][0]["acceptAll"] == true,
+            spec["policy"]["defaultAccess"]["publish"] == "Allow",
+        ];
+        assert_eq!(is_open, expected, "{service}");
+    }
+}
+
+#[test]
+fn an_optional_substitution_overrides_only_if_its_variable_is_set() {
+    let conf = "mqtt.max_inflight = 1\nmqtt.max_inflight = ${?WINDOW}";
+    for (env, expected) in [("EMQX_NAME=a", 1), ("EMQX_NAME=a\nWINDOW=2", 2)] {
+        assert_eq!(
+            spec(&imported(&[("emqx.conf", conf), ("a.env", env)]))["sessions"]["inflightMax"],
+            expected
+        );
+    }
+}

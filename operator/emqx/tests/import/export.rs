@@ -177,17 +177,19 @@ fn a_damaged_or_oversized_archive_is_refused() {
     let endless = [&rows[..8], &[0, 0, 0, 6], b"bWLA", &[131, 108, 255, 255, 255, 255]].concat();
     let deep =
         [&rows[..8], &60_001_u32.to_be_bytes(), b"bWLA", &[131], &[104, 1].repeat(30_000)].concat();
+    let wide = table(&format!("[{}[]].", "[],".repeat(1 << 20)));
     for (bytes, expected) in [
+        (archive(&[("emqx_banned", wide)]), "too large"),
         (whole[..whole.len() - 4].to_vec(), "it is damaged"),
         (b"PK".to_vec(), "not a .tar.gz file"),
         (bomb.finish().unwrap(), "1 GiB"),
         (archive(&vec![("a", Vec::new()); 10_000]), "more than 10000 files"),
         (
             archive(&[("emqx_banned", rows[..rows.len() - 1].to_vec())]),
-            "emqx_banned: it is damaged at byte",
+            "emqx_banned: it is damaged or too large at byte",
         ),
-        (archive(&[("emqx_banned", endless)]), "damaged at byte 8"),
-        (archive(&[("emqx_banned", deep)]), "damaged at byte 8"),
+        (archive(&[("emqx_banned", endless)]), "damaged or too large at byte 8"),
+        (archive(&[("emqx_banned", deep)]), "damaged or too large at byte 8"),
     ] {
         let error = error(&[(NAME, bytes)]);
         assert!(error.contains(expected), "{expected}: {error}");

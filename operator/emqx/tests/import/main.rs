@@ -7,6 +7,7 @@ mod bad_input;
 mod configuration;
 mod export;
 mod integrations;
+mod tls;
 
 use std::collections::BTreeMap;
 
@@ -21,12 +22,19 @@ const BUILT_IN: &str =
     "{mechanism = password_based, backend = built_in_database, bootstrap_file = users.csv}";
 
 fn try_import(files: &[(&str, impl AsRef<[u8]>)], accepts_wider: bool) -> Result<Imported, Error> {
+    import_with(files, Options { accepts_wider, ..Options::default() })
+}
+
+fn import_with(
+    files: &[(&str, impl AsRef<[u8]>)],
+    options: Options<'_>,
+) -> Result<Imported, Error> {
     let files = BTreeMap::from_iter(files.iter().map(|(name, it)| (*name, it.as_ref())));
     let read = |name: &str| Ok(files[name].to_vec());
     let input = Input::new(files.keys().map(|name| (*name).to_owned()), None, &read);
     assert!(operator_emqx::is_source(&input));
     let now = jiff::Timestamp::from_second(NOW).unwrap();
-    let options = Options { name: "e", version: "0.2.0", accepts_wider, now, ..Options::default() };
+    let options = Options { name: "e", version: "0.2.0", now, ..options };
     operator_emqx::import(input, &[], options)
 }
 

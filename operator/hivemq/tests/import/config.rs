@@ -51,15 +51,26 @@ fn a_cluster_is_open_only_without_an_extension_that_could_reject_clients() {
         (&["extensions/own/a.jar", "extensions/own/DISABLED"], true),
         (&["extensions/own/a.jar"], false),
         (&["extensions/hivemq-allow-all-extension/DISABLED"], false),
-        (&["compose.yaml"], false),
+        (&["extensions/acme-kafka-auth/a.jar"], false),
         (&["extensions/hivemq-file-rbac-extension/a.jar"], false),
     ] {
-        let content = "HIVEMQ_ALLOW_ALL_CLIENTS: 'false'";
-        let files =
-            extension.iter().map(|name| (*name, content)).chain([("conf/config.xml", CONFIG)]);
+        let files = extension.iter().map(|name| (*name, "")).chain([("conf/config.xml", CONFIG)]);
         let spec = spec(&imported(&Vec::from_iter(files)));
         assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{extension:?}");
         assert_eq!(spec["policy"]["defaultAccess"]["publish"] == "Allow", is_open);
+    }
+}
+
+#[test]
+fn a_deployment_can_show_that_clients_are_rejected() {
+    for (yaml, is_open) in [
+        ("HIVEMQ_ALLOW_ALL_CLIENTS: 'true'", true),
+        ("- name: HIVEMQ_ALLOW_ALL_CLIENTS\n  value: 'false'", false),
+        ("- /srv/a:/opt/hivemq/extensions/hivemq-prometheus-extension", true),
+        ("- /srv/a:/opt/hivemq/extensions/hivemq-file-rbac-extension:ro", false),
+    ] {
+        let spec = spec(&imported(&[("config.xml", CONFIG), ("deploy.yaml", yaml)]));
+        assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{yaml}");
     }
 }
 
@@ -84,4 +95,19 @@ fn entities_nesting_and_mistakes_are_refused_with_what_to_change() {
         let error = error(&[("config.xml", text)]);
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn a_listener_with_a_second_truststore_is_omitted() {
+    let listener = |port, store| {
+        format!(
+            "<tls-tcp-listener><port>{port}</port><tls><truststore><path>{store}</path></truststore>\
+         <client-authentication-mode>REQUIRED</client-authentication-mode></tls></tls-tcp-listener>"
+        )
+    };
+    let all = [listener(8883, "a"), listener(8884, "b"), listener(8885, "a")].concat();
+    let there =
+        imported(&[("config.xml", &format!("<hivemq><listeners>{all}</listeners></hivemq>"))]);
+    let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
+    assert_eq!(Vec::from_iter(ports), [8883, 8885]);
 }

@@ -1,5 +1,6 @@
 //! Adds listeners under names and ports that an MqttCluster accepts.
 
+use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
 use super::Plan;
@@ -44,6 +45,15 @@ impl Plan<'_> {
     #[must_use]
     pub fn listeners(&self) -> &[Value] {
         self.spec["listeners"].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the cluster will trust the user's CA, and that is not known to be this one.
+    #[must_use]
+    pub fn adopts_other_ca(&self, pem: Option<&str>) -> bool {
+        let Some((given, _)) = self.options.ca else { return false };
+        let Some(own) = pem.map(str::as_bytes) else { return true };
+        let adopted = given.or(self.client_ca.as_ref().map(String::as_bytes));
+        adopted.is_some_and(|it| CertificateFacts::from_pem(it) != CertificateFacts::from_pem(own))
     }
 
     /// Adds a listener and returns its name, unless it is omitted.

@@ -215,6 +215,12 @@ impl<'a> Plan<'a> {
         self.set("sessions.queuedMessagesMax", queued.clamp(inflight, 100_000_000));
     }
 
+    /// Reports that the source drops the oldest message of a full queue.
+    pub fn note_drops_oldest(&mut self, setting: &Setting<'_>) {
+        let text = "A full queue drops its newest message instead of its oldest. Raise spec.sessions.queuedMessagesMax, or set whenFull: Refuse";
+        self.note(Difference::Different, text, setting);
+    }
+
     /// An error unless the user accepts the differences that allow more.
     fn check_wider(&self) -> Result<(), Error> {
         let list = self.report.list(Wider, 5);

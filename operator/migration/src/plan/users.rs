@@ -23,6 +23,13 @@ pub enum Password {
     Hash(PasswordHash, bool),
 }
 
+impl Password {
+    /// With fewer PBKDF2 iterations, a hash counts as weak.
+    pub const ITERATIONS_STRONG: u64 = 10_000;
+    /// The report's entry for weak hashes.
+    pub const WEAK_ADVICE: &str = "These passwords keep working, but their hash scheme is weak. Give the devices new passwords when you can";
+}
+
 /// A user of the source.
 #[derive(Clone)]
 pub struct User {
@@ -68,8 +75,7 @@ impl Plan<'_> {
         }
         match user.password {
             Ok(Password::Hash(_, true)) => {
-                let text = "These passwords keep working, but their hash scheme is weak. Give the devices new passwords when you can";
-                self.report.about(Different, text, item);
+                self.report.about(Different, Password::WEAK_ADVICE, item)
             }
             _ => self.report.about(Translated, "Users", item),
         }

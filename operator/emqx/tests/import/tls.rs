@@ -1,0 +1,51 @@
+//! Listeners with client certificates.
+
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+use crate::*;
+
+/// A CA's certificate and key, as PEM.
+fn authority() -> (String, String) {
+    let (mut parameters, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem())
+}
+
+#[test]
+fn a_listener_never_accepts_a_certificate_that_it_rejected() {
+    let ((a, key), (b, _)) = (authority(), authority());
+    let listeners = [
+        "cacertfile = a.crt",
+        "cacertfile = b.crt",
+        "cacertfile = missing.crt",
+        "cacertfile = a.crt, enable_crl_check = true",
+        "cacertfile = a.crt, versions = [tlsv1.3]",
+    ];
+    let conf = (9000..).zip(listeners).map(|(port, more)| {
+        format!("listeners.ssl.p{port} {{bind = {port}, ssl_options {{verify = verify_peer, fail_if_no_peer_cert = true, {more}}}}}\n")
+    });
+    let conf = format!("authentication = {BUILT_IN}\n{}", String::from_iter(conf));
+    for certificate in [None, Some(a.as_bytes())] {
+        let options = Options { ca: Some((certificate, key.as_bytes())), ..Options::default() };
+        let there =
+            import_with(&[("emqx.conf", &conf), ("a.crt", &a), ("b.crt", &b)], options).unwrap();
+        let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
+        assert_eq!(Vec::from_iter(ports.filter(|port| *port >= 9000)), [9000]);
+        assert_eq!(spec(&there)["listeners"][0]["clientCertificates"], "required");
+    }
+}
+
+#[test]
+fn a_certificate_that_is_the_only_credential_brings_its_own_ca() {
+    let conf = "mqtt.peer_cert_as_username = cn
+        listeners.ssl.default.ssl_options {verify = verify_peer, cacertfile = a.crt}";
+    let (ca, _) = authority();
+    let there = imported(&[("emqx.conf", conf), ("a.crt", &ca)]);
+    let spec = spec(&there);
+    assert_fields(
+        &spec,
+        &json!({"/listeners/0/authentication": ["x509"], "/authentication/0/listeners": ["ssl"]}),
+    );
+    let secret = spec["authentication"][0]["certificates"]["caSecretRef"]["name"].as_str().unwrap();
+    assert_eq!(there.manifests.secrets[secret]["ca.crt"], ca.as_bytes());
+}
