@@ -12,6 +12,9 @@ use crate::{Source, is_enabled};
 const TYPES: [(&str, &str, u16); 4] =
     [("tcp", "mqtt", 1883), ("ssl", "mqtts", 8883), ("ws", "ws", 8083), ("wss", "wss", 8084)];
 
+/// The number of intermediate CAs that brokers accept.
+const CHAIN_DEPTH: u64 = 6;
+
 /// The names of the imported listeners, by how their clients log in.
 #[derive(Default)]
 pub(crate) struct Listeners {
@@ -184,6 +187,12 @@ fn restriction(
             "a username other than the certificate's Common Name",
         ),
         (versions == ["tlsv1.3"], "TLS 1.3 as the only version"),
+        (
+            certificates != ClientCertificates::Ignored
+                && (!tls.get("verify_peer_ext_key_usage").text_or("")?.is_empty()
+                    || tls.get("depth").number()?.is_some_and(|depth| depth < CHAIN_DEPTH)),
+            "a client certificate's key usage or chain length",
+        ),
         (has_other_ca, "a second CA for clients that also need a password"),
         (
             certificates != ClientCertificates::Ignored

@@ -21,10 +21,14 @@ use crate::erlang::binary::table_rows;
 const REASON_CHARACTERS_MAX: usize = 64;
 
 impl Source<'_> {
+    /// The file of an exported table. An export can leave tables out.
+    pub(crate) fn table(&self, table: &str) -> Option<String> {
+        Some(format!("{}/{table}", self.tables.as_ref()?)).filter(|name| self.input.has(name))
+    }
+
     /// The rows of an exported table. Their line is their number.
     pub(crate) fn rows(&self, table: &str) -> Result<Vec<(Vec<Term>, Location)>, Error> {
-        let name = self.tables.as_ref().map(|dir| format!("{dir}/{table}"));
-        let Some(name) = name.filter(|name| self.input.has(name)) else { return Ok(Vec::new()) };
+        let Some(name) = self.table(table) else { return Ok(Vec::new()) };
         let file = Location::of(&name);
         let rows = table_rows(&self.input.bytes(&name)?, table).map_err(|offset| {
             file.error(format!("it is damaged or too large at byte {offset}: export again"))
@@ -37,6 +41,12 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     if source.tables.is_none() {
         let text = "The input has no export, so retained messages, bans and all that was added in the dashboard are missing. Add the archive of `emqx ctl data export`";
         plan.report.add(Unsupported, text);
+    }
+    for table in ["emqx_retainer_message", "emqx_banned"] {
+        if source.tables.is_some() && source.table(table).is_none() {
+            let text = "The export lacks these tables, so their retained messages or bans are missing. Export all tables";
+            plan.report.about(Unsupported, text, table);
+        }
     }
     plan.report.add(
         Different,

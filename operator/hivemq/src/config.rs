@@ -65,25 +65,29 @@ pub(crate) fn add(
         let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
         let default_name = format!("{kind}-{port}");
         let name = setting.get("name").text_or(&default_name)?;
-        let is_secured = secured.is_empty() || secured.contains(&name) || !setting.is_set();
-        if !is_secured
-            && !plan.keeps_without(
-                "users for some listeners only",
-                "the other listeners are",
-                setting.describe(),
-            )
-        {
-            plan.note(Unsupported, "These listeners are omitted", &setting);
-            continue;
-        }
         let certificates = match setting.get("tls.client-authentication-mode").text_or("NONE")? {
             "REQUIRED" => ClientCertificates::WithPassword,
             _ => ClientCertificates::Ignored,
         };
         let truststore = setting.get("tls.truststore.path");
-        if certificates == ClientCertificates::WithPassword
-            && has_other_value(&truststore, &mut first_truststore)
-            && !plan.keeps_without("a second truststore", "these listeners are", setting.describe())
+        let protocols = setting.get("tls.protocols.protocol").items();
+        let restrictions = [
+            (
+                !secured.is_empty() && !secured.contains(&name) && setting.is_set(),
+                "users for some listeners only",
+            ),
+            (
+                certificates == ClientCertificates::WithPassword
+                    && has_other_value(&truststore, &mut first_truststore),
+                "a second truststore",
+            ),
+            (
+                protocols.len() == 1 && protocols[0].text()? == Some("TLSv1.3"),
+                "TLS 1.3 as the only version",
+            ),
+        ];
+        if let Some((_, restriction)) = restrictions.into_iter().find(|(applies, _)| *applies)
+            && !plan.keeps_without(restriction, "these listeners are", setting.describe())
         {
             plan.note(Unsupported, "These listeners are omitted", &setting);
             continue;

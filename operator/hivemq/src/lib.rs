@@ -9,8 +9,9 @@ mod rbac;
 mod xml;
 
 use operator_migration::Difference::{Different, Unsupported};
-use operator_migration::{Error, Imported, Input, Location, Node, Options, Plan, file_name};
-use serde_json::json;
+use operator_migration::{
+    AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
+};
 
 /// Extensions that never authenticate or authorise, or that the import translates.
 const KNOWN_EXTENSIONS: [&str; 10] = [
@@ -46,6 +47,9 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
 
 /// The directory of the extension that a file belongs to.
 fn extension_of(name: &str) -> Option<&str> {
+    if let Some(dir) = name.strip_suffix("/hivemq-extension.xml") {
+        return Some(dir);
+    }
     let start = name.find("extensions/")? + "extensions/".len();
     Some(&name[..start + name[start..].find('/')?])
 }
@@ -58,7 +62,7 @@ fn is_known(extension: &str) -> bool {
     extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
 }
 
-/// Whether the allow-all extension is turned off, or a deployment adds one that could reject clients.
+/// Whether the allow-all extension is absent or turned off, or a deployment adds one that could reject clients.
 fn may_reject(input: &Input<'_>) -> bool {
     let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
     let is_added = |rest: &str| {
@@ -71,10 +75,10 @@ fn may_reject(input: &Input<'_>) -> bool {
     };
     let is_deployment =
         |name: &str| [".yaml", ".yml", ".env", "Dockerfile"].iter().any(|end| name.ends_with(end));
-    input.names().any(|name| {
-        name.contains("allow-all") && is_disabled(input, name)
-            || is_deployment(name) && input.text(name).is_ok_and(restricts)
-    })
+    let mut installed = input.names().filter(|name| extension_of(name).is_some()).peekable();
+    installed.peek().is_some()
+        && !installed.any(|name| name.contains("allow-all") && !is_disabled(input, name))
+        || input.names().any(|name| is_deployment(name) && input.text(name).is_ok_and(restricts))
 }
 
 /// Whether the input is HiveMQ's.
@@ -144,9 +148,13 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         let text = "Any client can connect and use every topic, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
         plan.report.add(Different, text);
         plan.accept_all(&listeners);
-        plan.set("policy.defaultAccess", json!({"publish": "Allow", "subscribe": "Allow"}));
+        // Default access would also allow `$` topics, which HiveMQ rejects.
+        let topics =
+            [RuleTopic::Publish, RuleTopic::Subscribe].map(|action| action("#".to_owned()));
+        let audience = [Audience::Users, Audience::External].into();
+        plan.add_rule(AclRule { allows: true, audience, topics: topics.into() });
     } else {
-        plan.report.add(Unsupported, "No client can connect yet. Add the file RBAC extension's credentials.xml to the input, or create MqttUsers");
+        plan.report.add(Unsupported, "No client can connect yet. Add the allow-all extension or file RBAC's credentials.xml to the input, or create MqttUsers");
     }
     data_hub::add(input, &mut plan)?;
     plan.report.add(

@@ -15,9 +15,9 @@ const ARCHIVE_BYTES_MAX: u64 = 1 << 30;
 /// Directories that hold other programs' files.
 const SKIPPED: [&str; 6] = ["node_modules", "target", "vendor", "lib", "releases", "log"];
 
-/// A directory's files by their relative paths. Links that leave the directory are omitted.
+/// A directory's files by their relative paths. A link that leaves the directory cannot be read.
 pub(super) struct SourceTree {
-    files: BTreeMap<String, PathBuf>,
+    files: BTreeMap<String, Option<PathBuf>>,
     /// The file that was named instead of the directory.
     pub(super) main: Option<String>,
     /// Whether the directory has more entries than were listed.
@@ -34,7 +34,7 @@ impl SourceTree {
             .map(|name| name.to_string_lossy().into_owned());
         let root = source.parent().filter(|_| main.is_some()).unwrap_or(&source);
         let mut tree = Self { files: BTreeMap::new(), main, is_truncated: false };
-        tree.files.extend(tree.main.clone().map(|name| (name, source.clone())));
+        tree.files.extend(tree.main.clone().map(|name| (name, Some(source.clone()))));
         let (mut dirs, mut count) = (VecDeque::from([(root.to_owned(), String::new())]), 0);
         while let Some((dir, prefix)) = dirs.pop_front() {
             for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -48,12 +48,12 @@ impl SourceTree {
                         && !SKIPPED.contains(&name.as_str())
                         && prefix.matches('/').count() < DEPTH_MAX;
                     dirs.extend(is_wanted.then(|| (path, format!("{prefix}{name}/"))));
-                } else if let Ok(path) = path.canonicalize()
-                    && path.starts_with(root)
-                    && path.is_file()
+                } else if !path.is_dir()
                     // macOS adds a metadata file for each file of an archive.
                     && !name.starts_with("._")
                 {
+                    let path =
+                        path.canonicalize().ok().filter(|it| it.starts_with(root) && it.is_file());
                     tree.files.insert(format!("{prefix}{name}"), path);
                 }
             }
@@ -65,9 +65,13 @@ impl SourceTree {
     pub(super) fn add(&mut self, path: &Path) -> Result<String> {
         let real =
             path.canonicalize().with_context(|| format!("cannot read {}", path.display()))?;
-        let known = self.files.iter().find(|(_, own)| **own == real).map(|(name, _)| name.clone());
+        let known = self
+            .files
+            .iter()
+            .find(|(_, own)| own.as_ref() == Some(&real))
+            .map(|(name, _)| name.clone());
         let name = known.unwrap_or_else(|| real.to_string_lossy().into_owned());
-        self.files.insert(name.clone(), real);
+        self.files.insert(name.clone(), Some(real));
         Ok(name)
     }
 
@@ -76,7 +80,8 @@ impl SourceTree {
     }
 
     pub(super) fn read(&self, name: &str) -> Result<Vec<u8>, String> {
-        let path = self.files.get(name).ok_or("it is not in the input")?;
+        let path = self.files.get(name).and_then(Option::as_ref);
+        let path = path.ok_or("it is not a regular file inside the input: copy it there")?;
         let bytes_max = if name.ends_with("gz") { ARCHIVE_BYTES_MAX } else { TEXT_BYTES_MAX };
         let file = File::open(path).map_err(|error| error.to_string())?;
         if file.metadata().map_err(|error| error.to_string())?.len() > bytes_max {

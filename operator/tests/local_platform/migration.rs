@@ -156,7 +156,10 @@ fn an_emqx_import_reads_nothing_outside_its_directory() {
     dir.refuses("import emqx", "../outside.conf is not in the input");
     std::os::unix::fs::symlink("../outside.conf", dir.0.path().join("emqx/link.conf")).unwrap();
     dir.write("emqx/emqx.conf", "include \"link.conf\"");
-    dir.refuses("import emqx/emqx.conf", "link.conf is not in the input");
+    dir.refuses("import emqx/emqx.conf", "link.conf: it is not a regular file inside the input");
+    dir.write("emqx/emqx.conf", "");
+    std::os::unix::fs::symlink("../outside.conf", dir.0.path().join("emqx/cluster.hocon")).unwrap();
+    dir.refuses("import emqx", "cluster.hocon: it is not a regular file inside the input");
 }
 
 #[test]

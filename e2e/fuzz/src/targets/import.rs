@@ -180,6 +180,7 @@ fn lines(text: &str) -> Vec<Vec<u8>> {
 fn import(name: &str, content: &[u8]) {
     let read = |_: &str| Ok(content.to_vec());
     let input = Input::new([name.to_owned()], None, &read);
+    let lines = input.text(name).unwrap_or_default().split('\n').count();
     let options = Options { name: "a", version: "0.2.0", ..Options::default() };
     let result = match operator_hivemq::is_source(&input) {
         true => operator_hivemq::import(&input, options),
@@ -189,8 +190,7 @@ fn import(name: &str, content: &[u8]) {
     match result {
         Err(Error::File { path, reason }) => {
             let line = path.rsplit_once(':').and_then(|(_, line)| line.parse().ok()).unwrap_or(0);
-            let breaks = content.iter().filter(|byte| **byte == b'\n').count();
-            assert!(line <= breaks + 1, "{path}: {reason}");
+            assert!(line <= lines, "{path}: {reason}");
         }
         Err(Error::Refused { object, reason }) => {
             assert!(!object.starts_with("MqttAcl"), "a valid rule gave an invalid ACL: {reason}");

@@ -82,10 +82,11 @@ pub(super) fn add(
         plan.report.add(Different, "The input has no authenticator, so hashes are read as SHA-256 with a salt prefix. For another scheme, add emqx.conf");
         return users::add(source, &root.get("authentication"), &files, plan).map(Some);
     }
-    for name in files.iter().filter(|_| superusers.is_none()) {
+    let exported = source.table("emqx_authn_mnesia");
+    for name in files.iter().chain(&exported).filter(|_| superusers.is_none()) {
         plan.report.about(
             Unsupported,
-            "No authenticator uses the built-in database, so these users are omitted",
+            "No authenticator uses the built-in database, so any users in these files are omitted",
             name,
         );
     }

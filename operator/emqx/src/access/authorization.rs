@@ -119,7 +119,9 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
                 Some(name) => Ok(file_rules(source, &name)?),
                 None => Err("Add the ACL file to the input"),
             },
-            "built_in_database" if source.tables.is_some() => Ok(database_rules(source)?),
+            "built_in_database" if source.table("emqx_acl").is_some() => {
+                Ok(database_rules(source)?)
+            }
             "built_in_database" => Err("Add the archive of `emqx ctl data export` to the input"),
             "http" => {
                 steps.push(Step::Service(setting));

@@ -208,14 +208,19 @@ pub(super) fn add(
         || replaces_client_id(source)?
             .is_some_and(|(_, is_username)| is_username && !plan.options.accepts_wider);
     let mut rows = exported(source)?;
-    let bootstrap = source
-        .find(file.text_or(DEFAULT_FILE)?)?
-        .filter(|name| !files.contains(name) && source.is_complete | file.is_set());
+    let bootstrap = source.find(file.text_or(DEFAULT_FILE)?)?;
+    let lacks_file = bootstrap.is_none() && !file.text_or("")?.is_empty();
+    let bootstrap =
+        bootstrap.filter(|name| !files.contains(name) && source.is_complete | file.is_set());
     for name in files.iter().chain(&bootstrap) {
         rows.extend(read_file(name, &source.input.text(name)?)?);
     }
-    if rows.is_empty() {
-        let text = "The input has no users of the built-in database. Add the archive of `emqx ctl data export`, or a user file with --users";
+    let lacks_users =
+        source.table("emqx_authn_mnesia").is_none() && (rows.is_empty() || lacks_file);
+    // Another user could connect with the client ID that the database protects.
+    plan.has_omitted_users |= lacks_users || by_client_id;
+    if lacks_users {
+        let text = "The input lacks users of the built-in database. Add its bootstrap file, or the archive of `emqx ctl data export`";
         plan.report.about(Unsupported, text, file.or(authenticator.clone()).describe());
     }
     let mut superusers = Vec::new();

@@ -21,8 +21,8 @@ pub(super) struct Deployment {
     pub(super) service: Value,
     /// The container's paths that are mounted from elsewhere.
     pub(super) mounts: Vec<String>,
-    /// Where it refers to variables that are not in the input.
-    pub(super) missing_variables: Vec<Location>,
+    /// Where it takes settings from something that is not in the input.
+    pub(super) gaps: Vec<Location>,
 }
 
 pub(super) fn is_yaml(name: &str) -> bool {
@@ -142,13 +142,13 @@ fn read_service(
     project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
     let room = Cell::new(EXPANSION_BYTES_MAX);
     let expand = |value: &str| interpolate(value, &project, false, &room);
-    let (mut variables, mut missing_variables) = (Variables::new(), Vec::new());
+    let (mut variables, mut gaps) = (Variables::new(), Vec::new());
     for entry in list(&service["env_file"]) {
         let path = scalar(entry.get("path").unwrap_or(entry))
             .and_then(|path| beside(file, &expand(&path)?));
         match path.filter(|name| input.has(name)) {
             Some(name) => variables.extend(read_env_file(&name, &input.text(&name)?)),
-            None => missing_variables.push(line_of(file, &text, "env_file")),
+            None => gaps.push(line_of(file, &text, "env_file")),
         }
     }
     let pairs: Vec<(String, Option<String>)> = match &service["environment"] {
@@ -168,13 +168,15 @@ fn read_service(
             (expand(&value.unwrap_or_else(|| format!("${name}"))), line_of(file, &text, &name));
         variables.insert(name, (value, at));
     }
-    let volumes = list(&service["volumes"]).filter_map(|volume| match volume.is_object() {
-        true => Some((expand(&scalar(&volume["source"])?)?, scalar(&volume["target"])?)),
-        false => {
-            let both = expand(&scalar(volume)?)?;
-            let mut parts = both.split(':').map(str::to_owned);
-            parts.next().zip(parts.next())
-        }
+    let volumes = list(&service["volumes"]).filter_map(|volume| {
+        let both = match volume.is_object() {
+            true => format!("{}:{}", scalar(&volume["source"])?, scalar(&volume["target"])?),
+            false => scalar(volume)?,
+        };
+        let both = expand(&both).unwrap_or(both);
+        // The target is the last absolute path.
+        let (source, target) = both.rsplit_once(":/")?;
+        Some((source.to_owned(), format!("/{}", target.split(':').next()?)))
     });
     let configs = list(&service["configs"]).filter_map(|config| {
         let name = config["source"].as_str()?;
@@ -182,17 +184,20 @@ fn read_service(
         Some((format!("./{source}"), scalar(&config["target"])?))
     });
     let mut mounts = Vec::new();
-    for (source, target) in volumes.chain(configs).filter(|(it, _)| it.starts_with(['.', '/', '~']))
-    {
+    for (source, target) in volumes.chain(configs) {
         // A file from outside the input may have been copied into it.
         let name = beside(file, &source).unwrap_or_else(|| source.clone());
-        if input.names().any(|it| it.starts_with(&name)) || source.starts_with("./") {
+        let is_copied = source.starts_with('.') && input.names().any(|it| it.starts_with(&name));
+        if is_copied || source.starts_with("./") {
             input.mount(&target, name);
         }
         mounts.push(target);
     }
+    // A built image may have its own configuration file.
+    mounts.extend(service.get("build").map(|_| "/opt/emqx/etc/emqx.conf".to_owned()));
+    gaps.extend(service.get("extends").map(|_| line_of(file, &text, "extends")));
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
-    Ok(Deployment { variables, image, mounts, missing_variables, ..Deployment::default() })
+    Ok(Deployment { variables, image, mounts, gaps, ..Deployment::default() })
 }
 
 /// The entries of the input's Secret or ConfigMap with this name.
@@ -255,13 +260,13 @@ fn read_resource(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let (mut variables, mut missing_variables) = (Variables::new(), Vec::new());
+    let (mut variables, mut gaps) = (Variables::new(), Vec::new());
     for source in list(&core["envFrom"]) {
         let data =
             object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
         let at = line_of(file, &text, "envFrom");
         if data.is_empty() {
-            missing_variables.push(at.clone());
+            gaps.push(at.clone());
         }
         variables.extend(
             data.into_iter()
@@ -319,5 +324,5 @@ fn read_resource(
     let mounts =
         list(&core["extraVolumeMounts"]).filter_map(|it| scalar(&it["mountPath"])).collect();
     let image = scalar(&spec["image"]).unwrap_or_default();
-    Ok(Deployment { variables, config, image, service, mounts, missing_variables })
+    Ok(Deployment { variables, config, image, service, mounts, gaps })
 }

@@ -1,5 +1,6 @@
 //! Finds EMQX's configuration in the input, and merges its layers as EMQX does.
 
+mod completeness;
 mod deployment;
 mod hocon;
 mod variables;
@@ -18,6 +19,7 @@ use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
 const HOME: &str = "/opt/emqx";
 /// The configuration files. A later one overrides the earlier ones.
 const LAYERS: [&str; 3] = ["etc/base.hocon", "data/configs/cluster.hocon", "etc/emqx.conf"];
+const GAPS: &str = "These files or variables were not read, and may override any setting, so no default that allows access is assumed. Add them to the imported deployment, or remove them";
 const INCLUDES_MAX: usize = 64;
 /// Keys of EMQX 4's configuration file.
 const VERSION_4_KEYS: [&str; 4] = ["listener.tcp.", "zone.external.", "acl_nomatch", "acl_file"];
@@ -121,17 +123,17 @@ pub(crate) fn load<'a>(
         if is_alone { vec![None; LAYERS.len()] } else { find_layers(&input, main.as_ref())? };
     let archive = choose(&input, Kind::Archive, &archive::is_export)?;
     let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
-    layers[1] = exported
-        .as_ref()
-        .map(|dir| format!("{dir}/cluster.hocon"))
-        .filter(|it| input.has(it))
-        .or(layers[1].take());
-    let is_complete = match &deployment {
-        Some(deployment) => has_all_settings(deployment, &layers, plan),
-        None => layers[2].is_some(),
-    };
-    let Deployment { variables, config: inline, image, service, mounts, .. } =
-        deployment.unwrap_or_default();
+    let has_node = deployment.is_some() || layers[2].is_some();
+    let deployment = deployment.unwrap_or_default();
+    let in_export =
+        exported.as_ref().map(|dir| format!("{dir}/cluster.hocon")).filter(|it| input.has(it));
+    let found = [layers[0].clone(), layers[1].clone().or(in_export.clone()), layers[2].clone()];
+    let gaps = if has_node { completeness::gaps(&input, &deployment, &found) } else { Vec::new() };
+    gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
+    let is_complete = has_node && gaps.is_empty();
+    // An export may have only some sections, so it does not replace the file.
+    layers.insert(2, in_export);
+    let Deployment { variables, config: inline, image, service, mounts, .. } = deployment;
     let version = image
         .rsplit_once(':')
         .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
@@ -162,30 +164,6 @@ pub(crate) fn load<'a>(
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
     Ok((Source { input, config, is_complete, mounts, tables }, service))
-}
-
-fn is_mounted(mounts: &[String], file: &str) -> bool {
-    let path = format!("{HOME}/{file}/");
-    mounts.iter().any(|target| path.starts_with(&format!("{}/", target.trim_end_matches('/'))))
-}
-
-/// Whether the input has every file that the deployment takes settings from. Reports the others.
-fn has_all_settings(
-    deployment: &Deployment,
-    layers: &[Option<String>],
-    plan: &mut Plan<'_>,
-) -> bool {
-    let mut missing = Vec::from_iter(deployment.missing_variables.iter().map(Location::to_string));
-    for (layer, _) in LAYERS.iter().zip(layers).filter(|(_, found)| found.is_none()) {
-        // A mounted directory need not have the optional layers.
-        let is_named = deployment.mounts.iter().any(|target| target.ends_with(layer));
-        if is_named || *layer == LAYERS[2] && is_mounted(&deployment.mounts, layer) {
-            missing.push(format!("{HOME}/{layer}"));
-        }
-    }
-    let text = "These files or variables are not in the input, and may override any setting, so no default that allows access is assumed. Add them, and import again";
-    missing.iter().for_each(|item| plan.report.about(Unsupported, text, item));
-    missing.is_empty()
 }
 
 fn find_layers(
@@ -289,7 +267,7 @@ impl Source<'_> {
 
     /// Whether the deployment replaces this file of the image.
     pub(crate) fn is_mounted(&self, file: &str) -> bool {
-        is_mounted(&self.mounts, file)
+        completeness::is_mounted(&self.mounts, file)
     }
 
     /// The input's name for a configured path.

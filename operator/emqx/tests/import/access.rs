@@ -91,11 +91,15 @@ fn an_unusable_user_is_reported_with_its_line_and_a_superuser_skips_the_rules() 
 #[test]
 fn no_later_authenticator_gets_to_accept_an_omitted_user() {
     let conf = format!(r#"authentication = [{BUILT_IN}, {{backend = http, url = "http://a/"}}]"#);
-    for (row, has_provider) in [("pump,pw", true), ("locked,", false)] {
+    for (row, has_provider) in [("pump,pw", true), ("locked,", false), ("", false)] {
         let there =
             imported(&[("emqx.conf", &conf), ("users.csv", &format!("user_id,password\n{row}"))]);
         assert_eq!(spec(&there)["authentication"][0].is_object(), has_provider);
     }
+    let by_client_id = conf.replace("bootstrap_file", "user_id_type = clientid, bootstrap_file");
+    let there =
+        imported(&[("emqx.conf", &by_client_id), ("users.csv", "user_id,password\npump,pw")]);
+    assert!(spec(&there)["authentication"][0].is_null());
 }
 
 #[test]

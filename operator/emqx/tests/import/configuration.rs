@@ -179,6 +179,10 @@ fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
         ("volumes: ['/etc/emqx/acl.conf:/opt/emqx/etc/acl.conf']", [true, false]),
         ("configs: [{source: main, target: /opt/emqx/etc/emqx.conf}]", [false, false]),
         ("env_file: missing.env", [false, false]),
+        ("volumes: ['data:/opt/emqx/data', 'etc:/opt/emqx/etc']", [false, false]),
+        ("volumes: ['${UNSET}/emqx.conf:/opt/emqx/etc/emqx.conf']", [false, false]),
+        ("build: .", [false, false]),
+        ("extends: {file: base.yaml, service: a}", [false, false]),
     ] {
         let compose = format!(
             "{{services: {{a: {{image: emqx, {service}}}}}, configs: {{main: {{file: closed.conf}}}}}}"
@@ -189,6 +193,23 @@ fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
             spec["policy"]["defaultAccess"]["publish"] == "Allow",
         ];
         assert_eq!(is_open, expected, "{service}");
+    }
+}
+
+#[test]
+fn a_restricting_variable_in_an_unread_file_keeps_the_cluster_closed() {
+    let compose = ("compose.yaml", "services: {a: {image: emqx}}");
+    for node in [compose, ("emqx.conf", "")] {
+        let other = (
+            "override.yaml",
+            "# EMQX_AUTHORIZATION\nenv: [{name: EMQX_AUTHENTICATION__1__BACKEND}]",
+        );
+        let there = imported(&[node, other]);
+        assert!(
+            spec(&there)["authentication"][0].is_null()
+                && !public_text(&there).contains("override.yaml:1")
+        );
+        assert_says(&there, Unsupported, &["override.yaml:2 EMQX_AUTHENTICATION__1__BACKEND"]);
     }
 }
 

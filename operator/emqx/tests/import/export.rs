@@ -143,6 +143,25 @@ fn retained_messages_and_bans_are_in_the_backup_unless_they_have_expired() {
 }
 
 #[test]
+fn what_a_partial_export_lacks_is_reported_and_not_taken_for_empty() {
+    let files = [
+        (NAME, archive(&[])),
+        ("emqx.conf", "authorization.no_match = allow".into()),
+        ("cluster.hocon", "mqtt.max_inflight = 7".into()),
+    ];
+    let there = try_import(&files, false).unwrap();
+    assert_fields(
+        &spec(&there),
+        &json!({"/sessions/inflightMax": 7, "/policy/defaultAccess/publish": "Deny"}),
+    );
+    assert_says(
+        &there,
+        Difference::Unsupported,
+        &["emqx_banned", "emqx_retainer_message", "lacks users"],
+    );
+}
+
+#[test]
 fn a_ban_by_pattern_stops_the_import() {
     let ban =
         r#"{emqx_banned_rules, {clientid_re, {"compiled", "^a"}}, "admin", "", 1, infinity}."#;

@@ -18,6 +18,8 @@ fn a_listener_never_accepts_a_certificate_that_it_rejected() {
         "cacertfile = a.crt",
         "cacertfile = b.crt",
         "cacertfile = missing.crt",
+        "cacertfile = a.crt, depth = 0",
+        "cacertfile = a.crt, verify_peer_ext_key_usage = codeSigning",
         "cacertfile = a.crt, enable_crl_check = true",
         "cacertfile = a.crt, versions = [tlsv1.3]",
     ];

@@ -1,5 +1,7 @@
 //! `config.xml` and the extensions beside it.
 
+use broker_policy::external_user::ExternalUser;
+use broker_policy::{Action, Policy};
 use operator_migration::Difference::{Different, Translated, Unsupported};
 
 use crate::*;
@@ -48,16 +50,31 @@ fn listeners_limits_and_defaults_are_carried_over_however_the_file_was_saved() {
 fn a_cluster_is_open_only_without_an_extension_that_could_reject_clients() {
     for (extension, is_open) in [
         (&["extensions/hivemq-allow-all-extension/a.jar"][..], true),
-        (&["extensions/own/a.jar", "extensions/own/DISABLED"], true),
+        (
+            &[
+                "extensions/hivemq-allow-all-extension/a.jar",
+                "extensions/own/a.jar",
+                "extensions/own/DISABLED",
+            ],
+            true,
+        ),
+        (&["extensions/hivemq-prometheus-extension/a.jar"], false),
+        (&["own/hivemq-extension.xml"], false),
         (&["extensions/own/a.jar"], false),
         (&["extensions/hivemq-allow-all-extension/DISABLED"], false),
         (&["extensions/acme-kafka-auth/a.jar"], false),
         (&["extensions/hivemq-file-rbac-extension/a.jar"], false),
     ] {
         let files = extension.iter().map(|name| (*name, "")).chain([("conf/config.xml", CONFIG)]);
-        let spec = spec(&imported(&Vec::from_iter(files)));
+        let there = imported(&Vec::from_iter(files));
+        let spec = spec(&there);
         assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{extension:?}");
-        assert_eq!(spec["policy"]["defaultAccess"]["publish"] == "Allow", is_open);
+        let policy = Policy::from(there.manifests.compile().records);
+        let name =
+            ExternalUser { source: "any".into(), ..ExternalUser::default() }.stored_name("a");
+        let may_publish =
+            |topic| policy.authorizer(Some(&name), "c").allows(Action::Publish, topic);
+        assert_eq!(["a", "$x/a"].map(may_publish), [is_open, false]);
     }
 }
 
@@ -98,14 +115,16 @@ fn entities_nesting_and_mistakes_are_refused_with_what_to_change() {
 }
 
 #[test]
-fn a_listener_with_a_second_truststore_is_omitted() {
+fn a_listener_with_a_second_truststore_or_only_tls_1_3_is_omitted() {
     let listener = |port, store| {
         format!(
             "<tls-tcp-listener><port>{port}</port><tls><truststore><path>{store}</path></truststore>\
          <client-authentication-mode>REQUIRED</client-authentication-mode></tls></tls-tcp-listener>"
         )
     };
-    let all = [listener(8883, "a"), listener(8884, "b"), listener(8885, "a")].concat();
+    let strict = listener(8886, "a")
+        .replace("<tls>", "<tls><protocols><protocol>TLSv1.3</protocol></protocols>");
+    let all = [listener(8883, "a"), listener(8884, "b"), listener(8885, "a"), strict].concat();
     let there =
         imported(&[("config.xml", &format!("<hivemq><listeners>{all}</listeners></hivemq>"))]);
     let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);

@@ -90,6 +90,10 @@ impl Plan<'_> {
                 "These listeners have their port plus 10000. Map the old port in the load balancer";
             self.report.about(Different, text, setting.describe());
         }
+        if !is_local && !["", "0.0.0.0", "::"].contains(&host.trim_matches(['[', ']'])) {
+            let text = "These listeners were bound to one address, and are now reachable through their Service. Restrict them with a NetworkPolicy";
+            self.report.about(Different, text, setting.describe());
+        }
         if has_proxy {
             let text = "These listeners trust every peer's PROXY header, as before. Narrow proxy.trusted to your load balancer";
             self.report.about(Different, text, setting.describe());

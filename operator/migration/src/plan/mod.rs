@@ -68,7 +68,7 @@ pub struct Plan<'a> {
     pub bans: Vec<Ban>,
     /// The certificate of the CA that signs client certificates, PEM.
     pub client_ca: Option<String>,
-    /// Whether a user was omitted, so that its name is free for others.
+    /// Whether a user is missing, so that its name or client ID is free for others.
     pub has_omitted_users: bool,
     users: BTreeMap<String, User>,
     acls: acls::Levels,

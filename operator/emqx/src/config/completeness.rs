@@ -1,0 +1,47 @@
+//! Decides whether the input has all of a node's settings. Only then can an absent one be assumed to
+//! have EMQX's default, which admits every client and allows every topic.
+
+use operator_migration::{Input, Location};
+
+use super::deployment::{Deployment, is_yaml};
+use super::{HOME, LAYERS};
+
+/// The prefixes of variables that can restrict access.
+const RESTRICTING: [&str; 3] = ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
+
+/// Whether one of the mounts replaces this file of the image.
+pub(super) fn is_mounted(mounts: &[String], file: &str) -> bool {
+    let path = format!("{HOME}/{file}/");
+    mounts.iter().any(|target| path.starts_with(&format!("{}/", target.trim_end_matches('/'))))
+}
+
+/// The files and variables that may override settings, but that the import has not read.
+pub(super) fn gaps(
+    input: &Input<'_>,
+    deployment: &Deployment,
+    layers: &[Option<String>],
+) -> Vec<String> {
+    let mut gaps = Vec::from_iter(deployment.gaps.iter().map(Location::to_string));
+    for (layer, _) in LAYERS.iter().zip(layers).filter(|(_, found)| found.is_none()) {
+        // A mounted directory need not have the optional layers.
+        let is_named = deployment.mounts.iter().any(|target| target.ends_with(layer));
+        if is_named || *layer == LAYERS[2] && is_mounted(&deployment.mounts, layer) {
+            gaps.push(format!("{HOME}/{layer}"));
+        }
+    }
+    let is_unread = |word: &&str| {
+        RESTRICTING.iter().any(|it| word.starts_with(it))
+            && !deployment.variables.contains_key(*word)
+    };
+    let may_set =
+        |name: &&str| is_yaml(name) || name.ends_with(".env") || name.ends_with("Dockerfile");
+    for name in input.names().filter(may_set) {
+        let text = input.text(name).unwrap_or_default();
+        for (line, number) in text.lines().zip(1..) {
+            let code = line.split('#').next().unwrap_or(line);
+            let words = code.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+            gaps.extend(words.filter(is_unread).map(|word| format!("{name}:{number} {word}")));
+        }
+    }
+    gaps
+}
