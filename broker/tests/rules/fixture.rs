@@ -34,6 +34,13 @@ impl Single {
     pub(crate) fn start(&mut self) {
         self.alone.start();
         self.client("first");
+        // Listeners open one after another.
+        if std::fs::read_to_string(self.path("broker.toml"))
+            .unwrap()
+            .contains("name = 'web'\nprotocol")
+        {
+            self.alone.log(r#""listener":"web""#);
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
