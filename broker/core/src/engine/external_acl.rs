@@ -224,7 +224,8 @@ impl TopicAuthCache {
     /// The provider's decision on a delivery, or the questions that it must answer first.
     ///
     /// An HTTP service never authorises deliveries, but must have allowed a matching subscription.
-    /// That covers resumed sessions, and subscriptions whose ACL has been removed.
+    /// That covers resumed sessions, and subscriptions whose ACL has been removed. Without one, as
+    /// in a stream or after UNSUBSCRIBE, the topic itself counts as the filter.
     #[cold]
     pub(super) fn lets_receive(
         &self,
@@ -253,6 +254,11 @@ impl TopicAuthCache {
                     .extend(Access::of_filter(client, filter, options.qos).map(Access::question)),
             }
         }
-        if questions.is_empty() { Ok(!is_refused) } else { Err(questions) }
+        if is_refused || !questions.is_empty() {
+            return if questions.is_empty() { Ok(false) } else { Err(questions) };
+        }
+        let ask =
+            || Access::of_filter(client, topic, QoS::AtLeastOnce).map(Access::question).collect();
+        self.refuses_filter(client, topic, QoS::AtLeastOnce).map(|it| !it).ok_or_else(ask)
     }
 }

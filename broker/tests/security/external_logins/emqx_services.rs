@@ -8,14 +8,17 @@ use serde_json::{Value, json};
 use test_servers::Web;
 
 use super::{broker, code, log_in, may_publish, source};
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
-use crate::support::client::{CONNACK, Client, SUBACK, connect_with, delayed_will, subscribe_to};
+use crate::support::client::{
+    CONNACK, Client, SUBACK, connect_with, delayed_will, packet, subscribe_to,
+};
 
 /// Accepts the password `pw`. A topic's last level is its result, and `root` is a superuser.
 struct Service {
     web: Web,
     requests: Arc<Mutex<Vec<Value>>>,
-    /// Replaces the result for every topic.
+    /// Replaces the result for every topic but `a/open`.
     result: Arc<Mutex<Option<&'static str>>>,
 }
 
@@ -28,6 +31,7 @@ impl Service {
             let body: Value = serde_json::from_str(&request.body).unwrap();
             seen.lock().unwrap().push(body.clone());
             let result = match body["topic"].as_str() {
+                Some("a/open") => "allow",
                 Some(topic) => forced.lock().unwrap().or(topic.rsplit('/').next()).unwrap(),
                 None if body["password"] == "pw" => "allow",
                 None => "deny",
@@ -131,6 +135,34 @@ fn a_resumed_session_receives_nothing_that_the_service_has_since_denied() {
         root.publish_acknowledged(topic, topic.as_bytes());
     }
     assert_eq!(resume().acknowledged_message(), b"pumps/ann/x");
+}
+
+#[test]
+fn without_an_acl_file_the_service_decides_about_publishes_and_a_resumed_stream() {
+    let service = Service::start();
+    let mut single = Single::new(&format!(
+        "[[stream]]\nname = 's'\ntopics = ['a/#']\nretention.bytes = 1048576\n\
+         [[authentication]]\nname = 'any'\naccept_all = true\nauthorization.cache_seconds = 0\n\
+         authorization.request = {{ url = '{}', body = '{{\"topic\": \"${{topic}}\"}}' }}",
+        service.web.url("/")
+    ));
+    single.start();
+    let connect = |client_id| {
+        let options = Options::new(client_id).session(Session::Resumed { seconds: 3_600 });
+        let mut client = Client::plain(single.alone.address);
+        client.send(&connect_with(options.login(Some("ann"), Some(b"pw"))));
+        assert_eq!(client.expect(CONNACK).body[1], 0);
+        client
+    };
+    let (mut sender, mut reader) = (connect("sender"), connect("reader"));
+    assert!(!may_publish(&mut sender, "a/deny") && may_subscribe(&mut reader, "$stream/s/a/#"));
+    reader.send(&packet(0xE0, &[]));
+    reader.until_closed();
+    for topic in ["a/allow", "a/open"] {
+        assert!(sender.publish_acknowledged(topic, topic.as_bytes()) < 0x80);
+    }
+    *service.result.lock().unwrap() = Some("deny");
+    assert!(connect("reader").receive().unwrap().body.ends_with(b"a/open"));
 }
 
 #[test]

@@ -41,7 +41,7 @@ impl RuleSet {
     }
 
     /// Defers a publish or subscription to the service: always if it comes first, and otherwise if
-    /// no ACL matches.
+    /// no ACL matches. The absence of an ACL file is no match.
     #[cold]
     pub(super) fn decide_with_service(
         &self,
@@ -52,7 +52,9 @@ impl RuleSet {
     ) -> AclDecision {
         let verdict = self.decide_by_rules(action, topic, identity);
         let (is_open, is_denied) = match verdict {
-            AclDecision::Rule { allow, .. } => (service.is_first, !allow),
+            AclDecision::Rule { rank, allow } => {
+                (service.is_first || self.role_name(rank).ends_with(EVERYTHING_ROLE), !allow)
+            }
             AclDecision::Default { .. } => (true, false),
             _ => (false, true),
         };
