@@ -29,7 +29,7 @@ pub struct ImportArgs {
     /// The namespace of the objects. Default: unset.
     #[arg(short, long, value_parser = namespace)]
     namespace: Option<String>,
-    /// The number of brokers: 1, or 3 to 15. Default: that of an EMQX resource, or 3.
+    /// The number of brokers: 1, or 3 to 15. An EMQX resource supplies its own count. [default: 3]
     #[arg(long, value_name = "COUNT")]
     replicas: Option<i32>,
     /// The mosquitto.db to read, in place of the configured one.
