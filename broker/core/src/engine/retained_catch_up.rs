@@ -17,7 +17,7 @@ use crate::codec::packet::{Publish, PublishProperties, RetainHandling};
 use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
 use crate::router::{OwnMessages, Target};
 use crate::session::{RetainedCursor, RetainedProgress, SessionSlot, Sessions, Subscription};
-use crate::topic::matches;
+use crate::topic::is_shared;
 use crate::types::{Millis, QoS};
 
 /// Maximum time from PUBLISH to retained commit: the proposal timeout plus a margin.
@@ -348,9 +348,9 @@ impl Sessions {
         let new = session.new_subscriptions.as_ref()?;
         let is_meant = |subscription: &&Subscription| {
             let wants = subscription.options.retain_handling != RetainHandling::DoNotSend;
-            wants && matches(&subscription.filter, topic) && new.includes(&subscription.filter)
+            wants && !is_shared(&subscription.filter) && new.includes(&subscription.filter)
         };
-        let meant: Vec<_> = session.subscriptions.iter().filter(is_meant).collect();
+        let meant: Vec<_> = session.subscriptions.matching(topic).filter(is_meant).collect();
         let ids: Box<[_]> = meant.iter().filter_map(|subscription| subscription.id).collect();
         Some(Target {
             session: slot,

@@ -6,7 +6,7 @@ use super::entry::Subscriber;
 use super::shared_route::SharedRoute;
 use crate::session::{Session, SessionSlot, Sessions};
 use crate::state::DurableRoute;
-use crate::topic::matches;
+use crate::topic::is_shared;
 use crate::types::{QoS, SubscriptionId};
 use crate::validation::Checks;
 
@@ -122,8 +122,8 @@ impl Route {
 
 /// Builds a target from the session's subscriptions that are still authorised.
 fn allowed_target(slot: SessionSlot, session: &Session, topic: &str) -> Option<Target> {
-    let held = session.subscriptions.iter();
-    let allowed = held.filter(|sub| matches(&sub.filter, topic) && session.may_hold(&sub.filter));
+    let held = session.subscriptions.matching(topic);
+    let allowed = held.filter(|sub| !is_shared(&sub.filter) && session.may_hold(&sub.filter));
     let subscribers: Vec<Subscriber> = allowed
         .map(|sub| Subscriber::new(slot, sub.options, sub.id))
         .map(|subscriber| subscriber.of_durable(session.durable.is_some()))

@@ -141,14 +141,15 @@ impl Session {
     /// ACLs, so it keeps queueing for an offline client's subscription that is no longer allowed.
     #[inline]
     pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
-        let asked = self.durable.iter().flat_map(|view| &view.asked);
-        let mut filters = self.subscriptions.iter().map(|one| &one.filter).chain(asked);
+        let mut asked = self.durable.iter().flat_map(|view| &view.asked);
         let wants = |filter: &Arc<str>| {
             TopicFilter::parse_unbounded(filter).is_ok_and(|it| matches(it.filter(), topic))
         };
         // The second permission also covers unsubscribed filters, and avoids the search.
         self.authorizer.allows(Action::Receive, topic)
-            && (self.authorizer.allows_subscription(topic, qos) || filters.any(wants))
+            && (self.authorizer.allows_subscription(topic, qos)
+                || self.subscriptions.any_match(topic, |_| true)
+                || asked.any(wants))
     }
 
     /// Whether the client is still authorised to receive a queued message.

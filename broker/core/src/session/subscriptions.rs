@@ -1,13 +1,20 @@
-//! A session's subscription list, with lookup by filter. Pure.
+//! A session's subscription list, with lookup by filter and by topic. Pure.
 
 use std::collections::HashMap;
-use std::ops::Deref;
-use std::sync::Arc;
+use std::hash::BuildHasher as _;
+use std::ops::{ControlFlow, Deref};
+use std::sync::{Arc, OnceLock};
+
+use broker_policy::authorizer::after_group;
 
 use super::{Subscription, SubscriptionState};
+use crate::topic::{FilterTrie, matches};
 
 /// Lists up to this length use linear search, which is as fast and needs no index.
 const LOOKED_THROUGH_MAX: usize = 32;
+
+/// Lists up to this length are matched against a topic one by one, which saves a trie's memory.
+const MATCHED_IN_TURN_MAX: usize = 256;
 
 /// An item with a Topic Filter.
 pub(crate) trait Filtered {
@@ -42,6 +49,13 @@ struct Many<T> {
     list: Vec<T>,
     /// The index of each filter.
     places: HashMap<Arc<str>, usize>,
+    /// Built by the first lookup by topic, which most sessions never need.
+    by_topic: OnceLock<FilterTrie<Arc<str>>>,
+}
+
+/// A filter without its `$share/GROUP/` prefix.
+fn unshared(filter: &str) -> &str {
+    after_group(filter).unwrap_or(filter)
 }
 
 impl<T> Default for Subscriptions<T> {
@@ -76,6 +90,43 @@ impl<T: Filtered> Subscriptions<T> {
         }
     }
 
+    /// The subscriptions that match the topic, shared or not, in list order.
+    pub(crate) fn matching<'a>(&'a self, topic: &str) -> impl Iterator<Item = &'a T> {
+        let mut places = Vec::new();
+        let unindexed = match self.trie() {
+            None => &**self,
+            Some(trie) => {
+                trie.for_each_match(topic, |filter| places.extend(self.position(filter)));
+                places.sort_unstable();
+                &[]
+            }
+        };
+        let found = unindexed.iter().filter(move |one| matches(unshared(one.filter()), topic));
+        found.chain(places.into_iter().map(|at| &self[at]))
+    }
+
+    /// Whether one of [`Self::matching`] satisfies `is_wanted`. Stops at the first that does.
+    pub(crate) fn any_match(&self, topic: &str, is_wanted: impl Fn(&T) -> bool) -> bool {
+        let Some(trie) = self.trie() else { return self.matching(topic).any(is_wanted) };
+        let visit = |filter: &Arc<str>| match self.position(filter) {
+            Some(at) if is_wanted(&self[at]) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        trie.try_for_each_match(topic, visit).is_break()
+    }
+
+    fn trie(&self) -> Option<&FilterTrie<Arc<str>>> {
+        let Form::Many(many) = &self.0 else { return None };
+        let build = || {
+            let mut trie = FilterTrie::with_seed(many.places.hasher().hash_one(0));
+            for filter in many.list.iter().map(T::filter) {
+                trie.insert(unshared(filter), Arc::clone(filter));
+            }
+            trie
+        };
+        (many.list.len() > MATCHED_IN_TURN_MAX).then(|| many.by_topic.get_or_init(build))
+    }
+
     /// Adds a subscription with a new filter.
     pub(crate) fn push(&mut self, subscription: T) {
         match &mut self.0 {
@@ -86,7 +137,11 @@ impl<T: Filtered> Subscriptions<T> {
                 *self = list.into();
             }
             Form::Many(many) => {
-                many.places.insert(Arc::clone(subscription.filter()), many.list.len());
+                let filter = subscription.filter();
+                many.places.insert(Arc::clone(filter), many.list.len());
+                if let Some(trie) = many.by_topic.get_mut() {
+                    trie.insert(unshared(filter), Arc::clone(filter));
+                }
                 many.list.push(subscription);
             }
         }
@@ -110,7 +165,11 @@ impl<T: Filtered> Subscriptions<T> {
             }
             Form::Many(many) => {
                 let removed = many.list.swap_remove(at);
-                many.places.remove(removed.filter());
+                let filter = removed.filter();
+                many.places.remove(filter);
+                if let Some(trie) = many.by_topic.get_mut() {
+                    trie.remove(unshared(filter), |it| it == filter);
+                }
                 if let Some(moved) = many.list.get(at) {
                     many.places.insert(Arc::clone(moved.filter()), at);
                 }
@@ -126,7 +185,7 @@ impl<T: Filtered> From<Vec<T>> for Subscriptions<T> {
             return Self(Form::Few(list.into()));
         }
         let places = list.iter().map(|one| Arc::clone(one.filter())).zip(0..).collect();
-        Self(Form::Many(Box::new(Many { list, places })))
+        Self(Form::Many(Box::new(Many { list, places, by_topic: OnceLock::new() })))
     }
 }
 
@@ -144,12 +203,68 @@ impl<T> IntoIterator for Subscriptions<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
+    use proptest::prelude::*;
+
     use super::*;
     use crate::codec::packet::SubscriptionOptions;
 
+    fn with_filter(filter: &str) -> SubscriptionState {
+        let options = SubscriptionOptions::default();
+        SubscriptionState { filter: filter.into(), options, id: None }
+    }
+
     fn subscription(number: usize) -> SubscriptionState {
-        let filter = format!("filter/{number}").into();
-        SubscriptionState { filter, options: SubscriptionOptions::default(), id: None }
+        with_filter(&format!("filter/{number}"))
+    }
+
+    proptest! {
+        #[test]
+        fn a_lookup_by_topic_equals_a_scan_while_subscriptions_come_and_go(
+            others in prop::sample::select(vec![0, MATCHED_IN_TURN_MAX - 4, MATCHED_IN_TURN_MAX]),
+            steps in prop::collection::vec(
+                (r"(\$share/[gh]/)?([ab+]/)?[ab+#]", r"\$?[ab](/[ab]){0,2}"),
+                1..40,
+            ),
+        ) {
+            let mut all = Subscriptions::from((0..others).map(subscription).collect::<Vec<_>>());
+            for (filter, topic) in steps {
+                match all.position(&filter) {
+                    Some(at) => drop(all.swap_remove(at)),
+                    None => all.push(with_filter(&filter)),
+                }
+                let scanned: Vec<_> =
+                    all.iter().filter(|it| matches(unshared(&it.filter), &topic)).collect();
+                prop_assert_eq!(&all.matching(&topic).collect::<Vec<_>>(), &scanned);
+                let is_wanted = |it: &SubscriptionState| it.filter.ends_with('+');
+                prop_assert_eq!(all.any_match(&topic, is_wanted), scanned.into_iter().any(is_wanted));
+            }
+        }
+    }
+
+    /// Counts how often its filter is read.
+    struct Counted<'a>(Arc<str>, &'a Cell<usize>);
+
+    impl Filtered for Counted<'_> {
+        fn filter(&self) -> &Arc<str> {
+            self.1.set(self.1.get() + 1);
+            &self.0
+        }
+    }
+
+    #[test]
+    fn after_the_first_lookup_by_topic_none_scans_a_long_list() {
+        let (reads, mut all) = (Cell::new(0), Subscriptions::default());
+        let mut add_and_find = |number: usize| {
+            all.push(Counted(format!("{number}/+").into(), &reads));
+            let topic = format!("{number}/x");
+            assert!(all.matching(&topic).count() == 1 && all.any_match(&topic, |_| true));
+        };
+        (0..1_000).for_each(&mut add_and_find);
+        reads.set(0);
+        (1_000..2_000).for_each(add_and_find);
+        assert_eq!(reads.get(), 1_000);
     }
 
     #[test]

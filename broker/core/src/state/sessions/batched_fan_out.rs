@@ -22,7 +22,6 @@ use crate::session::DeliveryState;
 use crate::sorted_list::Sorted;
 use crate::state::apply_cost::{LOOK, MESSAGE, copy_of};
 use crate::state::{Applier, SHARDS, SessionKey, shard_of};
-use crate::topic::matches;
 use crate::types::{ClientId, SubscriptionId};
 
 /// Maximum recipients per batch. Must be equal on all brokers.
@@ -266,9 +265,8 @@ fn matching(
     record: &SessionRecord,
     topic: &str,
 ) -> impl Iterator<Item = (SubscriptionOptions, Option<SubscriptionId>)> {
-    let all = record.subscriptions.iter();
-    all.filter(|one| is_indexed(one) && matches(&one.filter, topic))
-        .map(|one| (one.options, one.id))
+    let all = record.subscriptions.matching(topic);
+    all.filter(|one| is_indexed(one)).map(|one| (one.options, one.id))
 }
 
 #[cfg(test)]
