@@ -15,7 +15,7 @@ const BYTES_MAX: usize = 32 * 1024;
 const ANSWER_BYTES: usize = 48;
 
 /// A topic or filter to authorise. Only an HTTP service is told the packet's QoS and RETAIN flag.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicQuestion {
     /// The topic or filter.
     pub topic: Box<str>,

@@ -261,13 +261,10 @@ impl Deliveries<'_> {
         let resend = session.in_flight.resend(state.send_window, |delivery| {
             let topic = delivery.message.topic();
             if is_recheck_due && !authorizer.allows(Action::Receive, topic)
-                || !state.source_lets_receive(
-                    now,
-                    authorizer,
-                    &session.subscriptions,
-                    topic,
-                    self.effects,
-                )?
+                || !state.decide_delivery(self.effects, |asked| {
+                    let held = (&session.subscriptions, self.readers.of(slot));
+                    asked.lets_receive(now, authorizer, held, topic)
+                })?
             {
                 *denied += 1;
                 return Some(true);

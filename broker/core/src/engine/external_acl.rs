@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use broker_policy::authorizer::after_group;
 use broker_policy::{Action, Authorizer, Grants};
 
 use super::{Effect, Engine};
@@ -22,6 +21,7 @@ use crate::engine::split_borrows::Deliveries;
 use crate::engine::trace::TracedDrop;
 use crate::hooks::HookResult;
 use crate::session::{Delivery, Session, SessionSlot, Subscription, Subscriptions};
+use crate::state::ReaderState;
 use crate::topic::matches;
 use crate::types::{ConnectionId, Millis, QoS};
 
@@ -137,27 +137,20 @@ impl Connection {
 
     /// The provider's decision on a delivery, or `true` if none is needed. `None`: a request is pending.
     #[cold]
-    pub(super) fn source_lets_receive(
+    pub(super) fn decide_delivery(
         &mut self,
-        now: Millis,
-        client: &Authorizer,
-        subscriptions: &Subscriptions<Subscription>,
-        topic: &str,
         effects: &mut Vec<Effect>,
+        decide: impl FnOnce(&TopicAuthCache) -> Decision,
     ) -> Option<bool> {
         let Some(asked) = &mut self.asked else { return Some(true) };
-        let answer = asked.lets_receive(now, client, subscriptions, topic);
-        answer
-            .map_err(|topics| {
-                if asked.holds_delivery() {
-                    effects.push(Effect::Ask {
-                        connection: self.id,
-                        action: Action::Receive,
-                        topics,
-                    });
-                }
-            })
-            .ok()
+        let topics = match decide(asked) {
+            Ok(is_allowed) => return Some(is_allowed),
+            Err(topics) => topics,
+        };
+        if asked.holds_delivery() {
+            effects.push(Effect::Ask { connection: self.id, action: Action::Receive, topics });
+        }
+        None
     }
 
     /// Whether the identity provider denied a filter of the current SUBSCRIBE.
@@ -204,36 +197,63 @@ impl Deliveries<'_> {
         else {
             return Some(true);
         };
-        let Session { authorizer, subscriptions, .. } = self.sessions.get(connection.session?)?;
-        let is_allowed =
-            connection.source_lets_receive(now, authorizer, subscriptions, topic, self.effects)?;
+        let (slot, readers) = (connection.session?, self.readers);
+        let Session { authorizer, subscriptions, .. } = self.sessions.get(slot)?;
+        let is_allowed = connection.decide_delivery(self.effects, |asked| {
+            asked.lets_receive(now, authorizer, (subscriptions, readers.of(slot)), topic)
+        })?;
         self.counters.dropped.receive_denied += u64::from(!is_allowed);
         Some(is_allowed)
     }
+
+    /// Whether the client's HTTP authoriser, if any, allows a stream reader's filter on this
+    /// connection. `None`: the decision is pending.
+    pub(super) fn service_lets_read(
+        &mut self,
+        connection: ConnectionSlot,
+        reader: &ReaderState,
+    ) -> Option<bool> {
+        let connection = self.connections.at_mut(connection)?;
+        let client = &self.sessions.get(connection.session?)?.authorizer;
+        if !client.has_service() {
+            return Some(true);
+        }
+        connection.decide_delivery(self.effects, |it| it.allows_any(client, &[filter_of(reader)]))
+    }
+}
+
+/// A cached decision, or the questions that the provider must answer first.
+type Decision = Result<bool, Vec<TopicQuestion>>;
+
+fn filter_of(reader: &ReaderState) -> (&str, QoS) {
+    (&reader.selection.filter, reader.options.qos)
 }
 
 impl TopicAuthCache {
     /// Whether a new message must wait, behind earlier ones or for the provider's approval.
     #[cold]
     pub(super) fn stops(&self, now: Millis, session: &Session, topic: &str) -> bool {
+        let held = (&session.subscriptions, std::iter::empty());
         !session.queue.is_empty()
-            || self.lets_receive(now, &session.authorizer, &session.subscriptions, topic)
-                != Ok(true)
+            || self.lets_receive(now, &session.authorizer, held, topic) != Ok(true)
     }
 
-    /// The provider's decision on a delivery, or the questions that it must answer first.
+    /// The provider's decision on a delivery.
     ///
-    /// An HTTP service never authorises deliveries, but must have allowed a matching subscription.
-    /// That covers resumed sessions, and subscriptions whose ACL has been removed. Without one, as
-    /// in a stream or after UNSUBSCRIBE, the topic itself counts as the filter.
+    /// An HTTP service never authorises deliveries, but must have allowed a matching subscription
+    /// or stream reader. That covers resumed sessions, and subscriptions whose ACL has been
+    /// removed. Without one, as after UNSUBSCRIBE, the topic itself counts as the filter.
     #[cold]
-    pub(super) fn lets_receive(
+    pub(super) fn lets_receive<'a>(
         &self,
         now: Millis,
         client: &Authorizer,
-        subscriptions: &Subscriptions<Subscription>,
+        (subscriptions, readers): (
+            &Subscriptions<Subscription>,
+            impl Iterator<Item = &'a ReaderState>,
+        ),
         topic: &str,
-    ) -> Result<bool, Vec<TopicQuestion>> {
+    ) -> Decision {
         if !client.has_service() {
             return match client.is_asked(Action::Receive, topic) {
                 true => self
@@ -242,23 +262,34 @@ impl TopicAuthCache {
                 false => Ok(true),
             };
         }
-        let (mut is_refused, mut questions) = (false, Vec::new());
-        for Subscription { filter, options, .. } in subscriptions.iter() {
-            if !matches(after_group(filter).unwrap_or(filter), topic) {
-                continue;
-            }
-            match self.refuses_filter(client, filter, options.qos) {
-                Some(false) if client.allows(Action::Subscribe, filter) => return Ok(true),
-                Some(_) => is_refused = true,
-                None => questions
-                    .extend(Access::of_filter(client, filter, options.qos).map(Access::question)),
-            }
+        let mut filters: Vec<_> =
+            readers.map(filter_of).filter(|it| matches(it.0, topic)).collect();
+        let is_allowed =
+            |it: &Subscription| self.allows(client, (&it.filter, it.options.qos)) == Some(true);
+        if filters.is_empty() && subscriptions.any_match(topic, is_allowed) {
+            return Ok(true);
         }
-        if is_refused || !questions.is_empty() {
-            return if questions.is_empty() { Ok(false) } else { Err(questions) };
+        filters.extend(subscriptions.matching(topic).map(|it| (&*it.filter, it.options.qos)));
+        if filters.is_empty() {
+            filters.push((topic, QoS::AtLeastOnce));
         }
-        let ask =
-            || Access::of_filter(client, topic, QoS::AtLeastOnce).map(Access::question).collect();
-        self.refuses_filter(client, topic, QoS::AtLeastOnce).map(|it| !it).ok_or_else(ask)
+        self.allows_any(client, &filters)
+    }
+
+    /// Whether one of the filters is allowed, once all have a decision.
+    fn allows_any(&self, client: &Authorizer, filters: &[(&str, QoS)]) -> Decision {
+        let known = |any, filter: &(&str, QoS)| Some(self.allows(client, *filter)? || any);
+        filters.iter().try_fold(false, known).ok_or_else(|| {
+            // Ask about all of them, because the cache may evict the others to store the answers.
+            let checks = filters.iter().flat_map(|it| Access::of_filter(client, it.0, it.1));
+            let mut questions: Vec<_> = checks.map(Access::question).collect();
+            questions.sort_unstable();
+            questions.dedup();
+            questions
+        })
+    }
+
+    fn allows(&self, client: &Authorizer, (filter, qos): (&str, QoS)) -> Option<bool> {
+        Some(!self.refuses_filter(client, filter, qos)? && client.allows(Action::Subscribe, filter))
     }
 }

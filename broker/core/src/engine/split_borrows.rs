@@ -32,6 +32,7 @@ pub(super) struct Deliveries<'a> {
     pub(super) frames: &'a mut Frames,
     pub(super) effects: &'a mut Vec<Effect>,
     pub(super) durable: &'a mut DurablePart,
+    pub(super) readers: &'a Readers,
 }
 
 /// Keeps the session table and the router in step when sessions or Subscriptions change.
@@ -53,6 +54,7 @@ pub(super) struct Sharing<'a> {
     pub(super) random: &'a mut Random,
     pub(super) forwards: &'a mut Forwards,
     pub(super) durable: &'a mut DurablePart,
+    pub(super) readers: &'a Readers,
 }
 
 /// Proposes changes to the replicated state, and sends its messages to clients.
@@ -93,13 +95,14 @@ view!(outputs for Engine, Deliveries<'_>, Proposals<'_> => Outputs {
     config, sessions; mut connections, counters, frames, durable
 });
 view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
-    config; mut connections, sessions, counters, frames, effects, durable
+    config, readers; mut connections, sessions, counters, frames, effects, durable
 });
 view!(registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
     ; mut sessions, counters, router
 });
 view!(sharing for Engine => Sharing {
-    config; mut connections, sessions, counters, frames, effects, router, random, forwards, durable
+    config, readers;
+    mut connections, sessions, counters, frames, effects, router, random, forwards, durable
 });
 view!(proposals for Engine => Proposals {
     config;

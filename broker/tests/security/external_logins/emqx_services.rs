@@ -18,7 +18,7 @@ use crate::support::client::{
 struct Service {
     web: Web,
     requests: Arc<Mutex<Vec<Value>>>,
-    /// Replaces the result for every topic but `a/open`.
+    /// Replaces the result for every topic but `a/open` and `b/open`.
     result: Arc<Mutex<Option<&'static str>>>,
 }
 
@@ -31,7 +31,7 @@ impl Service {
             let body: Value = serde_json::from_str(&request.body).unwrap();
             seen.lock().unwrap().push(body.clone());
             let result = match body["topic"].as_str() {
-                Some("a/open") => "allow",
+                Some("a/open" | "b/open") => "allow",
                 Some(topic) => forced.lock().unwrap().or(topic.rsplit('/').next()).unwrap(),
                 None if body["password"] == "pw" => "allow",
                 None => "deny",
@@ -162,7 +162,10 @@ fn without_an_acl_file_the_service_decides_about_publishes_and_a_resumed_stream(
         assert!(sender.publish_acknowledged(topic, topic.as_bytes()) < 0x80);
     }
     *service.result.lock().unwrap() = Some("deny");
-    assert!(connect("reader").receive().unwrap().body.ends_with(b"a/open"));
+    let mut reader = connect("reader");
+    assert!(may_subscribe(&mut reader, "b/open"));
+    assert!(sender.publish_acknowledged("b/open", b"b/open") < 0x80);
+    assert_eq!(reader.acknowledged_message(), b"b/open");
 }
 
 #[test]

@@ -114,12 +114,8 @@ impl DryRun<'_> {
         if frame.is_none_or(|frame| frame.packet_bytes() > connection.packet_bytes_max as usize) {
             return Some(DeliveryOutcome::TooLarge);
         }
-        match connection.asked.as_ref()?.lets_receive(
-            self.now,
-            &session.authorizer,
-            &session.subscriptions,
-            topic,
-        ) {
+        let held = (&session.subscriptions, self.engine.readers.of(connection.session?));
+        match connection.asked.as_ref()?.lets_receive(self.now, &session.authorizer, held, topic) {
             Ok(is_allowed) => (!is_allowed).then_some(DeliveryOutcome::SourceDenies),
             Err(_) => Some(DeliveryOutcome::SourceIsAsked),
         }

@@ -35,7 +35,7 @@ use crate::connection::ConnectionSlot;
 use crate::router::Message;
 use crate::session::SessionSlot;
 use crate::state::streams::{Item, Read, StreamStore};
-use crate::state::{ReplicatedState, Selection};
+use crate::state::{ReaderState, ReplicatedState, Selection};
 use crate::types::{Millis, QoS};
 
 /// The budget of all readers per iteration, about 1 ms. Examining a small message costs 1.
@@ -159,21 +159,30 @@ impl Engine {
             work,
             id_text,
         };
-        let Selection { stream, group, filter, .. } = &reader.state.selection;
-        let denial = session.authorizer.stream_denial(stream, group.as_deref(), group.is_some());
-        let next = match group {
-            _ if denial.is_some() => WaitFor::Denied(Action::Subscribe),
-            _ if !session.authorizer.allows_stream_filter(filter, reader.state.options.qos) => {
-                WaitFor::Denied(Action::Subscribe)
-            }
-            None => self.replay(&mut turn, &mut reader),
-            Some(_) if session.authorizer.allows(Action::Replay, filter) => {
-                self.serve_member(&mut turn, &mut reader)
-            }
-            Some(_) => WaitFor::Denied(Action::Replay),
+        let next = match self.authorisation_wait(&turn, &reader.state) {
+            Some(wait) => wait,
+            None if reader.state.selection.group.is_none() => self.replay(&mut turn, &mut reader),
+            None => self.serve_member(&mut turn, &mut reader),
         };
         self.readers.end_turn(key, reader, next);
         self.stop_reader(now, key, next);
         Some(turn.work)
+    }
+
+    /// What a reader must wait for before it is authorised to read, if anything.
+    fn authorisation_wait(&mut self, turn: &Turn<'_>, reader: &ReaderState) -> Option<WaitFor> {
+        let client = &self.sessions.get(turn.key.slot)?.authorizer;
+        let Selection { stream, group, filter, .. } = &reader.selection;
+        if client.stream_denial(stream, group.as_deref(), group.is_some()).is_some()
+            || !client.allows_stream_filter(filter, reader.options.qos)
+        {
+            return Some(WaitFor::Denied(Action::Subscribe));
+        } else if group.is_some() && !client.allows(Action::Replay, filter) {
+            return Some(WaitFor::Denied(Action::Replay));
+        }
+        match self.deliveries().service_lets_read(turn.connection, reader) {
+            None => Some(WaitFor::Room),
+            Some(is_allowed) => (!is_allowed).then_some(WaitFor::Denied(Action::Subscribe)),
+        }
     }
 }

@@ -63,10 +63,11 @@ impl Engine {
         };
         let is_allowed = if may_have(&session.authorizer, publish.topic, item.id <= reader.past_id)
         {
-            // A durable queue queries the identity provider at send time.
+            // A durable queue queries the provider at send time; an HTTP service, only per filter.
+            let is_settled = turn.is_queued || session.authorizer.has_service();
             let mut deliveries = self.deliveries();
             let ask = || deliveries.source_lets_receive(turn.now, turn.connection, publish.topic);
-            turn.is_queued.then_some(true).or_else(ask)
+            is_settled.then_some(true).or_else(ask)
         } else {
             self.counters.dropped.receive_denied += 1;
             Some(false)
@@ -179,7 +180,8 @@ impl Proposals<'_> {
         packet_id: PacketId,
         dup: bool,
     ) -> Option<bool> {
-        let (permissions, publish) = (&self.sessions.get(slot)?.authorizer, message.publish()?);
+        let session = self.sessions.get(slot)?;
+        let (permissions, publish) = (&session.authorizer, message.publish()?);
         let Some((key, reader)) = self.readers.find(slot, text) else {
             // A delivery that has begun is completed. [MQTT-3.10.4-3]
             let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
@@ -203,7 +205,11 @@ impl Proposals<'_> {
         let Selection { stream, group, filter, .. } = &state.selection;
         let is_past = id <= state.past_id;
         let needs_replay = is_past || group.is_some();
-        if permissions.allows_stream_filter(filter, state.options.qos)
+        let is_refused = self.connections.of(session).is_some_and(|it| {
+            permissions.has_service() && it.source_refuses(permissions, filter, state.options.qos)
+        });
+        if !is_refused
+            && permissions.allows_stream_filter(filter, state.options.qos)
             && permissions.stream_denial(stream, group.as_deref(), needs_replay).is_none()
             && (!needs_replay || permissions.allows(Action::Replay, filter))
         {

@@ -1,5 +1,7 @@
 //! Tests per-topic authorisation by an identity provider.
 
+use std::sync::Arc;
+
 use broker_policy::Action::{self, Publish as Write, Receive, Subscribe as Filter};
 use broker_policy::external_user::{ExternalUser, with_will};
 
@@ -13,13 +15,17 @@ const NOTHING: [&str; 0] = [];
 /// Connects `ann`, who may have a will on `gone`. Leaves the CONNACK and later packets unread.
 pub(super) fn enter(rig: &mut Rig, connect: Connect<'_>) -> ConnectionId {
     let ann = ExternalUser { source: "web".into(), is_asked: true, ..ExternalUser::default() };
+    enter_as(rig, connect, with_will(&ann.stored_name("ann"), "gone", Some(true)).unwrap())
+}
+
+/// Connects the external user with this stored name.
+pub(super) fn enter_as(rig: &mut Rig, connect: Connect<'_>, username: Arc<str>) -> ConnectionId {
     let id = rig.open();
     rig.answers.authenticate = false;
     rig.send(id, &Packet::Connect(connect));
     rig.answers.authenticate = true;
     rig.engine.leave_topics_to_source(id, None);
-    let (username, proof) =
-        (with_will(&ann.stored_name("ann"), "gone", Some(true)), AuthMethod::Source);
+    let (username, proof) = (Some(username), AuthMethod::Source);
     rig.engine.authenticated(rig.now, id, AuthOutcome::Accepted { username, proof });
     rig.settle();
     id

@@ -243,7 +243,7 @@ impl Authorizer {
     }
 
     /// Whether the client may read a stream with this filter. An HTTP service cannot grant that
-    /// alone, because it is not queried again when the reader resumes.
+    /// alone, because it is not told the stream's name.
     pub fn allows_stream_filter(&self, filter: &str, qos: QoS) -> bool {
         self.allows_subscription(filter, qos)
             && (!self.has_service() || self.allows_unasked(Action::Subscribe, filter, qos, false))

@@ -21,7 +21,7 @@ fn group_from(start: GroupStart) -> GroupSpec {
     }
 }
 
-fn declared(spec: StreamSpec) -> Rig {
+pub(super) fn declared(spec: StreamSpec) -> Rig {
     let groups = vec![group_from(GroupStart::First)];
     broker_with(EngineConfig::default(), StreamSpec { groups, ..spec })
 }

@@ -2,6 +2,7 @@
 
 mod acl;
 mod groups;
+mod http_authorizer;
 mod load;
 mod replay;
 
