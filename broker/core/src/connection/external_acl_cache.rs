@@ -165,6 +165,17 @@ impl TopicAuthCache {
         answers: Vec<TopicDecision>,
     ) {
         self.holds_delivery &= action != Action::Receive;
+        if action == Action::Subscribe {
+            // A subscription may be granted at a lower QoS, whose earlier denial is now outdated.
+            for (_, decisions) in self.answers.iter_mut().filter(|(key, _)| key.0 == action) {
+                for topic in answers.iter().map(|it| &it.question.topic) {
+                    if decisions.get(topic).is_some_and(|it| it.0 != Some(true)) {
+                        decisions.remove(topic);
+                        self.bytes -= ANSWER_BYTES + topic.len();
+                    }
+                }
+            }
+        }
         // For a delivery, an HTTP service is asked about the subscriptions.
         let action = if action == Action::Receive && client.has_service() {
             Action::Subscribe

@@ -1,19 +1,16 @@
 //! Delivers messages to sessions: sends them immediately if possible, or else queues them.
 
-use broker_policy::Action;
-
 use super::outgoing::{Outgoing, Sent};
-use super::output_buffers::AckPacket;
 use super::publish_frame_cache::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::sys::is_of_broker;
 use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::packet::Publish;
-use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
+use crate::codec::{PublishHeader, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
 use crate::engine::split_borrows::{Deliveries, Outputs};
 use crate::engine::trace::TracedDrop;
 use crate::router::Target;
-use crate::session::{Delivery, QueueLimits, Resend, Session, SessionSlot, Sessions, Since};
+use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Sessions, Since};
 use crate::state::DropCause;
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
@@ -40,7 +37,7 @@ impl Engine {
         }
         self.pump_durable(now, slot, connection);
         while self.outputs().has_room(connection)
-            && self.deliveries().resend_one(now, slot, connection)
+            && self.proposals().resend_one(now, slot, connection)
         {}
         while self.outputs().has_room(connection) && self.send_queued(now, slot, connection) {}
         self.deliveries().note_queue_change(slot);
@@ -250,50 +247,6 @@ impl Deliveries<'_> {
         if session.queue.begins_to_drop() {
             self.effects.push(Effect::Dropping { client_id: session.client_id.clone() });
         }
-    }
-
-    /// Sends one PUBLISH or PUBREL again. Spec: MQTT 5.0 section 4.4 [MQTT-4.4.0-1].
-    fn resend_one(&mut self, now: Millis, slot: SessionSlot, connection: ConnectionSlot) -> bool {
-        let Some(state) = self.connections.at_mut(connection) else { return false };
-        let Some(session) = self.sessions.get_mut(slot) else { return false };
-        let (is_recheck_due, authorizer) = (session.is_recheck_due, &session.authorizer);
-        let denied = &mut self.counters.dropped.receive_denied;
-        let resend = session.in_flight.resend(state.send_window, |delivery| {
-            let topic = delivery.message.topic();
-            if is_recheck_due && !authorizer.allows(Action::Receive, topic)
-                || !state.decide_delivery(self.effects, |asked| {
-                    let held = (&session.subscriptions, self.readers.of(slot));
-                    asked.lets_receive(now, authorizer, held, topic)
-                })?
-            {
-                *denied += 1;
-                return Some(true);
-            }
-            Some(delivery.message.publish().is_none())
-        });
-        let resend = match resend {
-            None => None,
-            Some(Resend::PubRel(packet_id)) => Some((packet_id, None)),
-            Some(Resend::Publish(packet_id, delivery)) => Some((packet_id, Some(delivery.clone()))),
-        };
-        // Messages that can no longer be sent were discarded.
-        self.count_in_flight(slot);
-        let (packet_id, delivery) = match resend {
-            None => return false,
-            Some((packet_id, None)) => {
-                self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
-                return true;
-            }
-            Some((packet_id, Some(delivery))) => (packet_id, delivery),
-        };
-        if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), true)
-            == Sent::TooLarge
-            && let Some(session) = self.sessions.get_mut(slot)
-        {
-            session.in_flight.withdraw(packet_id);
-            self.count_in_flight(slot);
-        }
-        true
     }
 
     /// Sends a message for the first time. QoS 1 and 2 require a free in-flight slot.

@@ -59,12 +59,19 @@ impl Engine {
         };
         let Some(client) = self.sessions.get(session).map(|it| &it.authorizer) else { return };
         asked.learn(now, client, action, answers);
+        let has_service = client.has_service();
         match action {
             Action::Receive => {
                 self.pump(now, session);
                 self.read_at_once(now, session);
             }
-            _ => self.resume(now, id, PauseReason::Authorisation),
+            _ => {
+                if action == Action::Subscribe && has_service {
+                    // The new decisions may allow a paused stream reader.
+                    self.readers.permissions_changed(session);
+                }
+                self.resume(now, id, PauseReason::Authorisation);
+            }
         }
     }
 

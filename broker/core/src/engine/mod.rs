@@ -13,22 +13,22 @@
 //! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
 //! | `validation`, `hooks` | apply schemas and extension hooks |
-//! | `deliver`, `frames` | send messages to clients |
+//! | `deliver`, `resend`, `publish_frame_cache` | send messages to clients |
 //! | `external_acl` | authorises topics through an identity provider |
-//! | `shared`, `redispatch` | select members of shared subscriptions |
+//! | `shared_subscriptions`, `redispatch` | select members of shared subscriptions |
 //! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages |
 //! | `durable` | serves the sessions in the replicated state |
 //! | `streams` | serves stream subscriptions |
 //! | `order` | keeps a client's packets in order across brokers and the Raft log |
 //! | `rate_limit`, `backpressure` | throttle publishers |
-//! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
+//! | `timeout`, `policy_update`, `ack_after_commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
 //! | `events` | emits connection, subscription and drop events for rules |
 //! | `devices` | reports connections and refusals to the device registry |
 //! | `timeline`, `bans` | record connection history; reject banned clients |
 //! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
 //! | `trace` | records packets, messages and drops for live traces |
-//! | `topics`, `listener` | apply topic rewrites, automatic subscriptions and listener options |
+//! | `rewrite_auto_subscribe`, `listener_restrictions` | apply topic rewrites, automatic subscriptions and listener options |
 
 mod ack;
 mod ack_after_commit;
@@ -71,6 +71,7 @@ mod receive;
 mod redirect;
 mod redispatch;
 mod rejection_log;
+mod resend;
 mod retained;
 mod retained_catch_up;
 mod rewrite_auto_subscribe;

@@ -138,6 +138,11 @@ impl Readers {
         self.all.range(keys_of(slot)).map(|(_, reader)| &reader.state)
     }
 
+    pub(super) fn get(&self, slot: SessionSlot, text: &str) -> Option<(Key, &ReaderState)> {
+        let mut own = self.all.range(keys_of(slot)).map(|(key, reader)| (*key, &reader.state));
+        own.find(|(_, state)| state.tag.text() == text)
+    }
+
     pub(super) fn find(&mut self, slot: SessionSlot, text: &str) -> Option<(Key, &mut Reader)> {
         let mut own = self.all.range_mut(keys_of(slot)).map(|(key, reader)| (*key, &mut **reader));
         own.find(|(_, reader)| reader.state.tag.text() == text)

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use broker_config::stream_address::StreamAddress;
 use broker_policy::{Action, Authorizer};
 
-use super::scheduler::Key;
+use super::scheduler::{Key, Readers};
 use super::{Turn, WaitFor};
 use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
-use crate::connection::ConnectionSlot;
+use crate::connection::{Connection, ConnectionSlot};
 use crate::engine::Engine;
 use crate::engine::config::size;
 use crate::engine::durable::{CommitLevel, Completion};
@@ -18,7 +18,7 @@ use crate::engine::publish_frame_cache::mount_bytes;
 use crate::engine::split_borrows::{Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::router::Message;
-use crate::session::{ReaderTag, SessionSlot, Since};
+use crate::session::{Delivery, ReaderTag, SessionSlot, Since};
 use crate::state::streams::{ID_PROPERTY as ID, Item, ReaderProperties, TRY_PROPERTY as TRY};
 use crate::state::{ConsumerOperation, Operation, Position, ReaderState, Selection, SessionRef};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
@@ -44,6 +44,42 @@ pub(super) enum SendResult {
 fn may_have(permissions: &Authorizer, topic: &str, is_past: bool) -> bool {
     permissions.allows(Action::Receive, topic)
         && (!is_past || permissions.allows(Action::Replay, topic))
+}
+
+/// Whether the client may still use this reader for a message that it has not acknowledged.
+fn may_read(client: &Authorizer, on: Option<&Connection>, reader: &ReaderState, id: u64) -> bool {
+    let (Selection { stream, group, filter, .. }, qos) = (&reader.selection, reader.options.qos);
+    let needs_replay = id <= reader.past_id || group.is_some();
+    !(client.has_service() && on.is_some_and(|it| it.source_refuses(client, filter, qos)))
+        && client.allows_stream_filter(filter, qos)
+        && client.stream_denial(stream, group.as_deref(), needs_replay).is_none()
+        && (!needs_replay || client.allows(Action::Replay, filter))
+}
+
+fn property<'a>(publish: &Publish<'a>, name: &str) -> Option<&'a str> {
+    Some(publish.properties.user_properties.iter().find(|it| it.0 == name)?.1)
+}
+
+/// A reader that has lost its permission, and the ID of the message that it must read again.
+pub(in crate::engine) struct Rewind(Key, u64);
+
+impl Readers {
+    /// Whether an in-memory session's unacknowledged message may be resent. `None` unless it is from
+    /// one of the session's readers.
+    pub(in crate::engine) fn may_resend(
+        &self,
+        (slot, client): (SessionSlot, &Authorizer),
+        connection: &Connection,
+        delivery: &Delivery,
+    ) -> Option<Result<bool, Rewind>> {
+        let (_, text) = ReaderTag::split(delivery.share.as_deref()?)?;
+        let ((key, reader), publish) = (self.get(slot, text)?, delivery.message.publish()?);
+        let id = property(&publish, ID)?.parse().ok()?;
+        Some(match may_read(client, Some(connection), reader, id) {
+            true => Ok(may_have(client, publish.topic, id <= reader.past_id)),
+            false => Err(Rewind(key, id)),
+        })
+    }
 }
 
 impl Engine {
@@ -144,6 +180,7 @@ impl Engine {
             // A member's unacknowledged messages return to its group.
             let is_kept = it.is_persistent() && reader.selection.group.is_none();
             let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
+            let delivery = delivery.map(|it| Delivery { share: Some(reader.tag.to_share()), ..it });
             it.in_flight.push(qos, delivery, Since::at(turn.now))
         });
         let header = PublishHeader { dup: false, qos, retain, packet_id };
@@ -190,7 +227,7 @@ impl Proposals<'_> {
                     && may_have(permissions, publish.topic, true)
             });
         };
-        let value = |of| Some(publish.properties.user_properties.iter().find(|it| it.0 == of)?.1);
+        let value = |name| property(&publish, name);
         let (id, state): (u64, _) = (value(ID)?.parse().ok()?, &reader.state);
         if state.selection.group.is_some() {
             let failures =
@@ -202,27 +239,17 @@ impl Proposals<'_> {
             self.counters.dropped.expired += 1;
             return None;
         }
-        let Selection { stream, group, filter, .. } = &state.selection;
-        let is_past = id <= state.past_id;
-        let needs_replay = is_past || group.is_some();
-        let is_refused = self.connections.of(session).is_some_and(|it| {
-            permissions.has_service() && it.source_refuses(permissions, filter, state.options.qos)
-        });
-        if !is_refused
-            && permissions.allows_stream_filter(filter, state.options.qos)
-            && permissions.stream_denial(stream, group.as_deref(), needs_replay).is_none()
-            && (!needs_replay || permissions.allows(Action::Replay, filter))
-        {
-            return Some(may_have(permissions, publish.topic, is_past));
+        if may_read(permissions, self.connections.of(session), state, id) {
+            return Some(may_have(permissions, publish.topic, id <= state.past_id));
         }
-        if group.is_none() {
-            self.rewind_reader(key, id);
+        if state.selection.group.is_none() {
+            self.rewind_reader(Rewind(key, id));
         }
         Some(false)
     }
 
-    /// Moves a reader that has lost its permission back to a message that it had already queued.
-    fn rewind_reader(&mut self, key: Key, id: u64) -> Option<()> {
+    /// Moves a reader that has lost its permission back to a message that it had already read.
+    pub(in crate::engine) fn rewind_reader(&mut self, Rewind(key, id): Rewind) -> Option<()> {
         self.readers.wake(key);
         let reader = self.readers.get_mut(key)?;
         let offset = self.durable.store()?.streams().seek(&reader.state.selection.stream, id)?;
@@ -230,8 +257,8 @@ impl Proposals<'_> {
             return None;
         }
         reader.state.position = Position { offset, least_id: id, ..reader.state.position };
-        (reader.is_rewound, reader.saved.0) = (true, offset);
         let (client_id, attachment) = self.sessions.durable_key(key.slot)?;
+        (reader.is_rewound, reader.saved.0) = (true, offset);
         let session = SessionRef { client_id: &client_id, attachment };
         let open = ConsumerOperation::Open {
             session,

@@ -26,6 +26,26 @@ fn each_message_of_the_past_needs_both_permissions_and_a_live_one_needs_no_repla
 }
 
 #[test]
+fn unacknowledged_messages_wait_for_a_reader_that_resumes_without_permission() {
+    let no_subscribe = [(AclType::SubscribePattern, "#", false), (AclType::Replay, "#", true)];
+    for rules in [&[][..], &no_subscribe] {
+        for qos in [AtLeastOnce, ExactlyOnce] {
+            for mut rig in [broker(), broker().with_sessions_in_memory()] {
+                rig.append("t/a", 0..3);
+                let reader = rig.reader(with_window(returning("r"), 2), FIRST, qos);
+                assert_eq!(numbers(&rig.take(reader)), [0, 1]);
+                rig.lose(reader);
+                rig.set_rules(rules);
+                let reader = rig.come(returning("r"));
+                assert_eq!(rig.consume(reader), NOTHING);
+                rig.grant_replay(&[]);
+                assert_eq!(rig.consume(reader), [0, 1, 2]);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_revoked_permission_pauses_a_running_replay() {
     let no_subscribe = [(AclType::SubscribePattern, "#", false), (AclType::Replay, "#", true)];
     let [no_stream, no_past] = [AclType::SubscribePattern, AclType::Replay]

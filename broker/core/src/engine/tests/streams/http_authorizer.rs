@@ -89,14 +89,25 @@ fn a_resumed_session_receives_nothing_if_the_service_has_revoked_only_its_filter
 
 #[test]
 fn a_stream_reader_continues_without_a_gap_when_the_service_allows_its_filter_again() {
-    let mut rig = broker();
-    subscribe_and_leave(&mut rig, STREAM);
-    let denied = log_in(&mut rig);
-    serve(&mut rig, |_| false);
-    rig.lose(denied);
-    let reader = log_in(&mut rig);
-    serve(&mut rig, |_| true);
-    assert_eq!(rig.consume(reader), [0, 1]);
+    for filter in &FILTERS[2..] {
+        for resubscribes_at in [None, Some(AtLeastOnce), Some(ExactlyOnce)] {
+            for mut rig in brokers() {
+                subscribe_and_leave(&mut rig, filter);
+                let mut reader = log_in(&mut rig);
+                serve(&mut rig, |_| false);
+                rig.wait(1);
+                match resubscribes_at {
+                    Some(qos) => rig.send(reader, &subscribe(2, filter, qos)),
+                    None => {
+                        rig.lose(reader);
+                        reader = log_in(&mut rig);
+                    }
+                }
+                serve(&mut rig, |_| true);
+                assert_eq!(rig.consume(reader), [0, 1], "{filter} {resubscribes_at:?}");
+            }
+        }
+    }
 }
 
 #[test]
