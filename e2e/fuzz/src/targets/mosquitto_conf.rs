@@ -180,7 +180,10 @@ fn placed(fault: &ConfError, main: &str, included: &str) {
     if let ConfError::Unknown { at, name, .. } = fault {
         let text = if &*at.file == MAIN { main } else { included };
         let line = text.split('\n').nth(at.line as usize - 1).unwrap_or_default();
-        assert!(line.contains(name.as_str()), "{shown:?}: the line is {line:?}");
+        assert!(
+            line.contains(name.trim_end_matches("[redacted]")),
+            "{shown:?}: the line is {line:?}"
+        );
     }
 }
 
