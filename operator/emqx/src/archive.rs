@@ -3,14 +3,14 @@
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
-use operator_migration::{Error, Input, Location, file_name};
+use operator_migration::{Error, Input, Location, file_name, has_suffix};
 
 /// Maximum unpacked size.
 const BYTES_MAX: u64 = 1 << 30;
 const ENTRIES_MAX: usize = 10_000;
 
 pub(crate) fn is_archive(name: &str) -> bool {
-    [".tar.gz", ".tgz"].iter().any(|end| name.to_ascii_lowercase().ends_with(end))
+    [".tar.gz", ".tgz"].iter().any(|end| has_suffix(name, end))
 }
 
 /// Whether the name is the one that EMQX gives an export.

@@ -13,6 +13,9 @@ mod listeners;
 mod remote;
 mod state;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
 
@@ -54,6 +57,8 @@ struct Source<'a> {
     mounts: Vec<String>,
     /// The directory of the export's tables.
     tables: Option<String>,
+    /// The files that were matched to a configured path only by its end.
+    guesses: RefCell<BTreeSet<String>>,
 }
 
 /// Imports EMQX's files. `users` names further user files of the input.
@@ -74,6 +79,10 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
     for section in OPERATIONAL {
         let text = "The operator manages the brokers, their logs, metrics and console. See the production guide";
         plan.note_unused(Different, text, &root.get(section));
+    }
+    for guess in source.guesses.take() {
+        let text = "These files were read in place of another path. Check that each is the file that EMQX uses";
+        plan.report.about(Different, text, guess);
     }
     plan.note_rest(&root);
     plan.finish()

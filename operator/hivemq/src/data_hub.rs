@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{Error, Input, Location, Plan, beside, file_name, object_name};
+use operator_migration::{
+    Error, Input, Location, Plan, beside, file_name, has_suffix, object_name,
+};
 use serde_json::{Value, json};
 
 /// Steps that only observe or annotate a message.
@@ -62,12 +64,16 @@ fn version(schema: &Value) -> Option<Value> {
 pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let (mut schemas, mut policies) = (Schemas::new(), Vec::new());
     let is_other_policy = |name: &str| {
-        input.main.as_ref().is_some_and(|main| main.ends_with(".json") && main != name)
+        input.main.as_ref().is_some_and(|main| has_suffix(main, ".json") && main != name)
     };
-    for name in input.names().filter(|name| name.ends_with(".json")) {
+    for name in input.names().filter(|name| has_suffix(name, ".json")) {
         let text = input.text(name).unwrap_or_default();
         if is_policy(&text) && !is_other_policy(name) {
             policies.extend(objects(name, &text)?);
+            if serde_json::from_str(&text).is_ok_and(|it: Value| it["_links"]["next"].is_string()) {
+                let advice = "These responses have more pages of policies. Add those pages, and remove _links from each";
+                plan.report.about(Wider, advice, name);
+            }
         } else if text.contains("\"schemaDefinition\"") {
             for (schema, at) in objects(name, &text)? {
                 let unknown = || {
@@ -184,7 +190,7 @@ fn add_policy(
     }
     if list(&policy["onSuccess"]["pipeline"]).iter().any(|step| step["functionId"] == "Mqtt.drop") {
         let spec = json!({"topics": [filter], "versions": [{"version": 1, "jsonSchema": {"not": {}}}], "required": true});
-        plan.add_object("MqttSchema", &object_name(&format!("{id}.drop")), spec, at.to_string());
+        plan.add_object("MqttSchema", &object_name(&format!("{id}/drop")), spec, at.to_string());
         plan.note_line(
             Different,
             "These policies also drop valid messages, so a second MqttSchema rejects all",
@@ -196,7 +202,7 @@ fn add_policy(
             .zip(&mut versions)
             .for_each(|(number, version): (u32, _)| version["version"] = json!(number));
         let name =
-            object_name(&if index == 0 { id.to_owned() } else { format!("{id}.{}", index + 1) });
+            object_name(&if index == 0 { id.to_owned() } else { format!("{id}/{}", index + 1) });
         let spec = json!({"topics": [filter], "versions": versions, "compatibility": "None", "onFailure": on_failure, "required": true});
         plan.add_object("MqttSchema", &name, spec, at.to_string());
     }

@@ -11,6 +11,7 @@ mod xml;
 use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{
     AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
+    has_suffix,
 };
 
 /// Extensions that never authenticate or authorise, or that the import translates.
@@ -39,9 +40,8 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
             || name.contains("-archive/")
             || file_name(name).contains("template")
     };
-    let is_in_use = |name: &&str| {
-        name.to_ascii_lowercase().ends_with(".xml") && !is_copy(name) && !is_disabled(input, name)
-    };
+    let is_in_use =
+        |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
     input.only(input.names().filter(is_in_use).filter(has_root))
 }
 
@@ -86,9 +86,8 @@ fn may_reject(input: &Input<'_>) -> bool {
 pub fn is_source(input: &Input<'_>) -> bool {
     let is_own = |name: &str| {
         let text = || input.text(name).unwrap_or_default();
-        name.to_ascii_lowercase().ends_with(".xml")
-            && matches!(xml::root_name(&text()), Some("hivemq" | "file-rbac"))
-            || name.ends_with(".json") && data_hub::is_policy(&text())
+        has_suffix(name, ".xml") && matches!(xml::root_name(&text()), Some("hivemq" | "file-rbac"))
+            || has_suffix(name, ".json") && data_hub::is_policy(&text())
     };
     input.main.as_deref().map_or_else(|| input.names().any(is_own), is_own)
 }

@@ -65,6 +65,12 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
+/// Whether a name ends with this lower-case suffix, in any case.
+#[must_use]
+pub fn has_suffix(name: &str, suffix: &str) -> bool {
+    name.to_ascii_lowercase().ends_with(suffix)
+}
+
 /// Resolves a path against a file's directory; `None` if it leaves the input.
 #[must_use]
 pub fn beside(file: &str, path: &str) -> Option<String> {
@@ -132,7 +138,8 @@ impl<'a> Input<'a> {
     }
 
     /// The name that a container's path has in the input, if a mount covers it. The file may be missing.
-    fn mounted(&self, path: &str) -> Option<String> {
+    #[must_use]
+    pub fn mounted(&self, path: &str) -> Option<String> {
         self.mounts.iter().rev().find_map(|(target, name)| {
             let rest =
                 path.strip_prefix(target).filter(|it| it.is_empty() || it.starts_with('/'))?;
@@ -140,20 +147,25 @@ impl<'a> Input<'a> {
         })
     }
 
-    /// Finds the file that a configuration refers to: through a mount, or else by the longest common
-    /// end of the paths.
+    /// Finds the file that a configuration refers to: through a mount, or else the candidate
+    /// with the longest common end of the paths.
     ///
     /// # Errors
     /// Several files match equally well.
-    pub fn find(&self, path: &str) -> Result<Option<String>, Error> {
+    pub fn find(
+        &self,
+        path: &str,
+        is_candidate: impl Fn(&str) -> bool,
+    ) -> Result<Option<String>, Error> {
         if let Some(name) = self.mounted(path) {
             return Ok(self.has(&name).then_some(name));
         }
         let common = |name: &str| {
             name.rsplit('/').zip(path.rsplit(['/', '\\'])).take_while(|(a, b)| a == b).count()
         };
-        let best = self.names().map(common).max().filter(|best| *best > 0);
-        self.only(self.names().filter(|name| Some(common(name)) == best))
+        let names = || self.names().filter(|name| is_candidate(name));
+        let best = names().map(common).max().filter(|best| *best > 0);
+        self.only(names().filter(|name| Some(common(name)) == best))
     }
 
     /// The file that is nearest to the top of the input.

@@ -6,6 +6,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
+use operator_migration::has_suffix;
 
 /// Deep enough for HiveMQ's extensions inside a project.
 const DEPTH_MAX: usize = 8;
@@ -82,7 +83,7 @@ impl SourceTree {
     pub(super) fn read(&self, name: &str) -> Result<Vec<u8>, String> {
         let path = self.files.get(name).and_then(Option::as_ref);
         let path = path.ok_or("it is not a regular file inside the input: copy it there")?;
-        let bytes_max = if name.ends_with("gz") { ARCHIVE_BYTES_MAX } else { TEXT_BYTES_MAX };
+        let bytes_max = if has_suffix(name, "gz") { ARCHIVE_BYTES_MAX } else { TEXT_BYTES_MAX };
         let file = File::open(path).map_err(|error| error.to_string())?;
         if file.metadata().map_err(|error| error.to_string())?.len() > bytes_max {
             return Err(format!("it has more than {} MiB", bytes_max >> 20));

@@ -2,7 +2,7 @@
 
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 use operator_migration::{Error, Location};
-use regex::Regex;
+use regex::bytes::{Regex, RegexBuilder};
 
 use crate::erlang::{Term, text};
 
@@ -40,13 +40,34 @@ pub(super) struct Rule {
     pub(super) at: Location,
 }
 
+/// Syntax that the `regex` crate accepts with another meaning than PCRE's.
+const OTHER_SYNTAX: [&str; 6] = ["&&", "--", "~~", r"\<", r"\>", r"\v"];
+/// Syntax with which EMQX treats each byte above ASCII as a Latin-1 character.
+const LATIN_1_SYNTAX: [&str; 8] = [r"\w", r"\W", r"\s", r"\S", r"\b", r"\B", "[:", "(?"];
+
+/// The only name that a pattern such as `^name$` matches.
+fn exact_name(pattern: &str) -> Option<&str> {
+    let name = pattern.strip_prefix('^')?.strip_suffix('$')?;
+    name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it)).then_some(name)
+}
+
+/// Compiles `{re, PATTERN}` to match bytes, as EMQX does. `None` if it could match other names here.
+fn pattern(term: &Term) -> Option<Regex> {
+    let text = term.tagged().filter(|(tag, _)| *tag == "re")?.1.text()?;
+    let is_portable = text.is_ascii() && !OTHER_SYNTAX.iter().any(|it| text.contains(it));
+    (is_portable || exact_name(text).is_some())
+        .then(|| RegexBuilder::new(text).unicode(false).build().ok())?
+}
+
 impl Who {
-    pub(super) fn of(term: &Term) -> Self {
-        let pattern =
-            |term: &Term| Regex::new(term.tagged().filter(|(tag, _)| *tag == "re")?.1.text()?).ok();
-        let all = |term: &Term| term.items().iter().map(Self::of).collect();
+    /// With `has_any_name`, `{user, all}` and `{client, all}` match every client, as in EMQX 4.
+    pub(super) fn of(term: &Term, has_any_name: bool) -> Self {
+        let all = |term: &Term| term.items().iter().map(|it| Self::of(it, has_any_name)).collect();
         let known = match term.tagged() {
             None => (term.text() == Some("all")).then_some(Self::All),
+            Some(("user" | "client", Term::Atom(name))) if has_any_name && name == "all" => {
+                Some(Self::All)
+            }
             Some(("user" | "username", name)) => name
                 .text()
                 .map(|it| Self::Username(it.to_owned()))
@@ -74,7 +95,12 @@ impl Who {
             Self::All => Some(true),
             // The caller passes each name that a rule mentions, so an unknown name is another one.
             Self::Username(name) => Some(username == Some(name)),
-            Self::UsernameMatches(pattern) => Some(pattern.is_match(username?)),
+            Self::UsernameMatches(pattern) => username
+                .filter(|name| {
+                    name.is_ascii()
+                        || !LATIN_1_SYNTAX.iter().any(|it| pattern.as_str().contains(it))
+                })
+                .map(|name| pattern.is_match(name.as_bytes())),
             Self::ClientId(id) => Some(client_id? == id),
             Self::And(parts) => combine(parts, false),
             Self::Or(parts) => combine(parts, true),
@@ -95,13 +121,7 @@ impl Who {
     pub(super) fn names(&self) -> Vec<&str> {
         match self {
             Self::Username(name) => vec![name],
-            Self::UsernameMatches(pattern) => {
-                let name =
-                    pattern.as_str().strip_prefix('^').and_then(|rest| rest.strip_suffix('$'));
-                Vec::from_iter(name.filter(|name| {
-                    name.chars().all(|it| it.is_alphanumeric() || "-_".contains(it))
-                }))
-            }
+            Self::UsernameMatches(pattern) => Vec::from_iter(exact_name(pattern.as_str())),
             Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::names).collect(),
             _ => Vec::new(),
         }
@@ -178,14 +198,18 @@ pub(super) fn parse_file(
     let (terms, all) = (text::parse(content, start)?, Term::Atom("all".to_owned()));
     let has_action =
         |name| terms.iter().any(|(term, _)| term.tuple().get(2).and_then(Term::text) == Some(name));
+    let is_certain = has_action("pubsub");
     let is_version_4 =
-        has_action("pubsub") || may_be_version_4 && !has_action("all") && !content.contains("${");
+        is_certain || may_be_version_4 && !has_action("all") && !content.contains("${");
     let mut rules = Vec::new();
     for (term, at) in &terms {
+        // If the version is only a guess, it must not widen an Allow.
+        let denies = term.tuple().first().and_then(Term::text) == Some("deny");
+        let who_of = |who| Who::of(who, is_certain || is_version_4 && denies);
         let rule = match term.tuple() {
-            [permission, who] => Rule::new([permission, &all, &all], Who::of(who), at),
+            [permission, who] => Rule::new([permission, &all, &all], who_of(who), at),
             [permission, who, action, topics] => {
-                Rule::new([permission, action, topics], Who::of(who), at)
+                Rule::new([permission, action, topics], who_of(who), at)
             }
             _ => None,
         };

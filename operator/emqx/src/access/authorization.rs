@@ -56,7 +56,7 @@ fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
                     let who = if more.text() == Some("all") {
                         who.clone()
                     } else {
-                        Who::And(vec![who.clone(), Who::of(more)])
+                        Who::And(vec![who.clone(), Who::of(more, false)])
                     };
                     Rule::new([permission, action, topic], who, &at)
                 }

@@ -232,13 +232,17 @@ pub(super) fn add(
             [] => Ok(Password::Plain(field("password").to_vec())),
             hash => scheme.password(hash, field("salt")),
         };
+        let is_superuser = field("is_superuser") == b"true";
+        if !is_superuser && field("is_superuser").eq_ignore_ascii_case(b"true") {
+            return Err(at.error("EMQX reads is_superuser only in lower case: write true or false"));
+        }
         let user = User {
             password,
             client_id: pins_client_id.then(|| name.to_owned()),
             groups: Vec::new(),
             at,
         };
-        if plan.add_user(name, user) && field("is_superuser").eq_ignore_ascii_case(b"true") {
+        if plan.add_user(name, user) && is_superuser {
             superusers.push(name.to_owned());
         }
     }

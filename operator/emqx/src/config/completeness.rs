@@ -1,7 +1,7 @@
 //! Decides whether the input has all of a node's settings. Only then can an absent one be assumed to
 //! have EMQX's default, which admits every client and allows every topic.
 
-use operator_migration::{Input, Location};
+use operator_migration::{Input, Location, has_suffix};
 
 use super::deployment::{Deployment, is_yaml};
 use super::{HOME, LAYERS};
@@ -34,7 +34,7 @@ pub(super) fn gaps(
             && !deployment.variables.contains_key(*word)
     };
     let may_set =
-        |name: &&str| is_yaml(name) || name.ends_with(".env") || name.ends_with("Dockerfile");
+        |name: &&str| is_yaml(name) || has_suffix(name, ".env") || name.ends_with("Dockerfile");
     for name in input.names().filter(may_set) {
         let text = input.text(name).unwrap_or_default();
         for (line, number) in text.lines().zip(1..) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use data_encoding::BASE64;
 use operator_migration::Difference::Translated;
-use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use operator_migration::{Error, Input, Location, Plan, beside, file_name, has_suffix};
 use serde_json::{Value, json};
 
 use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file};
@@ -26,7 +26,7 @@ pub(super) struct Deployment {
 }
 
 pub(super) fn is_yaml(name: &str) -> bool {
-    [".yaml", ".yml"].iter().any(|end| name.to_ascii_lowercase().ends_with(end))
+    [".yaml", ".yml"].iter().any(|end| has_suffix(name, end))
 }
 
 fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Error> {

@@ -8,7 +8,7 @@ mod variables;
 use broker_config::replace_placeholders;
 use operator_migration::Difference::{Note, Unsupported};
 use operator_migration::{
-    Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name,
+    Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
 };
 use serde_json::Value;
 
@@ -60,7 +60,7 @@ fn kind_of(input: &Input<'_>, name: &str) -> Option<Kind> {
             rest.trim_start().starts_with(['.', '{', '=', ':']) && rest.contains(['{', '='])
         })
     };
-    if name.ends_with(".hocon") || file_name(name) == "emqx.conf" {
+    if has_suffix(name, ".hocon") || file_name(name) == "emqx.conf" {
         Some(Kind::Hocon)
     } else if access::is_acl_file(&text) || access::is_user_file(&text) {
         Some(Kind::Access)
@@ -72,7 +72,7 @@ fn kind_of(input: &Input<'_>, name: &str) -> Option<Kind> {
 }
 
 fn is_env_file(input: &Input<'_>, name: &str) -> bool {
-    name.ends_with(".env") && kind_of(input, name) == Some(Kind::Variables)
+    has_suffix(name, ".env") && kind_of(input, name) == Some(Kind::Variables)
 }
 
 /// Whether the input is EMQX's.
@@ -163,7 +163,10 @@ pub(crate) fn load<'a>(
         .iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
-    Ok((Source { input, config, is_complete, mounts, tables }, service))
+    Ok((
+        Source { input, config, is_complete, mounts, tables, guesses: Default::default() },
+        service,
+    ))
 }
 
 fn find_layers(
@@ -178,7 +181,7 @@ fn find_layers(
         let found = if place == Some(index) {
             named.cloned()
         } else {
-            input.find(&format!("{HOME}/{layer}"))?
+            input.find(&format!("{HOME}/{layer}"), |_| true)?
         };
         // One file may be mounted under the name of another layer.
         layers.push(found.filter(|name| layers.iter().flatten().all(|known| known != name)));
@@ -216,8 +219,9 @@ impl Reader<'_> {
                 )));
             }
             let name = beside(&at.file, path).filter(|name| self.input.has(name));
+            let full = container_path(path, "etc/");
             let name = name.map_or_else(
-                || self.input.find(&container_path(path, "etc/")),
+                || self.input.find(&full, |name| may_stand_for(name, &full)),
                 |name| Ok(Some(name)),
             )?;
             // EMQX skips a missing file, but this one may exist there and restrict access.
@@ -258,6 +262,14 @@ fn container_path(path: &str, base: &str) -> String {
     }
 }
 
+/// An installation's `etc/` has a default `acl.conf` and a demo CA, so a file there must not stand in
+/// for one with the same name elsewhere.
+fn may_stand_for(name: &str, path: &str) -> bool {
+    let name = format!("/{name}");
+    let Some((_, rest)) = name.rsplit_once("/etc/") else { return true };
+    [format!("/etc/{rest}"), format!("/emqx/{rest}")].iter().any(|end| path.ends_with(end))
+}
+
 impl Source<'_> {
     /// A protocol setting. Listeners use the default zone, which overrides the global section.
     pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
@@ -272,12 +284,15 @@ impl Source<'_> {
 
     /// The input's name for a configured path.
     pub(crate) fn find(&self, path: &str) -> Result<Option<String>, Error> {
-        let found = self.input.find(&container_path(path, ""))?;
-        // The dashboard's ACL file has the same name as the one that it replaces.
-        let is_other = |name: &str| {
-            path.contains("authz/") && !name.contains("authz/") && name.contains("etc/")
+        let full = container_path(path, "");
+        let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
+        let is_guess = |name: &&String| {
+            self.input.mounted(&full).is_none()
+                && ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}"))
         };
-        Ok(found.filter(|name| !is_other(name)))
+        let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));
+        self.guesses.borrow_mut().extend(guess);
+        Ok(found)
     }
 
     /// The PEM text that a setting contains or refers to.

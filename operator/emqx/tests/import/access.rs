@@ -64,7 +64,7 @@ fn a_user_file_gives_the_same_users_however_it_was_saved() {
     for variant in [
         format!("\u{FEFF}{}", plain.replace('\n', "\r\n")).into_bytes(),
         plain.replace(',', ";").into(),
-        format!("sep=;\n{}", plain.replace(',', ";").replace("true", "TRUE")).into(),
+        format!("sep=;\n{}", plain.replace(',', ";")).into(),
         plain.replace(',', "\t").replace(SHA256, &SHA256.to_uppercase()).into(),
         format!("Salt,is_superuser,\"user_id\",password_hash\n4f1c,true,root,{SHA256}\n\n4f1c,,pümp,{SHA256}").into(),
         format!("\u{FEFF}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -72,6 +72,14 @@ fn a_user_file_gives_the_same_users_however_it_was_saved() {
     ] {
         assert!(result(with_users("", &variant)) == expected, "{}", String::from_utf8_lossy(&variant));
     }
+}
+
+#[test]
+fn a_superuser_flag_that_emqx_would_read_as_false_is_an_error() {
+    let conf = format!("authentication = {BUILT_IN}");
+    let users = "user_id,password,is_superuser\nann,pw,FALSE\nroot,pw,TRUE";
+    let error = error(&[("emqx.conf", &*conf), ("users.csv", users)]);
+    assert!(error.contains("users.csv:3") && error.contains("write true or false"), "{error}");
 }
 
 #[test]
@@ -129,6 +137,41 @@ fn a_username_pattern_covers_the_imported_users_and_says_so() {
     let may = |name| policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
     assert!(may("ann") && !may("pump-1"));
     assert_says(&there, Different, &["Add new users to their MqttAcls", "acl.conf:1"]);
+}
+
+#[test]
+fn a_username_pattern_allows_no_name_that_emqx_would_not_match_byte_by_byte() {
+    let conf = format!("authentication = {BUILT_IN}");
+    for (rules, name, is_allowed) in [
+        (r#"{allow, {user, {re, "^dev-\\w+$"}}, all, ["a"]}. {deny, all}."#, "dev-1", true),
+        (r#"{allow, {user, {re, "^dev-\\w+$"}}, all, ["a"]}. {deny, all}."#, "dev-泵", false),
+        (r#"{allow, {user, {re, "^dev-"}}, all, ["a"]}. {deny, all}."#, "dev-泵", true),
+        (r#"{allow, {user, {re, "^泵站$"}}, all, ["a"]}. {deny, all}."#, "泵站", true),
+        (r#"{allow, {user, {re, "^.{2}$"}}, all, ["a"]}. {deny, all}."#, "泵站", false),
+        (r#"{deny, {user, {re, "\\W"}}, all, ["a"]}."#, "泵站", false),
+        (r#"{deny, {user, {re, "^[a&&b]$"}}, all, ["a"]}."#, "a", false),
+    ] {
+        let users = format!("user_id,password\n{name},pw");
+        let there = imported(&[("emqx.conf", &conf), ("acl.conf", rules), ("users.csv", &users)]);
+        let may = policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
+        assert_eq!(may, is_allowed, "{name} with {rules}");
+    }
+}
+
+#[test]
+fn in_version_4_the_user_or_client_all_is_everyone() {
+    let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
+    for (rules, is_allowed) in [
+        (r##"{deny, {user, all}, pubsub, ["a"]}. {allow, all, pubsub, ["#"]}."##, false),
+        (r#"{deny, {client, all}, publish, ["a"]}. {allow, all}."#, false),
+        (r#"{allow, {user, all}, pubsub, ["a"]}. {deny, all}."#, true),
+        (r#"{allow, {user, "all"}, pubsub, ["a"]}. {deny, all}."#, false),
+        // This could also be a file of version 5, where `all` is a name.
+        (r#"{allow, {user, all}, publish, ["a"]}. {deny, all}."#, false),
+    ] {
+        let client = policy(&imported(&[("acl.conf", rules)])).authorizer(Some(&name), "c");
+        assert_eq!(client.allows(Publish, "a"), is_allowed, "{rules}");
+    }
 }
 
 #[test]

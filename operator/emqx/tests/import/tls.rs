@@ -51,3 +51,26 @@ fn a_certificate_that_is_the_only_credential_brings_its_own_ca() {
     let secret = spec["authentication"][0]["certificates"]["caSecretRef"]["name"].as_str().unwrap();
     assert_eq!(there.manifests.secrets[secret]["ca.crt"], ca.as_bytes());
 }
+
+#[test]
+fn the_demo_ca_never_replaces_a_missing_one_and_other_guesses_are_reported() {
+    let (ca, _) = authority();
+    for (path, name, is_used, is_guess) in [
+        ("etc/certs/cacert.pem", "etc/certs/cacert.pem", true, false),
+        ("${EMQX_ETC_DIR}/certs/cacert.pem", "certs/cacert.pem", true, false),
+        ("/etc/emqx/certs/cacert.pem", "etc/certs/cacert.pem", true, true),
+        ("/etc/ssl/fleet/cacert.pem", "cacert.pem", true, true),
+        ("/etc/ssl/fleet/cacert.pem", "etc/certs/cacert.pem", false, false),
+        ("/etc/ssl/certs/cacert.pem", "etc/certs/cacert.pem", false, false),
+    ] {
+        let conf = format!(
+            "mqtt.peer_cert_as_username = cn
+            listeners.ssl.default.ssl_options {{verify = verify_peer, cacertfile = {path:?}}}"
+        );
+        let there = imported(&[("emqx.conf", &conf), (name, &ca)]);
+        let mut secrets = there.manifests.secrets.values().flat_map(|it| it.values());
+        assert_eq!(secrets.any(|it| it == ca.as_bytes()), is_used, "{name} for {path}");
+        let report = there.report.list(Difference::Different, usize::MAX);
+        assert_eq!(report.contains(&format!("{name} for {path}")), is_guess, "{report}");
+    }
+}

@@ -75,3 +75,18 @@ fn a_policy_that_would_be_lost_stops_the_import() {
     ]);
     assert!(script.contains("Add a transform"), "{script}");
 }
+
+#[test]
+fn no_policy_is_lost_to_its_name_or_to_a_missing_page() {
+    let p = policy("ALL_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
+    let (schemas, other) = (schemas(), p.replace("plant/#", "other/#"));
+    let p2 = other.replace(r#""id":"p""#, r#""id":"p.2""#);
+    let files = [("p.json", &*p), ("copy.json", &p), ("P2.JSON", &p2), ("schemas.json", &schemas)];
+    assert_eq!(imported(&files).manifests.integrations.len(), 4);
+
+    let twice = error(&[("a.json", &p), ("b.json", &other), ("schemas.json", &schemas)]);
+    assert!(twice.contains("b.json:1") && twice.contains("a.json:1 has the same name"), "{twice}");
+    let page = format!(r#"{{"items": [{p}], "_links": {{"next": "/policies?cursor=1"}}}}"#);
+    let partial = error(&[("page.json", &page), ("schemas.json", &schemas)]);
+    assert!(partial.contains("more pages"), "{partial}");
+}

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::{Imported, Plan};
 use crate::Difference::{Note, Unsupported, Wider};
 use crate::tls::adopt_ca;
-use crate::{Error, Manifests, write_backup};
+use crate::{Error, Location, Manifests, write_backup};
 
 impl Plan<'_> {
     /// Builds the result.
@@ -79,13 +79,21 @@ impl Plan<'_> {
     }
 
     fn add_valid_objects(&mut self, manifests: &mut Manifests) -> Result<(), Error> {
-        let mut origins = BTreeMap::new();
+        let (mut origins, mut specs) = (BTreeMap::new(), BTreeMap::new());
         for (manifest, origin) in std::mem::take(&mut self.objects) {
             match admit(&manifest) {
-                Ok(object) => {
-                    origins.insert(object.key(), origin);
-                    manifests.integrations.push(object);
-                }
+                Ok(object) => match specs.insert(object.key(), manifest["spec"].clone()) {
+                    None => {
+                        origins.insert(object.key(), origin);
+                        manifests.integrations.push(object);
+                    }
+                    Some(earlier) if earlier == manifest["spec"] => {}
+                    Some(_) => {
+                        let other = &origins[&object.key()];
+                        let advice = format!("{other} has the same name: rename or remove one");
+                        return Err(Location::of(&origin).error(advice));
+                    }
+                },
                 Err(reason) => {
                     self.omit(manifest["kind"].as_str().unwrap_or_default(), &origin, &reason)
                 }
