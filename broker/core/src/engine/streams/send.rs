@@ -46,6 +46,11 @@ fn may_have(permissions: &Authorizer, topic: &str, is_past: bool) -> bool {
         && (!is_past || permissions.allows(Action::Replay, topic))
 }
 
+/// Whether a delivery that began before UNSUBSCRIBE may be completed. [MQTT-3.10.4-3]
+fn may_complete(client: &Authorizer, topic: &str) -> bool {
+    client.allows(Action::Subscribe, topic) && may_have(client, topic, true)
+}
+
 /// Whether the client may still use this reader for a message that it has not acknowledged.
 fn may_read(client: &Authorizer, on: Option<&Connection>, reader: &ReaderState, id: u64) -> bool {
     let (Selection { stream, group, filter, .. }, qos) = (&reader.selection, reader.options.qos);
@@ -65,7 +70,7 @@ pub(in crate::engine) struct Rewind(Key, u64);
 
 impl Readers {
     /// Whether an in-memory session's unacknowledged message may be resent. `None` unless it is from
-    /// one of the session's readers.
+    /// a stream.
     pub(in crate::engine) fn may_resend(
         &self,
         (slot, client): (SessionSlot, &Authorizer),
@@ -73,7 +78,10 @@ impl Readers {
         delivery: &Delivery,
     ) -> Option<Result<bool, Rewind>> {
         let (_, text) = ReaderTag::split(delivery.share.as_deref()?)?;
-        let ((key, reader), publish) = (self.get(slot, text)?, delivery.message.publish()?);
+        let publish = delivery.message.publish()?;
+        let Some((key, reader)) = self.get(slot, text) else {
+            return Some(Ok(may_complete(client, publish.topic)));
+        };
         let id = property(&publish, ID)?.parse().ok()?;
         Some(match may_read(client, Some(connection), reader, id) {
             true => Ok(may_have(client, publish.topic, id <= reader.past_id)),
@@ -220,12 +228,8 @@ impl Proposals<'_> {
         let session = self.sessions.get(slot)?;
         let (permissions, publish) = (&session.authorizer, message.publish()?);
         let Some((key, reader)) = self.readers.find(slot, text) else {
-            // A delivery that has begun is completed. [MQTT-3.10.4-3]
             let has_begun = dup && StreamAddress::parse(text)?.ok()?.group.is_none();
-            return has_begun.then(|| {
-                permissions.allows(Action::Subscribe, publish.topic)
-                    && may_have(permissions, publish.topic, true)
-            });
+            return has_begun.then(|| may_complete(permissions, publish.topic));
         };
         let value = |name| property(&publish, name);
         let (id, state): (u64, _) = (value(ID)?.parse().ok()?, &reader.state);

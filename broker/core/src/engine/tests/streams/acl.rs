@@ -46,6 +46,22 @@ fn unacknowledged_messages_wait_for_a_reader_that_resumes_without_permission() {
 }
 
 #[test]
+fn after_unsubscribe_an_unacknowledged_message_is_resent_only_with_permission() {
+    for (rules, expected) in [(&[(AclType::Replay, "#", true)][..], &[0][..]), (&[], &[])] {
+        for mut rig in [broker(), broker().with_sessions_in_memory()] {
+            rig.append("t/a", 0..1);
+            let reader = rig.reader(returning("r"), FIRST, AtLeastOnce);
+            assert_eq!(numbers(&rig.take(reader)), [0]);
+            rig.send(reader, &unsubscribe(2, FIRST));
+            rig.lose(reader);
+            rig.set_rules(rules);
+            let reader = rig.come(returning("r"));
+            assert_eq!(rig.consume(reader), expected);
+        }
+    }
+}
+
+#[test]
 fn a_revoked_permission_pauses_a_running_replay() {
     let no_subscribe = [(AclType::SubscribePattern, "#", false), (AclType::Replay, "#", true)];
     let [no_stream, no_past] = [AclType::SubscribePattern, AclType::Replay]
