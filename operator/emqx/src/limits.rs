@@ -86,10 +86,6 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             json!(mqtt("max_topic_alias").number()?.map(|it| it.min(u16::MAX.into()))),
         ),
         (
-            "message_expiry_max_seconds",
-            json!(seconds(&mqtt("message_expiry_interval"))?.filter(|it| *it < u32::MAX.into())),
-        ),
-        (
             "response_information",
             json!(mqtt("response_information").text()?.filter(|it| !it.is_empty())),
         ),
@@ -99,6 +95,7 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
         plan.set(&format!("brokerConfig.mqtt.{key}"), value);
     }
+    note_default_expiry(&mqtt("message_expiry_interval"), "mqtt.message_expiry_max_seconds", plan)?;
     if mqtt("exclusive_subscription").flag(false)? {
         plan.note(Unsupported, "$exclusive/ subscriptions receive nothing. Use a shared subscription with the sticky strategy", &mqtt("exclusive_subscription"));
     }
@@ -110,13 +107,30 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     Ok(())
 }
 
+/// EMQX's expiry is only a default, so Dunlin's limit would delete messages that EMQX keeps.
+fn note_default_expiry(
+    setting: &Setting<'_>,
+    limit: &str,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
+    if seconds(setting)?.is_some_and(|it| (1..u32::MAX.into()).contains(&it)) {
+        let text = format!(
+            "Messages without a Message Expiry Interval do not expire. If no publisher sets a longer one, set brokerConfig.{limit}"
+        );
+        plan.note(Unsupported, &text, setting);
+    }
+    Ok(())
+}
+
 fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     if let Some(count @ 1..) = root.get("retainer.backend.max_retained_messages").number()? {
         plan.set("retained.messagesMax", count.min(1_000_000_000));
     }
-    if let Some(seconds @ 1..) = seconds(&root.get("retainer.msg_expiry_interval"))? {
-        plan.set("brokerConfig.retained.expiry_max_seconds", seconds);
-    }
+    note_default_expiry(
+        &root.get("retainer.msg_expiry_interval"),
+        "retained.expiry_max_seconds",
+        plan,
+    )?;
     if !root.get("retainer.enable").flag(true)? {
         plan.note(
             Different,

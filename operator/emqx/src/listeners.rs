@@ -169,7 +169,12 @@ fn restriction(
     }
     let is_login = certificates == ClientCertificates::Login;
     let authenticates = listener.get("enable_authn").text_or("true")? != "false";
+    let has_proxy = listener.get("proxy_protocol").flag(false)?;
     let restrictions = [
+        (
+            has_proxy && !is_login && username_field(source)?.is_some(),
+            "a username from the certificate in a PROXY header",
+        ),
         (!listener.get("mountpoint").text_or("")?.is_empty(), "a mount point"),
         (filters_addresses, "a listener's access_rules"),
         (

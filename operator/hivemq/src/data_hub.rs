@@ -68,13 +68,18 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     };
     for name in input.names().filter(|name| has_suffix(name, ".json")) {
         let text = input.text(name).unwrap_or_default();
-        if is_policy(&text) && !is_other_policy(name) {
+        let (has_policies, has_schemas) =
+            (is_policy(&text) && !is_other_policy(name), text.contains("\"schemaDefinition\""));
+        if (has_policies || has_schemas)
+            && serde_json::from_str(&text).is_ok_and(|it: Value| it["_links"]["next"].is_string())
+        {
+            let advice =
+                "These responses have more pages. Add those pages, and remove _links from each";
+            plan.report.about(Wider, advice, name);
+        }
+        if has_policies {
             policies.extend(objects(name, &text)?);
-            if serde_json::from_str(&text).is_ok_and(|it: Value| it["_links"]["next"].is_string()) {
-                let advice = "These responses have more pages of policies. Add those pages, and remove _links from each";
-                plan.report.about(Wider, advice, name);
-            }
-        } else if text.contains("\"schemaDefinition\"") {
+        } else if has_schemas {
             for (schema, at) in objects(name, &text)? {
                 let unknown = || {
                     at.error("a schema needs an id, the type JSON or PROTOBUF, and a schemaDefinition in Base64")

@@ -72,7 +72,9 @@ pub(super) fn add(
         let name = format!("{}-{number}", backend.replace('_', "-"));
         let provider =
             provider(&Remote { source, setting, name: &name }, mechanism, backend, plan)?;
-        lacks_earlier |= can_reject && provider.is_err();
+        // Dunlin passes on a token of another issuer, where EMQX rejects it.
+        let passes_on = |it: &Value| it["jwt"]["issuer"].is_string();
+        lacks_earlier |= can_reject && provider.as_ref().ok().is_none_or(passes_on);
         add_provider(provider, &name, setting, listeners, plan);
     }
     if superusers.is_none()
@@ -213,12 +215,8 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         if backend == "redis" { remote.redis(setting, plan)? } else { remote.sql(plan)? };
     if backend == "redis" {
         fields["key"] = json!(query.split_whitespace().nth(1));
-        let sources = remote.source.config.root().get("authorization.sources").items();
-        let is_redis =
-            |it: &Setting<'_>| it.get("type").text().is_ok_and(|kind| kind == Some("redis"));
-        if query.contains("mqtt_user:")
-            && !sources.iter().any(|it| is_redis(it) && is_enabled(it).unwrap_or(false))
-        {
+        let key = query.split_whitespace().nth(1).unwrap_or_default();
+        if key.contains("mqtt_user:") && !has_acl_hashes(remote, key)? {
             let text = "Dunlin also applies the mqtt_acl: hash beside each user, which this EMQX does not read. Delete any such hashes";
             plan.note(Wider, text, &setting.get("cmd"));
         }
@@ -231,6 +229,24 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
             (json!(query), json!(true), json!(superusers));
     }
     Ok(Ok(json!({backend: fields, "hashScheme": scheme})))
+}
+
+/// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.
+fn has_acl_hashes(remote: &Remote<'_>, key: &str) -> Result<bool, Error> {
+    let hash = key.replace("mqtt_user:", "mqtt_acl:").replace("{username}", "${username}");
+    for source in remote.source.config.root().get("authorization.sources").items() {
+        let mut is_same = is_enabled(&source)?
+            && source.required("type")? == "redis"
+            && source.get("cmd").text_or("")?.split_whitespace().nth(1) == Some(&hash);
+        for (key, default) in [("server", ""), ("servers", ""), ("database", "0")] {
+            let [own, other] = [&source, remote.setting].map(|it| it.get(key));
+            is_same = is_same && own.text_or(default).ok() == other.text_or(default).ok();
+        }
+        if is_same {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The names and values of `verify_claims`, which is an object or an array.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_config::TemplatePurpose;
-use operator_migration::Difference::{Different, Translated, Unsupported};
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
 use serde_json::json;
 
@@ -15,6 +15,7 @@ use crate::erlang::Term;
 use crate::remote::Remote;
 use crate::{Source, is_enabled};
 
+const REDIS_COMES_FIRST: &str = "Dunlin applies the mqtt_acl: hashes, even where an earlier authoriser denies. Delete the hashes, and write MqttAcls";
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
 /// What the `acl.conf` of a new installation means for clients on other hosts.
 const DEFAULT_RULES: &str = r##"{allow, {user, "dashboard"}, subscribe, ["$SYS/#"]}.
@@ -246,6 +247,13 @@ impl Chain {
         }
     }
 
+    /// Whether this is a Redis authoriser whose Allow rules would override the chain so far.
+    fn is_overridden_by(&self, setting: &Setting<'_>, is_over: bool, plan: &Plan<'_>) -> bool {
+        (is_over || self.has_service || !self.may_default)
+            && setting.required("type").is_ok_and(|it| it == "redis")
+            && has_provider(plan, "redis")
+    }
+
     fn allow_rest(&self, at: &Location, plan: &mut Plan<'_>) {
         if self.may_default && !self.denies_any_root {
             return plan
@@ -256,6 +264,28 @@ impl Chain {
         if let Some(rule) = Rule::new([&allow, &all, &all], Who::All, at) {
             acl_translation::add(&rule, &self.clients, plan);
         }
+    }
+
+    /// Adds what applies after the last authoriser.
+    fn finish(
+        &self,
+        section: &Setting<'_>,
+        allows_rest: bool,
+        plan: &mut Plan<'_>,
+    ) -> Result<(), Error> {
+        if allows_rest {
+            self.allow_rest(&section.get("no_match").location(), plan);
+        }
+        if self.has_rules && !(allows_rest && self.may_default) {
+            deny_delayed(plan);
+        } else if has_provider(plan, "jwt") || has_provider(plan, "httpTemplate") {
+            let text = "A per-login ACL that allows a topic also allows delayed messages to it. To prevent that, deny $delayed/# in an MqttAcl";
+            plan.report.add(Different, text);
+        }
+        if section.get("deny_action").text_or("ignore")? == "disconnect" {
+            plan.set("brokerConfig.mqtt.on_denial", "disconnect");
+        }
+        Ok(())
     }
 
     fn service(
@@ -285,6 +315,10 @@ impl Chain {
         self.lose([has_users, false], setting, plan);
         Ok(())
     }
+}
+
+fn has_provider(plan: &Plan<'_>, kind: &str) -> bool {
+    plan.spec["authentication"].as_array().into_iter().flatten().any(|it| it[kind].is_object())
 }
 
 /// `superusers` is `None` without the built-in database.
@@ -322,6 +356,9 @@ pub(super) fn add(
     let (mut allows_rest, mut is_over) = (no_match.map_or(default == "allow", |it| it == 1), false);
     for step in &steps {
         match step {
+            Step::Unknown(setting, _) if chain.is_overridden_by(setting, is_over, plan) => {
+                plan.note(Wider, REDIS_COMES_FIRST, setting);
+            }
             Step::Rule(rule) if is_over => plan.note_line(
                 Translated,
                 "Omitted, because an earlier rule decides everything",
@@ -354,14 +391,5 @@ pub(super) fn add(
             }
         }
     }
-    if allows_rest {
-        chain.allow_rest(&section.get("no_match").location(), plan);
-    }
-    if chain.has_rules && !(allows_rest && chain.may_default) {
-        deny_delayed(plan);
-    }
-    if section.get("deny_action").text_or("ignore")? == "disconnect" {
-        plan.set("brokerConfig.mqtt.on_denial", "disconnect");
-    }
-    Ok(())
+    chain.finish(&section, allows_rest, plan)
 }

@@ -4,7 +4,7 @@
 use operator_migration::{Input, Location, has_suffix};
 
 use super::deployment::{Deployment, is_yaml};
-use super::{HOME, LAYERS};
+use super::{HOME, LAYERS, OVERRIDES};
 
 /// The prefixes of variables that can restrict access.
 const RESTRICTING: [&str; 3] = ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
@@ -29,6 +29,9 @@ pub(super) fn gaps(
             gaps.push(format!("{HOME}/{layer}"));
         }
     }
+    let is_override = |target: &&String| OVERRIDES.iter().any(|it| target.ends_with(it));
+    let is_missing = |target: &&String| input.mounted(target).is_none_or(|name| !input.has(&name));
+    gaps.extend(deployment.mounts.iter().filter(is_override).filter(is_missing).cloned());
     let is_unread = |word: &&str| {
         RESTRICTING.iter().any(|it| word.starts_with(it))
             && !deployment.variables.contains_key(*word)

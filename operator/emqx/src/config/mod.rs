@@ -1,12 +1,13 @@
 //! Finds EMQX's configuration in the input, and merges its layers as EMQX does.
 
 mod completeness;
+mod conflicts;
 mod deployment;
 mod hocon;
 mod variables;
 
 use broker_config::replace_placeholders;
-use operator_migration::Difference::{Note, Unsupported};
+use operator_migration::Difference::{Different, Note, Unsupported};
 use operator_migration::{
     Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
 };
@@ -19,6 +20,10 @@ use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
 const HOME: &str = "/opt/emqx";
 /// The configuration files. A later one overrides the earlier ones.
 const LAYERS: [&str; 3] = ["etc/base.hocon", "data/configs/cluster.hocon", "etc/emqx.conf"];
+/// The dashboard's files before 5.0.23. While they exist, they also override the variables.
+const OVERRIDES: [&str; 2] =
+    ["data/configs/cluster-override.conf", "data/configs/local-override.conf"];
+const CONFLICTS: &str = "These settings of the dashboard are overridden by emqx.conf or a variable, as after a restart of EMQX. If they are the ones in effect, remove the override and import again";
 const GAPS: &str = "These files or variables were not read, and may override any setting, so no default that allows access is assumed. Add them to the imported deployment, or remove them";
 const INCLUDES_MAX: usize = 64;
 /// Keys of EMQX 4's configuration file.
@@ -141,14 +146,7 @@ pub(crate) fn load<'a>(
     read.extend(deployed);
     let mut reader =
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
-    let mut config = Node::map(Location::of("(default)"));
-    for name in layers.iter().flatten() {
-        hocon::merge(&mut config, reader.file(name, 0)?);
-    }
-    if let Some((text, at)) = inline {
-        hocon::merge(&mut config, reader.text(&text, at, 0)?);
-    }
-    variables::apply(&variables, &mut config)?;
+    let mut config = reader.layers(&layers, inline, is_alone, plan)?;
     let known = config.clone();
     substitute(&mut config, &mut { EXPANSION_BYTES_MAX }, &|name| match known
         .root()
@@ -202,6 +200,39 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Merges the files, of which the last is `emqx.conf`, with a resource's text and the variables.
+    fn layers(
+        &mut self,
+        layers: &[Option<String>],
+        inline: Option<(String, Location)>,
+        is_alone: bool,
+        plan: &mut Plan<'_>,
+    ) -> Result<Node, Error> {
+        let mut config = Node::map(Location::of("(default)"));
+        let mut dashboard = config.clone();
+        for (index, name) in layers.iter().enumerate() {
+            let Some(name) = name else { continue };
+            let layer = self.file(name, 0)?;
+            if (1..layers.len() - 1).contains(&index) {
+                hocon::merge(&mut dashboard, layer.clone());
+            }
+            hocon::merge(&mut config, layer);
+        }
+        if let Some((text, at)) = inline {
+            hocon::merge(&mut config, self.text(&text, at, 0)?);
+        }
+        variables::apply(self.variables, &mut config)?;
+        for path in OVERRIDES.iter().filter(|_| !is_alone) {
+            if let Some(name) = self.input.find(&format!("{HOME}/{path}"), |_| true)? {
+                hocon::merge(&mut config, self.file(&name, 0)?);
+            }
+        }
+        for item in conflicts::overridden(&dashboard, &config) {
+            plan.report.about(Different, CONFLICTS, item);
+        }
+        Ok(config)
+    }
+
     fn file(&mut self, name: &str, depth: usize) -> Result<Node, Error> {
         let text = self.input.text(name)?;
         let has_older_keys =

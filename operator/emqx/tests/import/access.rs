@@ -268,3 +268,44 @@ fn a_cluster_is_open_only_if_the_input_shows_that_emqx_is() {
         );
     }
 }
+
+#[test]
+fn no_later_authenticator_gets_a_token_that_emqx_rejects_for_its_issuer() {
+    for (claims, providers) in [("{}", 2), ("{iss = me}", 1)] {
+        let conf = format!(
+            r#"authentication = [
+                {{mechanism = jwt, algorithm = hmac-based, secret = "{SHA256}", verify_claims = {claims}}}
+                {{backend = http, method = post, url = "http://auth/"}}
+            ]"#
+        );
+        let there = imported(&[("emqx.conf", &conf), ("acl.conf", "{allow, all}.")]);
+        assert_eq!(spec(&there)["authentication"].as_array().unwrap().len(), providers);
+        assert_says(&there, Different, &["also allows delayed messages"]);
+    }
+}
+
+#[test]
+fn the_import_stops_unless_emqx_applies_the_same_redis_acl_hashes() {
+    let file = "{type = file, path = acl.conf}";
+    let redis = |server, key| {
+        format!(r#"{{type = redis, server = {server}, cmd = "HGETALL mqtt_acl:${{{key}}}"}}"#)
+    };
+    for (sources, is_same) in [
+        (format!("{}, {file}", redis("r", "username")), true),
+        (format!("{file}, {}", redis("r", "username")), false),
+        (redis("other", "username"), false),
+        (redis("r", "clientid"), false),
+    ] {
+        let conf = format!(
+            r#"authentication {{backend = redis, server = r, cmd = "HMGET mqtt_user:${{username}} salt"}}
+            authorization.sources = [{sources}]"#
+        );
+        let result = try_import(&[("emqx.conf", &*conf), ("acl.conf", "{deny, all}.")], false);
+        let error = result.err().map(|it| it.to_string());
+        assert_eq!(
+            error.map(|it| it.contains("mqtt_acl:")),
+            (!is_same).then_some(true),
+            "{sources}"
+        );
+    }
+}

@@ -223,3 +223,36 @@ fn an_optional_substitution_overrides_only_if_its_variable_is_set() {
         );
     }
 }
+
+#[test]
+fn a_default_expiry_does_not_become_a_limit_for_messages_with_their_own() {
+    let conf = "mqtt.message_expiry_interval = 2s\nretainer.msg_expiry_interval = 2s";
+    let there = imported(&[("emqx.conf", conf)]);
+    assert_fields(
+        &spec(&there),
+        &json!({"/brokerConfig/mqtt/message_expiry_max_seconds": null, "/brokerConfig/retained": null}),
+    );
+    assert_says(&there, Unsupported, &["emqx.conf:1 mqtt.message_", "emqx.conf:2 retainer.msg_"]);
+}
+
+#[test]
+fn a_listener_whose_proxy_supplies_the_username_is_omitted() {
+    let conf = "mqtt.peer_cert_as_username = cn\nlisteners.tcp.default.proxy_protocol = true";
+    let there = imported(&[("emqx.conf", conf)]);
+    assert!(there.manifests.cluster.spec.listeners.iter().all(|it| it.port != 1883));
+    assert_says(&there, Unsupported, &["PROXY header"]);
+}
+
+#[test]
+fn the_dashboards_access_settings_are_applied_or_reported_as_overridden() {
+    let [allow, deny] = ["allow", "deny"].map(|it| format!("authorization.no_match = {it}"));
+    let with = |name, text: &str| {
+        let there = imported(&[("etc/emqx.conf", &allow), ("etc/acl.conf", ""), (name, text)]);
+        let is_open = spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow";
+        (is_open, there.report.list(Different, usize::MAX).contains("are overridden"))
+    };
+    assert_eq!(with("data/configs/cluster-override.conf", &deny), (false, false));
+    assert_eq!(with("data/configs/local-override.conf", &deny), (false, false));
+    assert_eq!(with("data/configs/cluster.hocon", &deny), (true, true));
+    assert_eq!(with("data/configs/cluster.hocon", &allow), (true, false));
+}

@@ -86,7 +86,10 @@ fn no_policy_is_lost_to_its_name_or_to_a_missing_page() {
 
     let twice = error(&[("a.json", &p), ("b.json", &other), ("schemas.json", &schemas)]);
     assert!(twice.contains("b.json:1") && twice.contains("a.json:1 has the same name"), "{twice}");
-    let page = format!(r#"{{"items": [{p}], "_links": {{"next": "/policies?cursor=1"}}}}"#);
-    let partial = error(&[("page.json", &page), ("schemas.json", &schemas)]);
-    assert!(partial.contains("more pages"), "{partial}");
+    let paged = |all: &str| all.replacen('{', r#"{"_links": {"next": "?cursor=1"},"#, 1);
+    let policies = format!(r#"{{"items": [{p}]}}"#);
+    for (policies, schemas) in [(&paged(&policies), &schemas), (&policies, &paged(&schemas))] {
+        let partial = error(&[("policies.json", policies), ("schemas.json", schemas)]);
+        assert!(partial.contains("more pages"), "{partial}");
+    }
 }
