@@ -38,6 +38,14 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     );
     let queued =
         mqtt("max_mqueue_len").number()?.map_or(1_000, |it| if it == 0 { u64::MAX } else { it });
+    let durable =
+        root.get("zones.default.durable_sessions.enable").or(root.get("durable_sessions.enable"));
+    let is_durable = durable.flag(false)?;
+    if is_durable {
+        let text = "EMQX does not limit a durable session's queue, but Dunlin drops messages beyond 64 MiB. Raise sessions.queuedBytesMax, or use a stream";
+        plan.note(Different, text, &durable);
+    }
+    let queued = if is_durable { u64::MAX } else { queued };
     plan.limit_queues(mqtt("max_inflight").number()?.unwrap_or(32), queued);
     plan.note_drops_oldest(&mqtt("max_mqueue_len"));
     if mqtt("mqueue_store_qos0").flag(true)? {
@@ -96,6 +104,10 @@ fn add_protocol(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         plan.set(&format!("brokerConfig.mqtt.{key}"), value);
     }
     note_default_expiry(&mqtt("message_expiry_interval"), "mqtt.message_expiry_max_seconds", plan)?;
+    if mqtt("upgrade_qos").flag(false)? {
+        let text = "QoS 0 messages are upgraded only for clients without a persistent session, and are never queued";
+        plan.note(Different, text, &mqtt("upgrade_qos"));
+    }
     if mqtt("exclusive_subscription").flag(false)? {
         plan.note(Unsupported, "$exclusive/ subscriptions receive nothing. Use a shared subscription with the sticky strategy", &mqtt("exclusive_subscription"));
     }
@@ -145,6 +157,10 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
         .unwrap_or(1_000_000);
     let count = if root.get("delayed.enable").flag(true)? { count.min(u32::MAX.into()) } else { 0 };
     plan.set("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
+    if count > 0 {
+        let text = "A Unix time in $delayed/TIME/TOPIC is rejected, which an MQTT 3 client cannot notice. Publish with the delay in seconds";
+        plan.report.add(Different, text);
+    }
     for entry in root.get("auto_subscribe.topics").items() {
         let filter =
             entry.required("topic")?.replace("${clientid}", "%c").replace("${username}", "%u");

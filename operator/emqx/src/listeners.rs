@@ -6,6 +6,7 @@ use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, S
 use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
+use crate::config::parse_millis;
 use crate::{Source, is_enabled};
 
 /// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
@@ -107,16 +108,9 @@ pub(crate) fn add(
 fn limits(listener: &Setting<'_>) -> Result<Value, Error> {
     let rate = listener.get("max_conn_rate").parsed("a rate such as 1000/s", |text| {
         let (count, period) = text.split_once('/').unwrap_or((text, "s"));
-        let seconds = [("s", 1), ("1s", 1), ("m", 60), ("1m", 60)]
-            .into_iter()
-            .find(|(own, _)| *own == period);
-        Some(
-            count
-                .parse::<u64>()
-                .ok()
-                .zip(seconds)
-                .map_or(0, |(count, (_, seconds))| count.div_ceil(seconds)),
-        )
+        let millis = parse_millis(period).or_else(|| parse_millis(&format!("1{period}")))?;
+        let Ok(count) = count.parse::<u64>() else { return (count == "infinity").then_some(0) };
+        Some(count.saturating_mul(1_000).div_ceil(millis.max(1)))
     })?;
     let connections = listener.get("max_connections").number()?.filter(|it| *it <= 10_000_000);
     Ok(

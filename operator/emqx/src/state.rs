@@ -1,5 +1,6 @@
 //! Imports the retained messages and bans of an export.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -53,15 +54,6 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         "Sessions and their queues are not imported. Let consumers drain them before they move",
     );
     let now = plan.options.now;
-    for (row, at) in source.rows("emqx_retainer_message")? {
-        let message = retained(&row)
-            .ok_or_else(|| at.error("this retained message has an unknown format"))?;
-        if !message.topic().starts_with("$SYS/")
-            && message.expires_at().0 > now.as_millisecond().unsigned_abs()
-        {
-            plan.retained.insert(message.topic().into(), Arc::new(message));
-        }
-    }
     for (row, at) in [source.rows("emqx_banned")?, source.rows("emqx_banned_rules")?].concat() {
         let until = row.get(4).and_then(Term::integer).unwrap_or(i64::MAX).min(u32::MAX.into());
         if until <= now.as_second() {
@@ -78,6 +70,26 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         match subject.and_then(|(kind, value)| Ban::new(kind, &value, until, reason, now.as_second()).ok()) {
             Some(ban) => plan.bans.push(ban),
             None => plan.note_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
+        }
+    }
+    add_retained(source, plan)
+}
+
+fn add_retained(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let banned = plan.bans.iter().filter(|ban| ban.kind == BanKind::ClientId);
+    let banned = BTreeSet::from_iter(banned.map(|ban| ban.value.clone()));
+    let now = plan.options.now;
+    for (row, at) in source.rows("emqx_retainer_message")? {
+        let message = retained(&row)
+            .ok_or_else(|| at.error("this retained message has an unknown format"))?;
+        let publisher = row.get(1).and_then(|message| message.tuple().get(3)?.text());
+        if publisher.is_some_and(|id| banned.contains(id)) {
+            let text = "These retained messages are omitted, because EMQX withholds them while their publisher is banned";
+            plan.note_line(Different, text, &at);
+        } else if !message.topic().starts_with("$SYS/")
+            && message.expires_at().0 > now.as_millisecond().unsigned_abs()
+        {
+            plan.retained.insert(message.topic().into(), Arc::new(message));
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// HiveMQ's listener elements, with Dunlin's protocol.
 const TYPES: [(&str, &str); 4] = [
@@ -58,8 +58,6 @@ pub(crate) fn add(
 ) -> Result<Vec<String>, Error> {
     let secured =
         secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
-    let connections =
-        config.get("restrictions.max-connections").number()?.filter(|it| *it <= 10_000_000);
     let (mut names, mut first_truststore) = (Vec::new(), None);
     for (kind, protocol, setting) in listeners(config) {
         let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
@@ -94,7 +92,7 @@ pub(crate) fn add(
         }
         let (host, has_proxy) =
             (setting.get("bind-address").text_or("")?, setting.get("proxy-protocol").flag(false)?);
-        let limits = json!({"connections": connections});
+        let limits = Value::Null;
         names.extend(plan.add_listener(
             Listener { name, protocol, host, port, has_proxy, certificates, limits },
             &setting,
@@ -165,6 +163,9 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     ];
     for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
         plan.set(&format!("brokerConfig.mqtt.{key}"), value);
+    }
+    if let Some(count @ 1..=10_000_000) = config.get("restrictions.max-connections").number()? {
+        plan.set("brokerConfig.limits.connections_max", count);
     }
     plan.set("brokerConfig.sessions.subscriptions_max", 1_000_000);
     // HiveMQ has no delayed messages, so no permission is meant to allow them.

@@ -93,6 +93,10 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             }
         }
     }
+    if !policies.is_empty() {
+        let text = "If several MqttSchemas reject a message, the strictest action applies. An empty retained message is not validated";
+        plan.report.add(Different, text);
+    }
     for (policy, at) in policies {
         match add_policy(input, &schemas, (&policy, &at), plan) {
             Ok(()) => plan.note_line(Translated, "Data policies", &at),

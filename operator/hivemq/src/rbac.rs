@@ -59,6 +59,8 @@ pub(crate) fn add(
             },
         );
     }
+    let text = "A client ID with + or # can connect, but matches no permission with ${{clientid}}";
+    plan.report.add(Different, text);
     for role in credentials.get("roles.role").items() {
         let group = object_name(role.required("id")?);
         for permission in role.get("permissions.permission").items() {

@@ -70,8 +70,8 @@ pub(super) fn add(
             continue;
         }
         let name = format!("{}-{number}", backend.replace('_', "-"));
-        let provider =
-            provider(&Remote { source, setting, name: &name }, mechanism, backend, plan)?;
+        let remote = Remote { source, setting, name: &name };
+        let provider = provider(&remote, [mechanism, backend], listeners, plan)?;
         // Dunlin passes on a token of another issuer, where EMQX rejects it.
         let passes_on = |it: &Value| it["jwt"]["issuer"].is_string();
         lacks_earlier |= can_reject && provider.as_ref().ok().is_none_or(passes_on);
@@ -157,11 +157,21 @@ fn add_open_access(
 
 fn provider(
     remote: &Remote<'_>,
-    mechanism: &str,
-    backend: &str,
+    [mechanism, backend]: [&str; 2],
+    listeners: &Listeners,
     plan: &mut Plan<'_>,
 ) -> Result<Provider, Error> {
     let setting = remote.setting;
+    if listeners.needs_username
+        && (mechanism == "jwt" || backend == "http")
+        && !plan.keeps_without(
+            "quick_deny_anonymous",
+            "these authenticators are",
+            setting.describe(),
+        )
+    {
+        return Ok(Err("They could accept a client without a username"));
+    }
     Ok(match (mechanism, backend) {
         ("jwt", _) => jwt(remote, plan)?,
         ("password_based", "http") => {
@@ -225,6 +235,10 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         let superusers = query
             .contains("is_superuser")
             .then(|| format!("SELECT is_superuser FROM ({query}) AS login"));
+        if superusers.is_some() {
+            let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
+            plan.report.about(Different, text, setting.get(key).describe());
+        }
         (fields["query"], fields["firstRow"], fields["superuserQuery"]) =
             (json!(query), json!(true), json!(superusers));
     }
@@ -325,6 +339,10 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
         };
         jwt["jwksSecretRef"] =
             json!({"name": plan.secret(remote.name, [("jwks.json", pem.into())])});
+    }
+    if !jwt["audience"].is_null() {
+        let text = "An access token without aud is accepted if its client_id is the audience";
+        plan.report.about(Different, text, setting.describe());
     }
     if jwt["usernameClaim"].is_null() {
         plan.report.about(Different, "A token determines the username, so it needs the claim sub. Set usernameClaim for another", setting.describe());

@@ -316,7 +316,11 @@ pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<V
         let bind = source.config.root().get("dashboard.listeners.http.bind");
         let (host, port) =
             bind.text_or("18083")?.rsplit_once(':').unwrap_or(("", bind.text_or("18083")?));
-        let port = port.parse().ok().filter(|port| *port > 0).unwrap_or(18_083);
+        let Some(port) = port.parse().ok().filter(|port| *port > 0) else {
+            let text = "The REST API has no plaintext port, so no listener is added for API keys. Add an https listener";
+            plan.note(Unsupported, text, &bind);
+            return Ok(names);
+        };
         let certificates = ClientCertificates::Ignored;
         plan.add_listener(
             Listener {

@@ -348,6 +348,10 @@ impl Source<'_> {
 
 /// A duration such as `1h30m`, in milliseconds.
 pub(crate) fn millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
+    setting.parsed("a duration such as 15s or 2h", parse_millis)
+}
+
+pub(crate) fn parse_millis(text: &str) -> Option<u64> {
     let units = [
         ("ms", 1),
         ("s", 1_000),
@@ -357,7 +361,7 @@ pub(crate) fn millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
         ("w", 604_800_000),
         ("", 1),
     ];
-    setting.parsed("a duration such as 15s or 2h", |text| measure(text, &units))
+    measure(text, &units)
 }
 
 /// A size such as `1MB`, in bytes.

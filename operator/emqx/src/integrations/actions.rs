@@ -5,7 +5,7 @@ use operator_migration::Difference::Different;
 use operator_migration::Error;
 use serde_json::{Map, Value, json};
 
-use super::{Endpoint, Integrations, endpoint, publication, template};
+use super::{Endpoint, Integrations, MQTT_ACTION, endpoint, publication, template};
 use crate::is_enabled;
 use crate::remote::Remote;
 
@@ -24,8 +24,11 @@ impl Integrations<'_, '_> {
         };
         let mut action = match *kind {
             "mqtt" => {
-                let mut action =
-                    publication(&parameters.get("egress.remote").or(parameters.clone()), query)?;
+                let mut action = publication(
+                    &parameters.get("egress.remote").or(parameters.clone()),
+                    query,
+                    MQTT_ACTION,
+                )?;
                 action["name"] = json!(name);
                 if self.added.insert(name.clone()) {
                     self.add_bridge(name, &endpoint, Value::Null)?;

@@ -93,10 +93,12 @@ impl Integrations<'_, '_> {
             return Ok(Err(ONLY_FORWARDS.to_owned()));
         };
         let name = object_name(&format!("{id}-in").replace(':', "-"));
-        if is_enabled(&endpoint.own)?
-            && is_enabled(&endpoint.connector)?
-            && self.added.insert(name.clone())
-        {
+        if is_enabled(&endpoint.own)? && is_enabled(&endpoint.connector)? {
+            if !self.added.insert(name.clone()) {
+                let advice =
+                    "Their source already has a bridge. Write an MqttRule on its local topic";
+                return Ok(Err(advice.to_owned()));
+            }
             let qos = remote.get("qos").number()?.unwrap_or(1);
             let topics = json!([{"direction": "In", "filter": filter, "qos": qos, "localPrefix": (!prefix.is_empty()).then_some(prefix)}]);
             self.add_bridge(&name, &endpoint, topics)?;

@@ -5,6 +5,7 @@ mod bridges;
 
 use std::collections::BTreeSet;
 
+use broker_config::replace_placeholders;
 use broker_sql::{Query, Template};
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
@@ -77,18 +78,26 @@ fn selects(query: &Query, text: &str) -> bool {
     Template::parse(text).is_ok_and(|template| query.check(&template).is_ok())
 }
 
+/// The defaults of an action's payload, QoS and RETAIN flag. An empty payload means the whole row.
+type Defaults = [&'static str; 3];
+const REPUBLISH: Defaults = ["${payload}", "${qos}", "${retain}"];
+const MQTT_ACTION: Defaults = ["", "1", "false"];
+
 /// The message of a republish or MQTT action.
-fn publication(parameters: &Setting<'_>, query: &Query) -> Result<Value, Error> {
-    let payload = template(parameters.get("payload").text_or("${payload}")?);
+fn publication(
+    parameters: &Setting<'_>,
+    query: &Query,
+    [payload, qos, retain]: Defaults,
+) -> Result<Value, Error> {
+    let payload = template(parameters.get("payload").text_or(payload)?);
     let mut message = json!({
         "topic": template(parameters.required("topic")?),
         "payload": (!payload.is_empty() && (parameters.get("payload").is_set() || selects(query, &payload))).then_some(payload),
     });
-    for (key, default, unselected) in
-        [("qos", "${qos}", json!(0)), ("retain", "false", json!(false))]
-    {
-        let text =
-            template(parameters.get(key).text_or(default)?).replace("${retain}", "${flags.retain}");
+    // If a row's fields depend on the message, a missing `retain` would make it a dead letter.
+    let retain = if selects(query, "${_unselected}") { "false" } else { retain };
+    for (key, default, unselected) in [("qos", qos, json!(0)), ("retain", retain, json!(false))] {
+        let text = template(parameters.get(key).text_or(default)?);
         match serde_json::from_str::<Value>(&text) {
             Ok(value) => message[key] = value,
             Err(_) if selects(query, &text) => message[format!("{key}From")] = text.into(),
@@ -144,7 +153,15 @@ impl Integrations<'_, '_> {
         for action in &listed {
             let translated = match action.value() {
                 Some(NodeValue::Map(_)) if action.required("function")? == "republish" => {
-                    Some(json!({"republish": publication(&action.get("args"), &query)?}))
+                    let message = publication(&action.get("args"), &query, REPUBLISH)?;
+                    let topic = message["topic"].as_str().unwrap_or_default();
+                    if replace_placeholders(topic, |_| Ok::<_, ()>("x".into()))
+                        .is_ok_and(|it| query.reads(&it))
+                    {
+                        let text = "These rules can match their own output, which EMQX skips and Dunlin republishes up to 8 times. Narrow FROM or WHERE";
+                        self.plan.report.about(Different, text, rule.describe());
+                    }
+                    Some(json!({"republish": message}))
                 }
                 Some(NodeValue::Map(_)) => None,
                 _ => self.action(action.text_or("")?, &query)?,
@@ -166,7 +183,7 @@ impl Integrations<'_, '_> {
             json!({"sql": sql, "actions": actions}),
             rule.describe(),
         );
-        let text = "A message that lacks a field of a template becomes a dead letter, where EMQX writes undefined. Try these rules with `kubectl mqtt rule test`";
+        let text = "A message becomes a dead letter if it lacks a field of a template, or if a value within a topic has a slash and its name does not end in topic. Rules also run in parallel unless you set ordered. Try these rules with `kubectl mqtt rule test`";
         self.plan.report.about(Different, text, rule.describe());
         Ok(Ok(()))
     }

@@ -256,3 +256,43 @@ fn the_dashboards_access_settings_are_applied_or_reported_as_overridden() {
     assert_eq!(with("data/configs/cluster.hocon", &deny), (true, true));
     assert_eq!(with("data/configs/cluster.hocon", &allow), (true, false));
 }
+
+#[test]
+fn limits_mean_what_they_mean_in_emqx() {
+    let rate = "/listeners/0/limits/connectionsPerSecond";
+    for (conf, pointer, value) in [
+        ("durable_sessions.enable = true", "/sessions/queuedMessagesMax", json!(100_000_000)),
+        ("listeners.tcp.default.max_conn_rate = \"20/10s\"", rate, json!(2)),
+        ("listeners.tcp.default.max_conn_rate = \"600/m\"", rate, json!(10)),
+        ("listeners.tcp.default.max_conn_rate = 5", rate, json!(5)),
+        ("listeners.tcp.default.max_conn_rate = infinity", rate, json!(0)),
+    ] {
+        assert_fields(&spec(&imported(&[("emqx.conf", conf)])), &json!({pointer: value}));
+    }
+}
+
+#[test]
+fn api_keys_get_no_plaintext_listener_if_emqx_has_none() {
+    for (port, has_listener) in [(18_083, true), (0, false)] {
+        let conf = format!("api_key.bootstrap_file = keys\ndashboard.listeners.http.bind = {port}");
+        let there = imported(&[("emqx.conf", &conf), ("keys", "key:secret")]);
+        let mut listeners = there.manifests.cluster.spec.listeners.iter();
+        assert_eq!(listeners.any(|it| it.port == 18_083), has_listener);
+    }
+}
+
+#[test]
+fn a_service_that_could_accept_an_anonymous_client_is_omitted_if_a_listener_rejects_those() {
+    let conf = r#"listeners.tcp.default.enable_authn = quick_deny_anonymous
+        authentication {backend = http, method = post, url = "http://auth/"}"#;
+    let providers = [false, true].map(|accepts_wider| {
+        try_import(&[("emqx.conf", conf)], accepts_wider)
+            .unwrap()
+            .manifests
+            .cluster
+            .spec
+            .authentication
+            .len()
+    });
+    assert_eq!(providers, [0, 1]);
+}

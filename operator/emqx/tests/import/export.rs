@@ -102,6 +102,7 @@ fn retained_messages_and_bans_are_in_the_backup_unless_they_have_expired() {
         message("large", &large, (NOW + 60) * 1_000),
         message("expired", "2", (NOW - 60) * 1_000),
         message("$SYS/brokers", "3", 0),
+        message("withheld", "4", 0).replace(r#""c""#, r#""thief""#),
     ];
     let bans = format!(
         r#"{{emqx_banned, {{clientid, "thief"}}, "admin", "stolen", 1, infinity}}.

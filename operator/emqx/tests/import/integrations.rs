@@ -1,5 +1,7 @@
 //! Rules, sinks and bridges.
 
+use broker_policy::Action;
+use broker_policy::external_user::ExternalUser;
 use operator_migration::Difference::Unsupported;
 use serde_json::{Value, json};
 
@@ -89,4 +91,57 @@ fn a_bridge_of_an_older_version_becomes_a_rule_with_a_sink() {
         &json!({"/sql": "SELECT * FROM \"t/#\"", "/actions/0/sink/name": "http-w"}),
     );
     assert_eq!(specs["MqttSink http-w"]["http"]["url"], "http://hook");
+}
+
+/// An installation whose rule `r` has this SQL and one action, with the MQTT action and source `m`.
+fn with_rule(sql: &str, action: &str, more: &str) -> Imported {
+    let conf = format!(
+        r#"connectors.mqtt.c.server = "cloud:1883"
+        actions.mqtt.m {{connector = c, parameters.topic = up}}
+        sources.mqtt.m {{connector = c, parameters.topic = down}}
+        rule_engine.rules.r {{sql = {sql:?}, actions = [{action}]}}
+        {more}"#
+    );
+    imported(&[("emqx.conf", &conf), ("acl.conf", "{allow, all}.")])
+}
+
+const REPUBLISH: &str = r#"{function = republish, args.topic = "out/${topic}"}"#;
+
+#[test]
+fn each_action_has_its_own_defaults() {
+    let action =
+        |sql, action| specs(&with_rule(sql, action, ""))["MqttRule r"]["actions"][0].take();
+    assert_fields(
+        &action("SELECT payload, clientid FROM \"t\"", "\"mqtt:m\""),
+        &json!({"/bridge/qos": 1, "/bridge/payload": null}),
+    );
+    assert_fields(
+        &action("SELECT topic, payload, flags.retain AS retain FROM \"t\"", REPUBLISH),
+        &json!({"/republish/qos": 0, "/republish/retainFrom": "${retain}"}),
+    );
+    assert_fields(
+        &action("SELECT * FROM \"t\"", REPUBLISH),
+        &json!({"/republish/qosFrom": "${qos}", "/republish/retainFrom": null}),
+    );
+}
+
+#[test]
+fn an_open_cluster_does_not_expose_dead_letters() {
+    let there = with_rule("SELECT * FROM \"t\"", "\"mqtt:m\"", "");
+    let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
+    let client = policy(&there).authorizer(Some(&name), "c");
+    let topics = ["t", "dead-letter/r", "dead-letter/mqtt-c"];
+    assert_eq!(topics.map(|it| client.allows(Action::Receive, it)), [true, false, false]);
+}
+
+#[test]
+fn a_second_rule_on_a_source_and_a_rule_that_reads_its_own_output_are_reported() {
+    let sql = "SELECT * FROM \"$bridges/mqtt:m\"";
+    let second = format!("rule_engine.rules.s {{sql = {sql:?}, actions = [{REPUBLISH}]}}");
+    assert_says(&with_rule(sql, REPUBLISH, &second), Unsupported, &["already has a bridge"]);
+    let loops = ["#", "in/#"].map(|filter| {
+        let there = with_rule(&format!("SELECT * FROM \"{filter}\""), REPUBLISH, "");
+        there.report.render(9).contains("their own output")
+    });
+    assert_eq!(loops, [true, false]);
 }

@@ -130,3 +130,11 @@ fn a_listener_with_a_second_truststore_or_only_tls_1_3_is_omitted() {
     let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
     assert_eq!(Vec::from_iter(ports), [8883, 8885]);
 }
+
+#[test]
+fn the_connection_limit_covers_all_listeners_together() {
+    let xml =
+        "<hivemq><restrictions><max-connections>600</max-connections></restrictions></hivemq>";
+    let spec = spec(&imported(&[("config.xml", xml)]));
+    assert_eq!(spec["brokerConfig"]["limits"]["connections_max"], 600);
+}

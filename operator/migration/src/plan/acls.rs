@@ -41,6 +41,8 @@ pub enum RuleTopic {
     Subscribe(String),
     /// Subscribing to exactly this filter.
     SubscribeLiteral(String),
+    /// Receiving messages of matching topics, through any subscription.
+    Receive(String),
 }
 
 /// A rule with valid topics.
@@ -152,18 +154,20 @@ fn subject(who: &Audience) -> Subject {
 }
 
 fn rules(effect: Effect, topics: &BTreeSet<RuleTopic>) -> Vec<acl::AclRule> {
-    let mut by_kind: [Vec<String>; 3] = Default::default();
+    let mut by_kind: [Vec<String>; 4] = Default::default();
     for topic in topics {
         match topic {
             RuleTopic::Publish(text) => by_kind[0].push(text.clone()),
             RuleTopic::Subscribe(text) => by_kind[1].push(text.clone()),
             RuleTopic::SubscribeLiteral(text) => by_kind[2].push(text.clone()),
+            RuleTopic::Receive(text) => by_kind[3].push(text.clone()),
         }
     }
     let kinds = [
         (RuleAction::Publish, TopicMatch::Pattern),
         (RuleAction::Subscribe, TopicMatch::Pattern),
         (RuleAction::Subscribe, TopicMatch::Literal),
+        (RuleAction::Receive, TopicMatch::Pattern),
     ];
     let rules = kinds.into_iter().zip(&by_kind).flat_map(|((action, match_), topics)| {
         topics.chunks(TOPICS_MAX).map(move |topics| acl::AclRule {

@@ -174,6 +174,13 @@ impl<'a> Plan<'a> {
         self.objects.push((manifest, origin));
     }
 
+    /// The topics on which the rules and bridges so far publish their dead letters.
+    pub fn dead_letter_topics(&self) -> impl Iterator<Item = String> {
+        let all = self.objects.iter().map(|(manifest, _)| manifest);
+        all.filter(|it| it["kind"] == "MqttRule" || it["kind"] == "MqttBridge")
+            .filter_map(|it| Some(format!("dead-letter/{}", it["metadata"]["name"].as_str()?)))
+    }
+
     fn manifest(&self, kind: &str, name: &str, mut spec: Value) -> Value {
         if kind != "MqttCluster" {
             spec["clusterRef"] = json!({"name": self.options.name});
@@ -202,6 +209,9 @@ impl<'a> Plan<'a> {
                 "A cluster accepts packets of up to 7 MiB. Split larger messages",
                 setting,
             );
+        }
+        if bytes < 1_024 {
+            self.note(Difference::Different, "The lowest packet size limit is 1 KiB", setting);
         }
         let bytes = bytes.clamp(1_024, PACKET_BYTES_MAX);
         self.set("brokerConfig.mqtt.packet_bytes_max", bytes);
