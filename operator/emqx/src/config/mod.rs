@@ -4,6 +4,7 @@ mod completeness;
 mod conflicts;
 mod deployment;
 mod hocon;
+mod resource;
 mod variables;
 
 use broker_config::replace_placeholders;
