@@ -72,8 +72,8 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
     plan.set("brokerConfig.mqtt.emqx_compatibility", true);
     let listeners = listeners::add(&source, &service, &mut plan)?;
     limits::add(&source, &mut plan)?;
-    integrations::add(&source, &mut plan)?;
     access::add(&source, users, &listeners, &mut plan)?;
+    integrations::add(&source, &mut plan)?;
     state::add(&source, &mut plan)?;
     note_hooks(&root, &mut plan)?;
     for section in OPERATIONAL {

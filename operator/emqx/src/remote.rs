@@ -46,6 +46,8 @@ impl Remote<'_> {
         if ssl.get("enable").flag(false)? || is_required {
             let verifies = ssl.get("verify").text_or("verify_none")? == "verify_peer";
             tls["mode"] = json!(if verifies { "VerifyFull" } else { "Require" });
+            let text = "Dunlin sends and verifies the host name of the address. Connect by a name that the certificate has";
+            plan.note_unused(Different, text, &ssl.get("server_name_indication"));
             let [ca, certificate, key] =
                 ["cacertfile", "certfile", "keyfile"].map(|key| ssl.get(key));
             if let Some(pem) = self.source.pem(&ca)?.filter(|_| verifies) {

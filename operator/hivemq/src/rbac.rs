@@ -59,6 +59,7 @@ pub(crate) fn add(
             },
         );
     }
+    plan.deny_dead_letters(&[]);
     let text = "A client ID with + or # can connect, but matches no permission with ${{clientid}}";
     plan.report.add(Different, text);
     for role in credentials.get("roles.role").items() {

@@ -36,7 +36,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "FILE")]
     database: Option<PathBuf>,
     /// Don't import retained messages and sessions.
-    #[arg(long, conflicts_with = "database")]
+    #[arg(long, visible_alias = "without-retained", conflicts_with = "database")]
     without_database: bool,
     /// Resolve absolute paths on this machine instead of within the copied directory.
     #[arg(long)]
@@ -85,6 +85,7 @@ impl ImportArgs {
             replicas: self.replicas,
             ca: ca_key.as_deref().map(|key| (ca_certificate.as_deref(), key)),
             accepts_wider: self.accept_wider,
+            without_retained: self.without_database,
             now: Timestamp::now(),
         };
         let imported = match self.import_tree(options)? {
@@ -128,8 +129,8 @@ impl ImportArgs {
             "--users is for EMQX, and {source} has none of its files"
         );
         ensure!(
-            !((is_emqx || is_hivemq) && (self.without_database || self.in_place)),
-            "--without-database and --in-place are for Mosquitto's files: remove them"
+            !((is_emqx || is_hivemq) && self.in_place),
+            "--in-place is for Mosquitto's files: remove it"
         );
         Ok(match (is_emqx, is_hivemq) {
             (true, _) => Some(operator_emqx::import(input, &users, self.named(options, "emqx"))?),

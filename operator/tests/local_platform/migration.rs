@@ -186,7 +186,7 @@ fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     dir.write("both/hivemq/config.xml", "<hivemq/>");
     dir.write("users.csv", "user_id;password\r\npump;pw\r\n");
     dir.refuses("import both", "specify the directory of one");
-    dir.refuses("import both/emqx --without-database", "are for Mosquitto's files");
+    dir.refuses("import both/emqx --in-place", "is for Mosquitto's files");
     dir.refuses("import both/hivemq --users users.csv", "--users is for EMQX");
     assert!(dir.run("import both/emqx --users users.csv -o e").unwrap().contains("users: 1"));
     dir.run("import both/hivemq/config.xml -o h").unwrap();

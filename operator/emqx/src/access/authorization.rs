@@ -194,19 +194,6 @@ fn add_privileges(
     }
 }
 
-/// A dead letter contains the original message, whose topic the subscriber may be denied.
-fn deny_dead_letters(superusers: &[String], plan: &mut Plan<'_>) {
-    let topics = Vec::from_iter(plan.dead_letter_topics().map(RuleTopic::Receive));
-    if !topics.is_empty() {
-        let text = "Rules and bridges publish failed messages on dead-letter/NAME, which an MqttAcl denies to all but built-in superusers";
-        plan.report.add(Different, text);
-    }
-    let audience = superusers.iter().cloned().map(Audience::User).collect();
-    plan.add_rule(AclRule { allows: true, audience, topics: topics.clone() });
-    let audience = [Audience::Users, Audience::External].into();
-    plan.add_rule(AclRule { allows: false, audience, topics });
-}
-
 /// EMQX needs a rule for `$delayed/…`, whereas Dunlin authorises the topic after the prefix.
 fn deny_delayed(plan: &mut Plan<'_>) {
     let (audience, topic) = ([Audience::Users, Audience::External].into(), "$delayed/#".to_owned());
@@ -354,7 +341,7 @@ pub(super) fn add(
         dollar_levels: dollar_levels(&steps),
     };
     add_privileges(superusers, publishers, &clients, plan);
-    deny_dead_letters(superusers, plan);
+    plan.deny_dead_letters(superusers);
     let mut chain = Chain {
         clients,
         may_default: true,

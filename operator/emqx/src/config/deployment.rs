@@ -3,11 +3,14 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
+use operator_migration::Difference::Different;
 use operator_migration::{Error, Input, Location, Plan, beside, file_name, has_suffix};
 use serde_json::Value;
 
 use super::resource;
-use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file};
+use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
+
+const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
 
 /// How EMQX is run.
 #[derive(Default)]
@@ -121,9 +124,25 @@ pub(super) fn read(
             Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
         }
         (Some(resource), ..) => resource::read(input, name, &resource["spec"], plan),
-        (.., Some((service, configs))) => read_service(input, name, service, configs),
+        (.., Some((service, configs))) => read_service(input, name, service, configs, plan),
         _ => Err(Location::of(name)
             .error("it has no EMQX resource, and no Compose service with an emqx image")),
+    }
+}
+
+/// A service's own variables. One without a value comes from the project.
+fn environment(service: &Value) -> Vec<(String, Option<String>)> {
+    match &service["environment"] {
+        Value::Object(pairs) => {
+            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
+        }
+        lines => list(lines)
+            .filter_map(scalar)
+            .map(|line| match line.split_once('=') {
+                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+                None => (line, None),
+            })
+            .collect(),
     }
 }
 
@@ -132,6 +151,7 @@ fn read_service(
     file: &str,
     service: &Value,
     configs: &Value,
+    plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
     let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
@@ -150,22 +170,13 @@ fn read_service(
             None => gaps.push(line_of(file, &text, "env_file")),
         }
     }
-    let pairs: Vec<(String, Option<String>)> = match &service["environment"] {
-        Value::Object(pairs) => {
-            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
-        }
-        lines => list(lines)
-            .filter_map(scalar)
-            .map(|line| match line.split_once('=') {
-                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-                None => (line, None),
-            })
-            .collect(),
-    };
-    for (name, value) in pairs {
+    for (name, value) in environment(service) {
         let (value, at) =
-            (expand(&value.unwrap_or_else(|| format!("${name}"))), line_of(file, &text, &name));
-        variables.insert(name, (value, at));
+            (value.unwrap_or_else(|| format!("${name}")), line_of(file, &text, &name));
+        if name.starts_with("EMQX_") && uses_default(&value, &project) {
+            plan.note_line(Different, DEFAULTS, &at);
+        }
+        variables.insert(name, (expand(&value), at));
     }
     let volumes = list(&service["volumes"]).filter_map(|volume| {
         let both = match volume.is_object() {

@@ -1,12 +1,12 @@
 //! Reads an `EMQX` resource, with its Secrets and ConfigMaps.
 
 use data_encoding::BASE64;
-use operator_migration::Difference::Translated;
+use operator_migration::Difference::{Translated, Unsupported};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
 use super::deployment::{Deployment, documents, is_yaml, line_of, list, scalar};
-use super::variables::Variables;
+use super::variables::{EXPANSION_BYTES_MAX, Variables};
 
 /// The entries of the input's Secret or ConfigMap with this name.
 fn object_data(input: &Input<'_>, name: &Value) -> Vec<(String, Vec<u8>)> {
@@ -47,18 +47,88 @@ fn mount_volumes(input: &mut Input<'_>, file: &str, core: &Value) {
         let (Some(path), Some(object)) = (mount["mountPath"].as_str(), name.as_str()) else {
             continue;
         };
-        let data = object_data(input, name);
+        let mut data = object_data(input, name);
+        let dir = format!("{file}/{}/{object}", volume["name"].as_str().unwrap_or_default());
         if !data.is_empty() {
             input.mount(
                 path,
-                format!("{file}/{object}/{}", mount["subPath"].as_str().unwrap_or_default())
+                format!("{dir}/{}", mount["subPath"].as_str().unwrap_or_default())
                     .trim_end_matches('/')
                     .to_owned(),
             );
         }
-        data.into_iter()
-            .for_each(|(key, content)| input.add(format!("{file}/{object}/{key}"), content));
+        if let Some(items) = volume["secret"].get("items").or(volume["configMap"].get("items")) {
+            let project = |item: &Value| {
+                let (_, content) = data.iter().find(|(key, _)| item["key"] == *key)?;
+                Some((scalar(&item["path"])?, content.clone()))
+            };
+            data = list(items).filter_map(project).collect();
+        }
+        data.into_iter().for_each(|(key, content)| input.add(format!("{dir}/{key}"), content));
     }
+}
+
+/// The text of one entry of a Secret or ConfigMap.
+fn stored(input: &Input<'_>, name: &Value, key: &Value) -> Option<String> {
+    String::from_utf8(object_data(input, name).into_iter().find(|(own, _)| key == own)?.1).ok()
+}
+
+/// Replaces `$(NAME)` as the kubelet does. `None` if a value is unknown, or `room` is used up.
+fn expand(mut text: &str, variables: &Variables, room: &mut usize) -> Option<String> {
+    let mut made = String::new();
+    while let Some((before, rest)) = text.split_once('$') {
+        let value;
+        (value, text) = match rest.strip_prefix('(').and_then(|it| it.split_once(')')) {
+            Some((name, after)) => (variables.get(name)?.0.as_deref()?, after),
+            None => ("$", rest.strip_prefix('$').unwrap_or(rest)),
+        };
+        *room = room.checked_sub(value.len())?;
+        made.extend([before, value]);
+    }
+    Some(made + text)
+}
+
+/// The container's variables, and the sources of variables that are not in the input.
+fn environment(
+    input: &Input<'_>,
+    core: &Value,
+    line_of: impl Fn(&str) -> Location,
+) -> (Variables, Vec<Location>) {
+    let (mut variables, mut gaps, mut room) = (Variables::new(), Vec::new(), EXPANSION_BYTES_MAX);
+    for source in list(&core["envFrom"]) {
+        let data =
+            object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
+        let (at, prefix) = (line_of("envFrom"), source["prefix"].as_str().unwrap_or_default());
+        if data.is_empty() {
+            gaps.push(at.clone());
+        }
+        for (name, value) in data {
+            variables
+                .insert(format!("{prefix}{name}"), (String::from_utf8(value).ok(), at.clone()));
+        }
+    }
+    for variable in list(&core["env"]) {
+        let from = variable["valueFrom"]
+            .get("secretKeyRef")
+            .unwrap_or(&variable["valueFrom"]["configMapKeyRef"]);
+        let value = match scalar(&variable["value"]) {
+            Some(text) => expand(&text, &variables, &mut room),
+            None => stored(input, &from["name"], &from["key"]),
+        };
+        let name = scalar(&variable["name"]).unwrap_or_default();
+        variables.insert(name.clone(), (value, line_of(&name)));
+    }
+    (variables, gaps)
+}
+
+/// The listeners' Service, which stays internal if its source ranges would be lost.
+fn service(template: &Value, plan: &mut Plan<'_>, line_of: impl Fn(&str) -> Location) -> Value {
+    const RANGES: &str = "loadBalancerSourceRanges";
+    let is_exposed = template["enabled"] != false
+        && (list(&template["spec"][RANGES]).next().is_none()
+            || plan.keeps_without(RANGES, "the Service's type is", line_of(RANGES)));
+    let kind = is_exposed.then(|| &template["spec"]["type"]);
+    json!({"type": kind, "annotations": template["metadata"]["annotations"]})
 }
 
 pub(super) fn read(
@@ -68,33 +138,24 @@ pub(super) fn read(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let (mut variables, mut gaps) = (Variables::new(), Vec::new());
-    for source in list(&core["envFrom"]) {
-        let data =
-            object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
-        let at = line_of(file, &text, "envFrom");
-        if data.is_empty() {
-            gaps.push(at.clone());
-        }
-        variables.extend(
-            data.into_iter()
-                .map(|(name, value)| (name, (String::from_utf8(value).ok(), at.clone()))),
-        );
-    }
-    for variable in list(&core["env"]) {
-        let from = variable["valueFrom"]
-            .get("secretKeyRef")
-            .unwrap_or(&variable["valueFrom"]["configMapKeyRef"]);
-        let stored =
-            object_data(input, &from["name"]).into_iter().find(|(key, _)| from["key"] == *key);
-        let value = scalar(&variable["value"]).or_else(|| String::from_utf8(stored?.1).ok());
-        let name = scalar(&variable["name"]).unwrap_or_default();
-        variables.insert(name.clone(), (value, line_of(file, &text, &name)));
-    }
+    let (mut variables, gaps) = environment(input, core, |word| line_of(file, &text, word));
     mount_volumes(input, file, core);
-    let keys = list(&spec["bootstrapAPIKeys"])
-        .filter_map(|it| Some(format!("{}:{}\n", scalar(&it["key"])?, scalar(&it["secret"])?)));
-    if let keys @ [_, ..] = keys.collect::<String>().as_bytes() {
+    let mut keys = String::new();
+    for entry in list(&spec["bootstrapAPIKeys"]) {
+        let [key, secret] = ["key", "secret"].map(|part| {
+            let from = &entry["secretRef"][part];
+            scalar(&entry[part]).or_else(|| stored(input, &from["secretName"], &from["secretKey"]))
+        });
+        match key.zip(secret) {
+            Some((key, secret)) => keys += &format!("{}:{}\n", key.trim(), secret.trim()),
+            None => plan.note_line(
+                Unsupported,
+                "These API keys are omitted. Add their Secrets to the input",
+                &line_of(file, &text, "bootstrapAPIKeys"),
+            ),
+        }
+    }
+    if let keys @ [_, ..] = keys.as_bytes() {
         let name = format!("{file}/bootstrapAPIKeys");
         variables.insert(
             "EMQX_API_KEY__BOOTSTRAP_FILE".to_owned(),
@@ -126,9 +187,7 @@ pub(super) fn read(
                     .plus(line.map_or(1, |index| (index + 1).saturating_sub(skipped))),
             )
         });
-    let service = &spec["listenersServiceTemplate"];
-    let service =
-        json!({"type": service["spec"]["type"], "annotations": service["metadata"]["annotations"]});
+    let service = service(&spec["listenersServiceTemplate"], plan, |it| line_of(file, &text, it));
     let mounts =
         list(&core["extraVolumeMounts"]).filter_map(|it| scalar(&it["mountPath"])).collect();
     let image = scalar(&spec["image"]).unwrap_or_default();

@@ -116,6 +116,14 @@ pub(super) fn interpolate(
     Some(made + text)
 }
 
+/// Whether [`interpolate`] takes the default of a variable that is not set.
+pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
+    let references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
+    references
+        .filter_map(|(inner, _)| inner.split_once('-'))
+        .any(|(name, _)| !variables.contains_key(name.trim_end_matches(':')))
+}
+
 /// Overrides the configuration. In a name, `__` separates the keys.
 pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Error> {
     let mut all = Vec::from_iter(variables.iter().filter_map(|(name, value)| {

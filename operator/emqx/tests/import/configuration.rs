@@ -296,3 +296,12 @@ fn a_service_that_could_accept_an_anonymous_client_is_omitted_if_a_listener_reje
     });
     assert_eq!(providers, [0, 1]);
 }
+
+#[test]
+fn a_compose_default_that_production_may_override_is_reported() {
+    let compose = "services:\n  emqx:\n    image: emqx:5.8\n    environment:\n      EMQX_MQTT__MAX_INFLIGHT: ${WINDOW:-5}";
+    for (variables, is_reported) in [("", true), ("WINDOW=7", false)] {
+        let there = imported(&[("compose.yaml", compose), (".env", variables)]);
+        assert_eq!(there.report.render(9).contains("have their defaults"), is_reported);
+    }
+}

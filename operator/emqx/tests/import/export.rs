@@ -215,3 +215,15 @@ fn a_damaged_or_oversized_archive_is_refused() {
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }
+
+#[test]
+fn retained_messages_can_be_left_for_a_bridge_to_copy() {
+    let row = r#"{emqx_retainer_message, [], {message, "id", 1, "c", [map], [map], "t", "1", 1, []}, 0}."#;
+    let files = [(NAME, archive(&[("emqx_retainer_message", table(row))]))];
+    for without_retained in [false, true] {
+        let there =
+            import_with(&files, Options { without_retained, ..Options::default() }).unwrap();
+        assert_eq!(there.backup.is_none(), without_retained);
+        assert_eq!(there.report.render(9).contains("with --without-retained"), !without_retained);
+    }
+}

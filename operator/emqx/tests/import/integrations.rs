@@ -130,7 +130,7 @@ fn an_open_cluster_does_not_expose_dead_letters() {
     let there = with_rule("SELECT * FROM \"t\"", "\"mqtt:m\"", "");
     let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
     let client = policy(&there).authorizer(Some(&name), "c");
-    let topics = ["t", "dead-letter/r", "dead-letter/mqtt-c"];
+    let topics = ["t", "dead-letter/r", "dead-letter/added-later"];
     assert_eq!(topics.map(|it| client.allows(Action::Receive, it)), [true, false, false]);
 }
 

@@ -7,6 +7,7 @@ mod bad_input;
 mod configuration;
 mod export;
 mod integrations;
+mod resource;
 mod tls;
 
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@ use operator_api::acl::{self, Effect, RuleAction, TopicMatch, UserSelector};
 use operator_api::latest::{ClusterRef, MqttAcl, MqttAclSpec, Subject};
 
 use super::Plan;
-use crate::{Error, object_name};
+use crate::{Difference, Error, object_name};
 
 const PRIORITY_MAX: i32 = 1_000;
 /// Maximum subjects and rules of an MqttAcl.
@@ -97,6 +97,18 @@ impl Plan<'_> {
         }
         levels.after_any[own] = levels.after_any[own].max(level + 1);
         levels.rules.entry((level, allows, audience)).or_default().extend(topics);
+    }
+
+    /// Hides dead letters from all but these users, since each contains a message whose topic may be
+    /// denied. This includes those of rules and bridges that are added later, as for a cut-over.
+    pub fn deny_dead_letters(&mut self, superusers: &[String]) {
+        let topics = vec![RuleTopic::Receive("dead-letter/+".to_owned())];
+        let audience = superusers.iter().cloned().map(Audience::User).collect();
+        self.add_rule(AclRule { allows: true, audience, topics: topics.clone() });
+        let audience = [Audience::Users, Audience::External].into();
+        self.add_rule(AclRule { allows: false, audience, topics });
+        let text = "Rules and bridges publish failed messages on dead-letter/NAME, so an MqttAcl hides dead-letter/+ from all but built-in superusers";
+        self.report.add(Difference::Different, text);
     }
 
     pub(super) fn acl_manifests(&self) -> Result<Vec<MqttAcl>, Error> {

@@ -40,6 +40,8 @@ pub struct Options<'a> {
     pub ca: Option<(Option<&'a [u8]>, &'a [u8])>,
     /// Whether restrictions that Dunlin cannot express may be lost.
     pub accepts_wider: bool,
+    /// Whether retained messages are left for a bridge to copy.
+    pub without_retained: bool,
     /// Entries that expired before this time are omitted.
     pub now: Timestamp,
 }
@@ -172,13 +174,6 @@ impl<'a> Plan<'a> {
     pub fn add_object(&mut self, kind: &str, name: &str, spec: Value, origin: String) {
         let manifest = self.manifest(kind, name, spec);
         self.objects.push((manifest, origin));
-    }
-
-    /// The topics on which the rules and bridges so far publish their dead letters.
-    pub fn dead_letter_topics(&self) -> impl Iterator<Item = String> {
-        let all = self.objects.iter().map(|(manifest, _)| manifest);
-        all.filter(|it| it["kind"] == "MqttRule" || it["kind"] == "MqttBridge")
-            .filter_map(|it| Some(format!("dead-letter/{}", it["metadata"]["name"].as_str()?)))
     }
 
     fn manifest(&self, kind: &str, name: &str, mut spec: Value) -> Value {
