@@ -11,7 +11,7 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicName};
 use broker_core::types::{Millis, QoS};
-use operator_migration::Difference::{Different, Note, Unsupported, Wider};
+use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{Error, Location, Plan};
 
 use crate::Source;
@@ -72,11 +72,14 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             None => plan.note_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
         }
     }
-    if plan.options.without_retained {
-        plan.report.add(Note, "Retained messages are omitted, as requested");
-        return Ok(());
-    }
     add_retained(source, plan)?;
+    if plan.options.without_retained {
+        let count = std::mem::take(&mut plan.retained).len();
+        let text = format!(
+            "The export's {count} retained messages are left for a bridge to copy. EMQX may send only 1,000 per subscription, so first raise retainer.delivery_rate and mqtt.max_mqueue_len, and then compare the counts"
+        );
+        plan.report.add(Different, &text);
+    }
     if !plan.retained.is_empty() {
         let text = "state.backup has the retained messages at the time of the export. A bridge would overwrite EMQX's newer ones with them, so import with --without-retained for a gradual cut-over";
         plan.report.add(Different, text);

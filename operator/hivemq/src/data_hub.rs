@@ -137,7 +137,7 @@ fn resolve(
 }
 
 fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Value, String> {
-    let mut action = json!({"action": "Refuse"});
+    let mut action = None;
     for (step, has_failed) in
         [("onSuccess", false), ("onFailure", true)].into_iter().flat_map(|(key, has_failed)| {
             list(&policy[key]["pipeline"]).iter().map(move |step| (step, has_failed))
@@ -152,23 +152,29 @@ fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Valu
                 let text = "Steps that log, count or add a property are omitted. Use the MqttSchema's status, its metrics or the event schema_validation_failed";
                 plan.note_line(Different, text, at);
             }
+            "Mqtt.drop" if has_failed => action = action.or(Some(json!({"action": "Refuse"}))),
             "Mqtt.drop" => {}
-            "Mqtt.disconnect" if has_failed => action = json!({"action": "Disconnect"}),
+            "Mqtt.disconnect" if has_failed => action = Some(json!({"action": "Disconnect"})),
             "Delivery.redirectTo" | "to" if has_failed => {
-                action = json!({"action": "Divert", "topic": topic})
+                action = Some(json!({"action": "Divert", "topic": topic}))
             }
-            _ if has_failed => plan.note_line(
-                Unsupported,
-                "Scripts for invalid messages are omitted, and the messages are rejected",
-                at,
-            ),
+            _ if has_failed => {
+                let text =
+                    "Scripts for invalid messages are omitted, and the messages are rejected";
+                plan.note_line(Unsupported, text, at);
+                action = action.or(Some(json!({"action": "Refuse"})));
+            }
             _ => {
                 let text = "These policies have steps for valid messages, which an MqttSchema delivers unchanged. Add a transform or an extension";
                 plan.note_line(Wider, text, at);
             }
         }
     }
-    Ok(action)
+    Ok(action.unwrap_or_else(|| {
+        let text = "These policies have no terminal step, so invalid messages are flagged and delivered. If your HiveMQ drops them, set onFailure.action to Refuse";
+        plan.note_line(Different, text, at);
+        json!({"action": "Flag"})
+    }))
 }
 
 fn add_policy(

@@ -7,7 +7,8 @@ use super::deployment::{Deployment, is_yaml};
 use super::{HOME, LAYERS, OVERRIDES};
 
 /// The prefixes of variables that can restrict access.
-const RESTRICTING: [&str; 3] = ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
+pub(super) const RESTRICTING: [&str; 3] =
+    ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
 
 /// Whether one of the mounts replaces this file of the image.
 pub(super) fn is_mounted(mounts: &[String], file: &str) -> bool {

@@ -7,10 +7,12 @@ use operator_migration::Difference::Different;
 use operator_migration::{Error, Input, Location, Plan, beside, file_name, has_suffix};
 use serde_json::Value;
 
-use super::resource;
 use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
+use super::{overrides, resource};
 
 const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
+
+const LOOPBACK: &str = "Some of these ports are published only on loopback. Do not expose their listeners outside the Kubernetes cluster";
 
 /// How EMQX is run.
 #[derive(Default)]
@@ -42,7 +44,7 @@ fn is_resource(document: &Value) -> bool {
     document["kind"] == "EMQX"
 }
 
-fn compose_services(document: &Value) -> impl Iterator<Item = &Value> {
+fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let services = document["services"].as_object().into_iter().flatten();
     let is_emqx = |(name, service): &(&String, &Value)| match service["image"].as_str() {
         // An initialisation container may use the same image.
@@ -56,19 +58,14 @@ fn compose_services(document: &Value) -> impl Iterator<Item = &Value> {
                 || service["environment"].to_string().contains("EMQX_NODE__")
         }
     };
-    services.filter(is_emqx).map(|(_, service)| service)
+    services.filter(is_emqx)
 }
 
-/// A service's variables about authentication and authorisation.
-fn access_variables(service: &Value) -> BTreeSet<String> {
-    let all: Vec<_> = match service["environment"].as_object() {
-        Some(pairs) => pairs
-            .iter()
-            .map(|(name, it)| format!("{name}={}", scalar(it).unwrap_or_default()))
-            .collect(),
-        None => list(&service["environment"]).filter_map(scalar).collect(),
-    };
-    all.into_iter().filter(|line| line.starts_with("EMQX_AUTH")).collect()
+/// A service's profiles, and its variables about authentication and authorisation.
+fn variant((_, service): (&String, &Value)) -> BTreeSet<String> {
+    let all = environment(service).into_iter().filter(|(name, _)| name.starts_with("EMQX_AUTH"));
+    let all = all.map(|(name, value)| format!("{name}={}", value.unwrap_or_default()));
+    all.chain(list(&service["profiles"]).filter_map(scalar)).collect()
 }
 
 /// Whether the file deploys EMQX. A damaged one counts if it mentions EMQX's settings.
@@ -109,22 +106,24 @@ pub(super) fn read(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let documents = documents(input, name)?;
-    let variants =
-        BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(access_variables));
+    let variants = BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(variant));
     if variants.len() > 1 {
-        return Err(Location::of(name).error("its EMQX services have different EMQX_AUTH… variables: remove all but one of the services"));
+        return Err(Location::of(name).error("its EMQX services have different profiles or EMQX_AUTH… variables: remove all but one of the services"));
     }
     let mut resources = documents.iter().filter(|it| is_resource(it));
     match (
         resources.next(),
         resources.next(),
-        documents.iter().find_map(|it| Some((compose_services(it).next()?, &it["configs"]))),
+        documents.iter().find_map(|it| Some((compose_services(it).next()?, it))),
     ) {
         (Some(_), Some(_), _) => {
             Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
         }
         (Some(resource), ..) => resource::read(input, name, &resource["spec"], plan),
-        (.., Some((service, configs))) => read_service(input, name, service, configs, plan),
+        (.., Some(((service_name, service), document))) => {
+            overrides::compose_files(input, name, service_name, plan);
+            read_service(input, name, service, document, plan)
+        }
         _ => Err(Location::of(name)
             .error("it has no EMQX resource, and no Compose service with an emqx image")),
     }
@@ -146,11 +145,29 @@ fn environment(service: &Value) -> Vec<(String, Option<String>)> {
     }
 }
 
+/// The sources and targets of a service's `configs` and `secrets`.
+fn mounted_files(file: &str, service: &Value, document: &Value) -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    for (section, dir) in [("configs", ""), ("secrets", "/run/secrets")] {
+        for entry in list(&service[section]) {
+            let name = entry.get("source").unwrap_or(entry).as_str().unwrap_or_default();
+            let source = scalar(&document[section][name]["file"]);
+            let source = source.unwrap_or_else(|| format!("{file}/{name}"));
+            let target = match entry["target"].as_str().unwrap_or(name) {
+                path if path.starts_with('/') => path.to_owned(),
+                name => format!("{dir}/{name}"),
+            };
+            files.push((format!("./{source}"), target));
+        }
+    }
+    files
+}
+
 fn read_service(
     input: &mut Input<'_>,
     file: &str,
     service: &Value,
-    configs: &Value,
+    document: &Value,
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
@@ -188,13 +205,8 @@ fn read_service(
         let (source, target) = both.rsplit_once(":/")?;
         Some((source.to_owned(), format!("/{}", target.split(':').next()?)))
     });
-    let configs = list(&service["configs"]).filter_map(|config| {
-        let name = config["source"].as_str()?;
-        let source = scalar(&configs[name]["file"]).unwrap_or_else(|| format!("{file}/{name}"));
-        Some((format!("./{source}"), scalar(&config["target"])?))
-    });
     let mut mounts = Vec::new();
-    for (source, target) in volumes.chain(configs) {
+    for (source, target) in volumes.chain(mounted_files(file, service, document)) {
         // A file from outside the input may have been copied into it.
         let name = beside(file, &source).unwrap_or_else(|| source.clone());
         let is_copied = source.starts_with('.') && input.names().any(|it| it.starts_with(&name));
@@ -205,7 +217,12 @@ fn read_service(
     }
     // A built image may have its own configuration file.
     mounts.extend(service.get("build").map(|_| "/opt/emqx/etc/emqx.conf".to_owned()));
-    gaps.extend(service.get("extends").map(|_| line_of(file, &text, "extends")));
+    let unread = ["extends", "volumes_from"].into_iter().filter(|key| service.get(key).is_some());
+    gaps.extend(unread.map(|key| line_of(file, &text, key)));
+    overrides::commands(input, service, |word| line_of(file, &text, word), plan);
+    if ["127.0.0.1", "::1"].iter().any(|it| service["ports"].to_string().contains(it)) {
+        plan.note_line(Different, LOOPBACK, &line_of(file, &text, "ports"));
+    }
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
     Ok(Deployment { variables, image, mounts, gaps, ..Deployment::default() })
 }

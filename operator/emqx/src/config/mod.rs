@@ -4,6 +4,7 @@ mod completeness;
 mod conflicts;
 mod deployment;
 mod hocon;
+mod overrides;
 mod resource;
 mod variables;
 

@@ -1,26 +1,29 @@
 //! Reads an `EMQX` resource, with its Secrets and ConfigMaps.
 
 use data_encoding::BASE64;
-use operator_migration::Difference::{Translated, Unsupported};
+use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
 use super::deployment::{Deployment, documents, is_yaml, line_of, list, scalar};
+use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables};
+
+/// The input's Secrets and ConfigMaps.
+pub(super) fn objects(input: &Input<'_>) -> impl Iterator<Item = Value> {
+    let files = input.names().filter(|file| is_yaml(file));
+    let all = files.flat_map(|file| documents(input, file).unwrap_or_default());
+    all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]))
+        .filter(|it| it["kind"] == "Secret" || it["kind"] == "ConfigMap")
+}
 
 /// The entries of the input's Secret or ConfigMap with this name.
 fn object_data(input: &Input<'_>, name: &Value) -> Vec<(String, Vec<u8>)> {
-    let all = input
-        .names()
-        .filter(|file| is_yaml(file))
-        .flat_map(|file| documents(input, file).unwrap_or_default());
-    let all = all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]));
     let mut data = Vec::new();
-    for object in all.filter(|it| name.is_string() && it["metadata"]["name"] == *name) {
+    for object in objects(input).filter(|it| name.is_string() && it["metadata"]["name"] == *name) {
         let fields: &[_] = match object["kind"].as_str() {
             Some("Secret") => &[("data", true), ("stringData", false)],
-            Some("ConfigMap") => &[("data", false)],
-            _ => &[],
+            _ => &[("data", false)],
         };
         for (field, is_encoded) in fields {
             data.extend(object[field].as_object().into_iter().flatten().filter_map(
@@ -121,13 +124,19 @@ fn environment(
     (variables, gaps)
 }
 
-/// The listeners' Service, which stays internal if its source ranges would be lost.
+/// The listeners' Service, which stays internal if what limits its reach would be lost.
 fn service(template: &Value, plan: &mut Plan<'_>, line_of: impl Fn(&str) -> Location) -> Value {
-    const RANGES: &str = "loadBalancerSourceRanges";
+    let spec = &template["spec"];
     let is_exposed = template["enabled"] != false
-        && (list(&template["spec"][RANGES]).next().is_none()
-            || plan.keeps_without(RANGES, "the Service's type is", line_of(RANGES)));
-    let kind = is_exposed.then(|| &template["spec"]["type"]);
+        && ["loadBalancerSourceRanges", "loadBalancerClass", "loadBalancerIP"]
+            .into_iter()
+            .filter(|key| list(&spec[key]).next().is_some())
+            .all(|key| plan.keeps_without(key, "the Service's type is", line_of(key)));
+    if list(&spec["ports"]).any(|it| it.get("targetPort").is_some_and(|to| *to != it["port"])) {
+        let text = "A Service uses its listener's port. Change the listener's port to the one that clients use";
+        plan.note_line(Different, text, &line_of("targetPort"));
+    }
+    let kind = is_exposed.then(|| &spec["type"]);
     json!({"type": kind, "annotations": template["metadata"]["annotations"]})
 }
 
@@ -140,6 +149,9 @@ pub(super) fn read(
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
     let (mut variables, gaps) = environment(input, core, |word| line_of(file, &text, word));
     mount_volumes(input, file, core);
+    overrides::check_object_names(input, file, spec)?;
+    overrides::commands(input, core, |word| line_of(file, &text, word), plan);
+    overrides::replicants(spec, &line_of(file, &text, "replicantTemplate"), plan);
     let mut keys = String::new();
     for entry in list(&spec["bootstrapAPIKeys"]) {
         let [key, secret] = ["key", "secret"].map(|part| {

@@ -119,9 +119,12 @@ pub(super) fn interpolate(
 /// Whether [`interpolate`] takes the default of a variable that is not set.
 pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
     let references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
-    references
-        .filter_map(|(inner, _)| inner.split_once('-'))
-        .any(|(name, _)| !variables.contains_key(name.trim_end_matches(':')))
+    references.filter_map(|(inner, _)| inner.split_once('-')).any(|(name, _)| {
+        match variables.get(name.trim_end_matches(':')) {
+            Some((value, _)) => name.ends_with(':') && value.as_deref() == Some(""),
+            None => true,
+        }
+    })
 }
 
 /// Overrides the configuration. In a name, `__` separates the keys.

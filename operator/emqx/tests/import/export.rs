@@ -225,5 +225,9 @@ fn retained_messages_can_be_left_for_a_bridge_to_copy() {
             import_with(&files, Options { without_retained, ..Options::default() }).unwrap();
         assert_eq!(there.backup.is_none(), without_retained);
         assert_eq!(there.report.render(9).contains("with --without-retained"), !without_retained);
+        assert_eq!(
+            there.report.render(9).contains("1 retained messages are left"),
+            without_retained
+        );
     }
 }

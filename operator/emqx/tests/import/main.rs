@@ -5,6 +5,7 @@ mod access;
 mod acl_model;
 mod bad_input;
 mod configuration;
+mod deployment;
 mod export;
 mod integrations;
 mod resource;

@@ -56,6 +56,8 @@ fn a_strategy_becomes_versions_or_several_schemas() {
 fn the_failure_pipeline_becomes_the_schemas_action() {
     for (function, action) in [
         ("Mqtt.drop", "Refuse"),
+        ("fn:script:1", "Refuse"),
+        ("System.log", "Flag"),
         ("Mqtt.disconnect", "Disconnect"),
         ("Delivery.redirectTo", "Divert"),
     ] {

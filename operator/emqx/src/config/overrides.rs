@@ -1,0 +1,100 @@
+//! Finds the parts of a deployment that can replace settings which the import has read. Nothing
+//! narrower can be assumed about those, so each stops the import unless the user accepts it.
+
+use std::collections::BTreeMap;
+
+use operator_migration::Difference::{Unsupported, Wider};
+use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use serde_json::Value;
+
+use super::completeness::RESTRICTING;
+use super::deployment::{documents, is_yaml, line_of};
+use super::resource::objects;
+
+const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
+/// The fields of a service or pod template that run code.
+const COMMANDS: [&str; 7] = [
+    "command",
+    "entrypoint",
+    "post_start",
+    "args",
+    "lifecycle",
+    "initContainers",
+    "extraContainers",
+];
+/// The fields that supply settings.
+const SETTINGS: [&str; 10] = [
+    "environment",
+    "env_file",
+    "volumes",
+    "volumes_from",
+    "configs",
+    "secrets",
+    "env",
+    "envFrom",
+    "extraVolumes",
+    "extraVolumeMounts",
+];
+const FILES: [&str; 4] = ["acl.conf", "emqx.conf", ".hocon", "ctl conf"];
+
+/// Reports a container's commands, including the input's scripts that they name.
+pub(super) fn commands(
+    input: &Input<'_>,
+    container: &Value,
+    line_of: impl Fn(&str) -> Location,
+    plan: &mut Plan<'_>,
+) {
+    for key in COMMANDS {
+        let Some(command) = container.get(key).map(Value::to_string) else { continue };
+        let scripts = input.names().filter(|name| command.contains(file_name(name)));
+        let mut texts = scripts.filter_map(|name| input.text(name).ok()).chain([command.clone()]);
+        if texts.any(|text| RESTRICTING.iter().chain(&FILES).any(|it| text.contains(it))) {
+            plan.note_line(Wider, ADVICE, &line_of(key));
+        } else {
+            let text =
+                "These commands are not run, so any users or settings that they add are missing";
+            plan.note_line(Unsupported, text, &line_of(key));
+        }
+    }
+}
+
+/// Reports the Compose files next to `file` that add settings to its service, without being a
+/// deployment of their own.
+pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: &mut Plan<'_>) {
+    let is_beside = |name: &&str| beside(file, file_name(name)).as_deref() == Some(name);
+    for name in input.names().filter(|name| *name != file && is_yaml(name)).filter(is_beside) {
+        for document in documents(input, name).unwrap_or_default() {
+            let own = &document["services"][service];
+            let is_partial = own["image"].is_null() || name.contains(".override.");
+            if is_partial && SETTINGS.iter().chain(&COMMANDS).any(|key| own.get(key).is_some()) {
+                let text = input.text(name).unwrap_or_default();
+                plan.note_line(Wider, ADVICE, &line_of(name, &text, "services"));
+            }
+        }
+    }
+}
+
+/// Reports replicants with settings of their own, since clients connect to them.
+pub(super) fn replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
+    let [core, replicant] = ["coreTemplate", "replicantTemplate"].map(|it| &spec[it]["spec"]);
+    let differs = |key: &&str| replicant.get(key).is_some_and(|it| *it != core[key]);
+    if SETTINGS.iter().chain(&COMMANDS).any(differs) {
+        plan.note_line(Wider, ADVICE, at);
+    }
+}
+
+/// Rejects an input in which a name that the resource uses could mean several objects.
+pub(super) fn check_object_names(input: &Input<'_>, file: &str, spec: &Value) -> Result<(), Error> {
+    let (used, mut seen) = (spec.to_string(), BTreeMap::new());
+    for object in objects(input) {
+        let name = object["metadata"]["name"].to_string();
+        let content = ["data", "stringData"].map(|field| object[field].clone());
+        if used.contains(&name) && *seen.entry(name.clone()).or_insert(content.clone()) != content {
+            let advice = format!(
+                "several Secrets or ConfigMaps are named {name}: remove or rename all but one"
+            );
+            return Err(Location::of(file).error(advice));
+        }
+    }
+    Ok(())
+}
