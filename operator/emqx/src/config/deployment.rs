@@ -61,11 +61,16 @@ fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)>
     services.filter(is_emqx)
 }
 
-/// A service's profiles, and its variables about authentication and authorisation.
+/// What can make a service's access settings differ from another's.
 fn variant((_, service): (&String, &Value)) -> BTreeSet<String> {
     let all = environment(service).into_iter().filter(|(name, _)| name.starts_with("EMQX_AUTH"));
     let all = all.map(|(name, value)| format!("{name}={}", value.unwrap_or_default()));
-    all.chain(list(&service["profiles"]).filter_map(scalar)).collect()
+    let volumes = list(&service["volumes"]).filter_map(scalar);
+    let volumes = volumes.filter(|it| overrides::names_settings(it) || it.contains("emqx/etc"));
+    let others = ["profiles", "env_file", "configs", "secrets", "build"].into_iter();
+    all.chain(volumes)
+        .chain(others.flat_map(|key| list(&service[key]).filter_map(scalar)))
+        .collect()
 }
 
 /// Whether the file deploys EMQX. A damaged one counts if it mentions EMQX's settings.
@@ -108,7 +113,7 @@ pub(super) fn read(
     let documents = documents(input, name)?;
     let variants = BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(variant));
     if variants.len() > 1 {
-        return Err(Location::of(name).error("its EMQX services have different profiles or EMQX_AUTH… variables: remove all but one of the services"));
+        return Err(Location::of(name).error("its EMQX services have different profiles, configuration files or EMQX_AUTH… variables: remove all but one of the services"));
     }
     let mut resources = documents.iter().filter(|it| is_resource(it));
     match (
@@ -145,6 +150,21 @@ fn environment(service: &Value) -> Vec<(String, Option<String>)> {
     }
 }
 
+/// The sources and targets of a service's `volumes`.
+fn volumes(service: &Value, expand: impl Fn(&str) -> Option<String>) -> Vec<(String, String)> {
+    let split = |volume: &Value| {
+        let both = match volume.is_object() {
+            true => format!("{}:{}", scalar(&volume["source"])?, scalar(&volume["target"])?),
+            false => scalar(volume)?,
+        };
+        let both = expand(&both).unwrap_or(both);
+        // The target is the last absolute path.
+        let (source, target) = both.rsplit_once(":/")?;
+        Some((source.to_owned(), format!("/{}", target.split(':').next()?)))
+    };
+    list(&service["volumes"]).filter_map(split).collect()
+}
+
 /// The sources and targets of a service's `configs` and `secrets`.
 fn mounted_files(file: &str, service: &Value, document: &Value) -> Vec<(String, String)> {
     let mut files = Vec::new();
@@ -172,7 +192,7 @@ fn read_service(
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
     let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
-        Some(name) => read_env_file(&name, &input.text(&name)?),
+        Some(name) => read_env_file(&name, &input.text(&name)?, &Variables::new()),
         None => Variables::new(),
     };
     project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
@@ -183,7 +203,14 @@ fn read_service(
         let path = scalar(entry.get("path").unwrap_or(entry))
             .and_then(|path| beside(file, &expand(&path)?));
         match path.filter(|name| input.has(name)) {
-            Some(name) => variables.extend(read_env_file(&name, &input.text(&name)?)),
+            Some(name) => {
+                let (text, mut outer) = (input.text(&name)?, variables.clone());
+                outer.extend(project.clone());
+                if uses_default(&text, &outer) {
+                    plan.report.about(Different, DEFAULTS, &name);
+                }
+                variables.extend(read_env_file(&name, &text, &outer));
+            }
             None => gaps.push(line_of(file, &text, "env_file")),
         }
     }
@@ -195,18 +222,11 @@ fn read_service(
         }
         variables.insert(name, (expand(&value), at));
     }
-    let volumes = list(&service["volumes"]).filter_map(|volume| {
-        let both = match volume.is_object() {
-            true => format!("{}:{}", scalar(&volume["source"])?, scalar(&volume["target"])?),
-            false => scalar(volume)?,
-        };
-        let both = expand(&both).unwrap_or(both);
-        // The target is the last absolute path.
-        let (source, target) = both.rsplit_once(":/")?;
-        Some((source.to_owned(), format!("/{}", target.split(':').next()?)))
-    });
+    let mut files = overrides::dockerfile(input, file, &service["build"], plan);
+    files.extend(volumes(service, expand));
+    files.extend(mounted_files(file, service, document));
     let mut mounts = Vec::new();
-    for (source, target) in volumes.chain(mounted_files(file, service, document)) {
+    for (source, target) in files {
         // A file from outside the input may have been copied into it.
         let name = beside(file, &source).unwrap_or_else(|| source.clone());
         let is_copied = source.starts_with('.') && input.names().any(|it| it.starts_with(&name));

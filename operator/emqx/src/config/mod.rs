@@ -121,7 +121,7 @@ pub(crate) fn load<'a>(
         && let Some(name) = choose(&input, Kind::Variables, &|name| is_env_file(&input, name))?
     {
         deployment = Some(Deployment {
-            variables: read_env_file(&name, &input.text(&name)?),
+            variables: read_env_file(&name, &input.text(&name)?, &Variables::new()),
             ..Deployment::default()
         });
         read.push(name);

@@ -8,7 +8,7 @@ use operator_migration::{Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
 use super::completeness::RESTRICTING;
-use super::deployment::{documents, is_yaml, line_of};
+use super::deployment::{deploys_emqx, documents, is_yaml, line_of};
 use super::resource::objects;
 
 const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
@@ -37,6 +37,42 @@ const SETTINGS: [&str; 10] = [
 ];
 const FILES: [&str; 4] = ["acl.conf", "emqx.conf", ".hocon", "ctl conf"];
 
+/// Whether the text names a file or variable that can restrict access.
+pub(super) fn names_settings(text: &str) -> bool {
+    RESTRICTING.iter().chain(&FILES).any(|it| text.contains(it))
+}
+
+/// Returns the sources and targets of the files that a service's Dockerfile copies, and reports its
+/// other instructions that name settings.
+pub(super) fn dockerfile(
+    input: &Input<'_>,
+    file: &str,
+    build: &Value,
+    plan: &mut Plan<'_>,
+) -> Vec<(String, String)> {
+    let context = build.as_str().or(build["context"].as_str()).unwrap_or(".");
+    let path = format!("{context}/{}", build["dockerfile"].as_str().unwrap_or("Dockerfile"));
+    let Some(name) = beside(file, &path).filter(|_| !build.is_null()) else { return Vec::new() };
+    let mut copies = Vec::new();
+    for (line, number) in input.text(&name).unwrap_or_default().lines().zip(1..) {
+        let is_option = |word: &&str| word.starts_with("--ch") || *word == "--link";
+        match line.split_whitespace().filter(|word| !is_option(word)).collect::<Vec<_>>()[..] {
+            ["COPY" | "ADD", source, target] if target.starts_with('/') => {
+                let source = format!("./{context}/{source}");
+                let is_file = beside(file, &source).is_some_and(|it| input.has(&it));
+                let name = if is_file && target.ends_with('/') { file_name(&source) } else { "" };
+                let target = format!("{target}{name}");
+                copies.push((source, target));
+            }
+            [first, ..] if !first.starts_with('#') && names_settings(line) => {
+                plan.note_line(Wider, ADVICE, &Location::of(&name).plus(number));
+            }
+            _ => {}
+        }
+    }
+    copies
+}
+
 /// Reports a container's commands, including the input's scripts that they name.
 pub(super) fn commands(
     input: &Input<'_>,
@@ -48,7 +84,7 @@ pub(super) fn commands(
         let Some(command) = container.get(key).map(Value::to_string) else { continue };
         let scripts = input.names().filter(|name| command.contains(file_name(name)));
         let mut texts = scripts.filter_map(|name| input.text(name).ok()).chain([command.clone()]);
-        if texts.any(|text| RESTRICTING.iter().chain(&FILES).any(|it| text.contains(it))) {
+        if texts.any(|text| names_settings(&text)) {
             plan.note_line(Wider, ADVICE, &line_of(key));
         } else {
             let text =
@@ -65,8 +101,12 @@ pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: 
     for name in input.names().filter(|name| *name != file && is_yaml(name)).filter(is_beside) {
         for document in documents(input, name).unwrap_or_default() {
             let own = &document["services"][service];
-            let is_partial = own["image"].is_null() || name.contains(".override.");
-            if is_partial && SETTINGS.iter().chain(&COMMANDS).any(|key| own.get(key).is_some()) {
+            let is_partial = !deploys_emqx(input, name) || name.contains(".override.");
+            let matters = |key: &&str| match (*key, own.get(key)) {
+                ("environment", Some(all)) => all.to_string().contains("EMQX_"),
+                (_, value) => value.is_some(),
+            };
+            if is_partial && SETTINGS.iter().chain(&COMMANDS).any(matters) {
                 let text = input.text(name).unwrap_or_default();
                 plan.note_line(Wider, ADVICE, &line_of(name, &text, "services"));
             }
@@ -74,11 +114,14 @@ pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: 
     }
 }
 
-/// Reports replicants with settings of their own, since clients connect to them.
+/// Reports replicants whose settings differ from the cores', since clients connect to them.
 pub(super) fn replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
     let [core, replicant] = ["coreTemplate", "replicantTemplate"].map(|it| &spec[it]["spec"]);
-    let differs = |key: &&str| replicant.get(key).is_some_and(|it| *it != core[key]);
-    if SETTINGS.iter().chain(&COMMANDS).any(differs) {
+    let differs = |key: &&str| replicant[key] != core[key];
+    if !replicant.is_null()
+        && replicant["replicas"] != 0
+        && SETTINGS.iter().chain(&COMMANDS).any(differs)
+    {
         plan.note_line(Wider, ADVICE, at);
     }
 }
@@ -89,10 +132,10 @@ pub(super) fn check_object_names(input: &Input<'_>, file: &str, spec: &Value) ->
     for object in objects(input) {
         let name = object["metadata"]["name"].to_string();
         let content = ["data", "stringData"].map(|field| object[field].clone());
-        if used.contains(&name) && *seen.entry(name.clone()).or_insert(content.clone()) != content {
-            let advice = format!(
-                "several Secrets or ConfigMaps are named {name}: remove or rename all but one"
-            );
+        let kind = object["kind"].as_str().unwrap_or_default().to_owned();
+        let earlier = seen.entry((kind.clone(), name.clone())).or_insert(content.clone());
+        if used.contains(&name) && *earlier != content {
+            let advice = format!("several {kind}s are named {name}: remove all but one");
             return Err(Location::of(file).error(advice));
         }
     }

@@ -17,10 +17,13 @@ pub(super) fn objects(input: &Input<'_>) -> impl Iterator<Item = Value> {
         .filter(|it| it["kind"] == "Secret" || it["kind"] == "ConfigMap")
 }
 
-/// The entries of the input's Secret or ConfigMap with this name.
-fn object_data(input: &Input<'_>, name: &Value) -> Vec<(String, Vec<u8>)> {
+/// The entries of the Secret with the first name, or else of the ConfigMap with the second.
+fn object_data(input: &Input<'_>, [secret, map]: [&Value; 2]) -> Vec<(String, Vec<u8>)> {
+    let (kind, name) = if secret.is_null() { ("ConfigMap", map) } else { ("Secret", secret) };
+    let is_meant =
+        |it: &Value| name.is_string() && it["kind"] == kind && it["metadata"]["name"] == *name;
     let mut data = Vec::new();
-    for object in objects(input).filter(|it| name.is_string() && it["metadata"]["name"] == *name) {
+    for object in objects(input).filter(is_meant) {
         let fields: &[_] = match object["kind"].as_str() {
             Some("Secret") => &[("data", true), ("stringData", false)],
             _ => &[("data", false)],
@@ -46,12 +49,10 @@ fn mount_volumes(input: &mut Input<'_>, file: &str, core: &Value) {
         let volume = list(&core["extraVolumes"])
             .find(|it| it["name"] == mount["name"])
             .unwrap_or(&Value::Null);
-        let name = volume["secret"].get("secretName").unwrap_or(&volume["configMap"]["name"]);
-        let (Some(path), Some(object)) = (mount["mountPath"].as_str(), name.as_str()) else {
-            continue;
-        };
-        let mut data = object_data(input, name);
-        let dir = format!("{file}/{}/{object}", volume["name"].as_str().unwrap_or_default());
+        let Some(path) = mount["mountPath"].as_str() else { continue };
+        let mut data =
+            object_data(input, [&volume["secret"]["secretName"], &volume["configMap"]["name"]]);
+        let dir = format!("{file}/{}", volume["name"].as_str().unwrap_or_default());
         if !data.is_empty() {
             input.mount(
                 path,
@@ -72,8 +73,8 @@ fn mount_volumes(input: &mut Input<'_>, file: &str, core: &Value) {
 }
 
 /// The text of one entry of a Secret or ConfigMap.
-fn stored(input: &Input<'_>, name: &Value, key: &Value) -> Option<String> {
-    String::from_utf8(object_data(input, name).into_iter().find(|(own, _)| key == own)?.1).ok()
+fn stored(input: &Input<'_>, names: [&Value; 2], key: &Value) -> Option<String> {
+    String::from_utf8(object_data(input, names).into_iter().find(|(own, _)| key == own)?.1).ok()
 }
 
 /// Replaces `$(NAME)` as the kubelet does. `None` if a value is unknown, or `room` is used up.
@@ -99,8 +100,7 @@ fn environment(
 ) -> (Variables, Vec<Location>) {
     let (mut variables, mut gaps, mut room) = (Variables::new(), Vec::new(), EXPANSION_BYTES_MAX);
     for source in list(&core["envFrom"]) {
-        let data =
-            object_data(input, &source.get("secretRef").unwrap_or(&source["configMapRef"])["name"]);
+        let data = object_data(input, ["secretRef", "configMapRef"].map(|it| &source[it]["name"]));
         let (at, prefix) = (line_of("envFrom"), source["prefix"].as_str().unwrap_or_default());
         if data.is_empty() {
             gaps.push(at.clone());
@@ -111,12 +111,15 @@ fn environment(
         }
     }
     for variable in list(&core["env"]) {
-        let from = variable["valueFrom"]
-            .get("secretKeyRef")
-            .unwrap_or(&variable["valueFrom"]["configMapKeyRef"]);
+        let [secret, map] =
+            ["secretKeyRef", "configMapKeyRef"].map(|it| &variable["valueFrom"][it]);
         let value = match scalar(&variable["value"]) {
             Some(text) => expand(&text, &variables, &mut room),
-            None => stored(input, &from["name"], &from["key"]),
+            None => stored(
+                input,
+                [&secret["name"], &map["name"]],
+                secret.get("key").unwrap_or(&map["key"]),
+            ),
         };
         let name = scalar(&variable["name"]).unwrap_or_default();
         variables.insert(name.clone(), (value, line_of(&name)));
@@ -156,7 +159,8 @@ pub(super) fn read(
     for entry in list(&spec["bootstrapAPIKeys"]) {
         let [key, secret] = ["key", "secret"].map(|part| {
             let from = &entry["secretRef"][part];
-            scalar(&entry[part]).or_else(|| stored(input, &from["secretName"], &from["secretKey"]))
+            scalar(&entry[part])
+                .or_else(|| stored(input, [&from["secretName"], &Value::Null], &from["secretKey"]))
         });
         match key.zip(secret) {
             Some((key, secret)) => keys += &format!("{}:{}\n", key.trim(), secret.trim()),

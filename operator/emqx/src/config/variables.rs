@@ -13,9 +13,9 @@ pub(super) const EXPANSION_BYTES_MAX: usize = 16 << 20;
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
 
-/// Reads `NAME=VALUE` lines, with optional `export` and quotes.
-pub(super) fn read_env_file(file: &str, text: &str) -> Variables {
-    let mut variables = Variables::new();
+/// Reads `NAME=VALUE` lines, with optional `export` and quotes. References prefer `outer`.
+pub(super) fn read_env_file(file: &str, text: &str, outer: &Variables) -> Variables {
+    let (mut own, mut variables) = (Variables::new(), outer.clone());
     let (mut rest, room) = (text, Cell::new(EXPANSION_BYTES_MAX));
     let mut at = Location::of(file).plus(1);
     while !rest.is_empty() {
@@ -43,12 +43,15 @@ pub(super) fn read_env_file(file: &str, text: &str) -> Variables {
                 ),
             };
             let name = name.trim().trim_start_matches("export ").trim();
-            variables.insert(name.to_owned(), (value, at.clone()));
+            if !outer.contains_key(name) {
+                variables.insert(name.to_owned(), (value.clone(), at.clone()));
+            }
+            own.insert(name.to_owned(), (value, at.clone()));
         }
         at.line += rest[..end].matches('\n').count() + 1;
         rest = rest.get(end + 1..).unwrap_or_default();
     }
-    variables
+    own
 }
 
 /// The content of the quotes that start the text, and their length.
@@ -88,7 +91,7 @@ pub(super) fn interpolate(
             text.find(|it: char| !it.is_ascii_alphanumeric() && it != '_').unwrap_or(text.len())
         };
         let (inner, after) = match rest.strip_prefix('{') {
-            Some(braced) => braced.split_once('}')?,
+            Some(braced) => braced.split_once('}').filter(|(inner, _)| !inner.contains("${"))?,
             None => rest.split_at(name_length(rest)),
         };
         let (name, modifier) = inner.split_at(name_length(inner));

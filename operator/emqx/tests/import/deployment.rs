@@ -26,7 +26,16 @@ fn whatever_can_replace_the_access_settings_stops_the_import() {
     for (main, other) in [
         (compose(json!({"command": ["sh", "-c", DENY]})), ("notes", String::new())),
         (compose(json!({"entrypoint": "/start.sh"})), ("start.sh", DENY.to_owned())),
-        (plain, ("compose.override.yaml", partial.to_string())),
+        (plain.clone(), ("compose.override.yaml", partial.to_string())),
+        (
+            plain,
+            (
+                "prod.yaml",
+                partial.to_string().replace(r#""volumes""#, r#""image":"own","volumes""#),
+            ),
+        ),
+        (compose(json!({"build": "."})), ("Dockerfile", "RUN sed -i 1d etc/acl.conf".to_owned())),
+        (resource(&json!({"env": [{"name": "A"}]}), &none), ("notes", String::new())),
         (resource(&json!({"args": [DENY]}), &none), ("notes", String::new())),
         (resource(&none, &json!({"env": [{"name": "A"}]})), ("notes", String::new())),
     ] {
@@ -46,9 +55,11 @@ fn another_command_and_a_loopback_port_are_reported() {
 
 #[test]
 fn an_ambiguous_service_or_object_is_an_error() {
-    let service = |profile| json!({"image": "emqx:5.8", "profiles": [profile]});
-    let both = json!({"services": {"a": service("dev"), "b": service("prod")}}).to_string();
-    assert!(error(&[("compose.yaml", both)]).contains("different profiles"));
+    for (key, end) in [("profiles", ""), ("env_file", ".env"), ("volumes", ":/opt/emqx/etc")] {
+        let service = |name| json!({"image": "emqx:5.8", key: [format!("{name}{end}")]});
+        let both = json!({"services": {"a": service("dev"), "b": service("prod")}}).to_string();
+        assert!(error(&[("compose.yaml", both)]).contains("remove all but one"), "{key}");
+    }
 
     let map = |value| json!({"kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"A": value}});
     let uses = resource(&json!({"envFrom": [{"configMapRef": {"name": "c"}}]}), &json!({}));
@@ -56,11 +67,41 @@ fn an_ambiguous_service_or_object_is_an_error() {
     assert!(error(&[("emqx.yaml", yaml)]).contains(r#"are named "c""#));
 }
 
-#[test]
-fn a_compose_secret_replaces_the_file_at_its_target() {
-    let main = compose(json!({"secrets": [{"source": "acl", "target": "/opt/emqx/etc/acl.conf"}]}));
-    let files =
-        [("compose.yaml", &*main), ("acl.conf", "{allow, all}."), ("strict", "{deny, all}.")];
+fn may_publish(files: &[(&str, &str)]) -> bool {
     let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
-    assert!(!policy(&imported(&files)).authorizer(Some(&name), "c").allows(Publish, "t"));
+    policy(&imported(files)).authorizer(Some(&name), "c").allows(Publish, "t")
+}
+
+#[test]
+fn a_secret_or_a_copy_replaces_the_file_at_its_target() {
+    for (service, dockerfile) in [
+        (json!({"secrets": [{"source": "acl", "target": "/opt/emqx/etc/acl.conf"}]}), ""),
+        (json!({"build": "."}), "COPY --chown=emqx strict /opt/emqx/etc/acl.conf"),
+        (json!({"build": {"context": "."}}), "COPY prod/acl.conf /opt/emqx/etc/"),
+    ] {
+        let may = |rules| {
+            may_publish(&[
+                ("compose.yaml", &compose(service.clone())),
+                ("Dockerfile", dockerfile),
+                ("emqx.conf", ""),
+                ("acl.conf", "{allow, all}."),
+                ("strict", rules),
+                ("prod/acl.conf", rules),
+            ])
+        };
+        assert_eq!(["{deny, all}.", "{allow, all}."].map(may), [false, true], "{service}");
+    }
+}
+
+#[test]
+fn an_env_file_sees_the_projects_variables_and_a_nested_default_is_not_taken_as_text() {
+    let main =
+        json!({"services": {"broker": {"image": "emqx:5.8", "env_file": "own"}}}).to_string();
+    let files = |own, project| {
+        [("compose.yaml", &*main), ("acl.conf", ""), ("own", own), (".env", project)]
+    };
+    let own = "EMQX_AUTHORIZATION__NO_MATCH=${MODE:-allow}";
+    assert_eq!(["", "MODE=deny"].map(|project| may_publish(&files(own, project))), [true, false]);
+    let nested = files("EMQX_AUTHORIZATION__NO_MATCH=${MODE:-${OTHER}}", "MODE=");
+    assert!(error(&nested).contains("variable"));
 }
