@@ -42,7 +42,11 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     };
     let is_in_use =
         |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
-    input.only(input.names().filter(is_in_use).filter(has_root))
+    let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
+    // An extension reads only the files in its own directory.
+    let is_installed = |name: &&str| root != "hivemq" && extension_of(name).is_some();
+    let has_installed = all.iter().any(is_installed);
+    input.only(all.into_iter().filter(|name| !has_installed || is_installed(name)))
 }
 
 /// The directory of the extension that a file belongs to.

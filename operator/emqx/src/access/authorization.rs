@@ -10,7 +10,7 @@ use serde_json::json;
 use super::acl_rule::{Rule, Who, parse_file};
 use super::acl_translation::{self, Clients};
 use super::{http, is_acl_file};
-use crate::config::millis;
+use crate::config::{container_path, millis};
 use crate::erlang::Term;
 use crate::remote::Remote;
 use crate::{Source, is_enabled};
@@ -70,6 +70,26 @@ fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
     Ok(rules.into_iter().map(|(_, rule)| rule).collect())
 }
 
+/// Finds the ACL file. One that matches only by its name must be the input's only one, because a
+/// deployment that the import does not know may install another.
+fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Error> {
+    let Some(name) = source.find(path)? else { return Ok(None) };
+    let (input, full) = (&source.input, container_path(path, ""));
+    let is_certain = source.has_mount_for(path)
+        || input.main.as_ref() == Some(&name)
+        || name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
+    let own = input.text(&name)?;
+    let is_rival = |other: &&str| {
+        (other.contains("acl") || other.contains(".conf"))
+            && input.text(other).is_ok_and(|text| is_acl_file(&text) && text != own)
+    };
+    match input.names().filter(|_| !is_certain).find(is_rival) {
+        Some(other) => Err(Location::of(&name)
+            .error(format!("{other} could be meant as well: remove one of them from the input"))),
+        None => Ok(Some(name)),
+    }
+}
+
 /// The chain when the configuration names no source.
 fn default_steps<'a>(
     source: &Source<'_>,
@@ -81,7 +101,9 @@ fn default_steps<'a>(
         .main
         .clone()
         .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
-    let rules = match named.or(source.find(DEFAULT_FILE)?) {
+    let rules = match named
+        .map_or_else(|| find_acl_file(source, DEFAULT_FILE), |name| Ok(Some(name)))?
+    {
         Some(name) => file_rules(source, &name)?,
         None if source.is_complete && !source.is_mounted("etc/acl.conf") => {
             plan.report.add(Different, "The input has no acl.conf, so the rules of a new installation are assumed. If you have edited it, add it and import again");
@@ -116,7 +138,7 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
             "file" if inline.is_set() => {
                 Ok(parse_file(inline.text_or("")?, inline.location(), false)?)
             }
-            "file" => match source.find(setting.get("path").text_or(DEFAULT_FILE)?)? {
+            "file" => match find_acl_file(source, setting.get("path").text_or(DEFAULT_FILE)?)? {
                 Some(name) => Ok(file_rules(source, &name)?),
                 None => Err("Add the ACL file to the input"),
             },

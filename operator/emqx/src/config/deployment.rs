@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use operator_migration::Difference::Different;
 use operator_migration::{Error, Input, Location, Plan, beside, file_name, has_suffix};
@@ -56,6 +57,8 @@ fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)>
         _ => {
             name.contains("emqx") && !service["build"].is_null()
                 || service["environment"].to_string().contains("EMQX_NODE__")
+                || service["volumes"].to_string().contains("/opt/emqx/etc")
+                    && !(service["image"].is_null() && service["build"].is_null())
         }
     };
     services.filter(is_emqx)
@@ -63,7 +66,7 @@ fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)>
 
 /// What can make a service's access settings differ from another's.
 fn variant((_, service): (&String, &Value)) -> BTreeSet<String> {
-    let all = environment(service).into_iter().filter(|(name, _)| name.starts_with("EMQX_AUTH"));
+    let all = environment(service).into_iter().filter(|(name, _)| overrides::names_settings(name));
     let all = all.map(|(name, value)| format!("{name}={}", value.unwrap_or_default()));
     let volumes = list(&service["volumes"]).filter_map(scalar);
     let volumes = volumes.filter(|it| overrides::names_settings(it) || it.contains("emqx/etc"));
@@ -113,7 +116,7 @@ pub(super) fn read(
     let documents = documents(input, name)?;
     let variants = BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(variant));
     if variants.len() > 1 {
-        return Err(Location::of(name).error("its EMQX services have different profiles, configuration files or EMQX_AUTH… variables: remove all but one of the services"));
+        return Err(Location::of(name).error("its EMQX services have different profiles, configuration files or access variables: remove all but one of the services"));
     }
     let mut resources = documents.iter().filter(|it| is_resource(it));
     match (
@@ -222,8 +225,12 @@ fn read_service(
         }
         variables.insert(name, (expand(&value), at));
     }
-    let mut files = overrides::dockerfile(input, file, &service["build"], plan);
-    files.extend(volumes(service, expand));
+    let (mut files, volumes) =
+        (overrides::dockerfile(input, file, &service["build"], plan), volumes(service, expand));
+    // A volume hides the image's files.
+    files
+        .retain(|(_, copy)| !volumes.iter().any(|(_, target)| Path::new(copy).starts_with(target)));
+    files.extend(volumes);
     files.extend(mounted_files(file, service, document));
     let mut mounts = Vec::new();
     for (source, target) in files {

@@ -288,7 +288,7 @@ fn substitute(node: &mut Node, room: &mut usize, find: &dyn Fn(&str) -> Option<S
 }
 
 /// A configured path as the EMQX image resolves it. A relative one starts at `base`.
-fn container_path(path: &str, base: &str) -> String {
+pub(crate) fn container_path(path: &str, base: &str) -> String {
     match path.trim_start_matches("./").replace("${EMQX_ETC_DIR}", &format!("{HOME}/etc")) {
         path if path.starts_with('/') => path,
         path => format!("{HOME}/{base}{path}"),
@@ -315,12 +315,17 @@ impl Source<'_> {
         completeness::is_mounted(&self.mounts, file)
     }
 
+    /// Whether the input has the mount that supplies a configured path.
+    pub(crate) fn has_mount_for(&self, path: &str) -> bool {
+        self.input.mounted(&container_path(path, "")).is_some()
+    }
+
     /// The input's name for a configured path.
     pub(crate) fn find(&self, path: &str) -> Result<Option<String>, Error> {
         let full = container_path(path, "");
         let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
         let is_guess = |name: &&String| {
-            self.input.mounted(&full).is_none()
+            !self.has_mount_for(path)
                 && ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}"))
         };
         let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));

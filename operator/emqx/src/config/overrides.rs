@@ -42,8 +42,15 @@ pub(super) fn names_settings(text: &str) -> bool {
     RESTRICTING.iter().chain(&FILES).any(|it| text.contains(it))
 }
 
+/// Whether a command names such settings, itself or in one of the input's scripts.
+fn can_replace_settings(input: &Input<'_>, command: &str) -> bool {
+    let scripts = input.names().filter(|name| command.contains(file_name(name)));
+    names_settings(command)
+        || scripts.filter_map(|name| input.text(name).ok()).any(|it| names_settings(&it))
+}
+
 /// Returns the sources and targets of the files that a service's Dockerfile copies, and reports its
-/// other instructions that name settings.
+/// other instructions that can replace settings.
 pub(super) fn dockerfile(
     input: &Input<'_>,
     file: &str,
@@ -53,18 +60,24 @@ pub(super) fn dockerfile(
     let context = build.as_str().or(build["context"].as_str()).unwrap_or(".");
     let path = format!("{context}/{}", build["dockerfile"].as_str().unwrap_or("Dockerfile"));
     let Some(name) = beside(file, &path).filter(|_| !build.is_null()) else { return Vec::new() };
-    let mut copies = Vec::new();
-    for (line, number) in input.text(&name).unwrap_or_default().lines().zip(1..) {
+    let (mut copies, text) = (Vec::new(), input.text(&name).unwrap_or_default());
+    let has_stages = text.lines().filter(|line| line.starts_with("FROM ")).count() > 1;
+    for (line, number) in text.lines().zip(1..) {
         let is_option = |word: &&str| word.starts_with("--ch") || *word == "--link";
         match line.split_whitespace().filter(|word| !is_option(word)).collect::<Vec<_>>()[..] {
-            ["COPY" | "ADD", source, target] if target.starts_with('/') => {
+            ["COPY" | "ADD", source, target]
+                if target.starts_with('/') && !source.contains('*') && !has_stages =>
+            {
                 let source = format!("./{context}/{source}");
                 let is_file = beside(file, &source).is_some_and(|it| input.has(&it));
                 let name = if is_file && target.ends_with('/') { file_name(&source) } else { "" };
                 let target = format!("{target}{name}");
                 copies.push((source, target));
             }
-            [first, ..] if !first.starts_with('#') && names_settings(line) => {
+            [first, ..]
+                if ["COPY", "ADD"].contains(&first)
+                    || !first.starts_with('#') && can_replace_settings(input, line) =>
+            {
                 plan.note_line(Wider, ADVICE, &Location::of(&name).plus(number));
             }
             _ => {}
@@ -73,7 +86,7 @@ pub(super) fn dockerfile(
     copies
 }
 
-/// Reports a container's commands, including the input's scripts that they name.
+/// Reports a container's commands.
 pub(super) fn commands(
     input: &Input<'_>,
     container: &Value,
@@ -82,9 +95,7 @@ pub(super) fn commands(
 ) {
     for key in COMMANDS {
         let Some(command) = container.get(key).map(Value::to_string) else { continue };
-        let scripts = input.names().filter(|name| command.contains(file_name(name)));
-        let mut texts = scripts.filter_map(|name| input.text(name).ok()).chain([command.clone()]);
-        if texts.any(|text| names_settings(&text)) {
+        if can_replace_settings(input, &command) {
             plan.note_line(Wider, ADVICE, &line_of(key));
         } else {
             let text =

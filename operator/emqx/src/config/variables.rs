@@ -13,15 +13,20 @@ pub(super) const EXPANSION_BYTES_MAX: usize = 16 << 20;
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
 
-/// Reads `NAME=VALUE` lines, with optional `export` and quotes. References prefer `outer`.
+/// Reads `NAME=VALUE` lines, with optional `export` and quotes. References prefer `outer`, which
+/// also supplies the value of a bare name.
 pub(super) fn read_env_file(file: &str, text: &str, outer: &Variables) -> Variables {
     let (mut own, mut variables) = (Variables::new(), outer.clone());
     let (mut rest, room) = (text, Cell::new(EXPANSION_BYTES_MAX));
     let mut at = Location::of(file).plus(1);
     while !rest.is_empty() {
         let mut end = rest.find('\n').unwrap_or(rest.len());
-        if let Some((name, value)) =
-            rest[..end].split_once('=').filter(|(name, _)| !name.contains('#'))
+        let line = &rest[..end];
+        if line.starts_with("EMQX_") && !line.contains(['=', ':']) {
+            let value = outer.get(line.trim()).and_then(|(value, _)| value.clone());
+            own.insert(line.trim().to_owned(), (value, at.clone()));
+        } else if let Some((name, value)) =
+            line.split_once(['=', ':']).filter(|(name, _)| !name.contains('#'))
         {
             let start = end - value.trim_start().len();
             let value = match quoted(&rest[start..]) {

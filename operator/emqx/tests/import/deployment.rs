@@ -22,20 +22,18 @@ fn resource(core: &Value, replicant: &Value) -> String {
 #[test]
 fn whatever_can_replace_the_access_settings_stops_the_import() {
     let (plain, none) = (compose(json!({})), json!({}));
+    let built = compose(json!({"build": "."}));
+    let overlay = json!({"services": {"broker": {"image": "own", "env_file": "prod"}}});
     let partial = json!({"services": {"broker": {"volumes": ["./strict:/opt/emqx/etc/acl.conf"]}}});
     for (main, other) in [
         (compose(json!({"command": ["sh", "-c", DENY]})), ("notes", String::new())),
         (compose(json!({"entrypoint": "/start.sh"})), ("start.sh", DENY.to_owned())),
         (plain.clone(), ("compose.override.yaml", partial.to_string())),
-        (
-            plain,
-            (
-                "prod.yaml",
-                partial.to_string().replace(r#""volumes""#, r#""image":"own","volumes""#),
-            ),
-        ),
-        (compose(json!({"build": "."})), ("Dockerfile", "RUN sed -i 1d etc/acl.conf".to_owned())),
+        (plain, ("prod.yaml", overlay.to_string())),
+        (built.clone(), ("Dockerfile", "RUN sed -i 1d etc/acl.conf".to_owned())),
         (resource(&json!({"env": [{"name": "A"}]}), &none), ("notes", String::new())),
+        (built.clone(), ("Dockerfile", "COPY prod/ ./etc/".to_owned())),
+        (built, ("Dockerfile", "FROM a\nCOPY a /opt/emqx/etc/a\nFROM b".to_owned())),
         (resource(&json!({"args": [DENY]}), &none), ("notes", String::new())),
         (resource(&none, &json!({"env": [{"name": "A"}]})), ("notes", String::new())),
     ] {
@@ -77,6 +75,10 @@ fn a_secret_or_a_copy_replaces_the_file_at_its_target() {
     for (service, dockerfile) in [
         (json!({"secrets": [{"source": "acl", "target": "/opt/emqx/etc/acl.conf"}]}), ""),
         (json!({"build": "."}), "COPY --chown=emqx strict /opt/emqx/etc/acl.conf"),
+        (
+            json!({"build": ".", "volumes": ["./prod:/opt/emqx/etc"]}),
+            "COPY acl.conf /opt/emqx/etc/",
+        ),
         (json!({"build": {"context": "."}}), "COPY prod/acl.conf /opt/emqx/etc/"),
     ] {
         let may = |rules| {
@@ -84,6 +86,7 @@ fn a_secret_or_a_copy_replaces_the_file_at_its_target() {
                 ("compose.yaml", &compose(service.clone())),
                 ("Dockerfile", dockerfile),
                 ("emqx.conf", ""),
+                ("prod/emqx.conf", ""),
                 ("acl.conf", "{allow, all}."),
                 ("strict", rules),
                 ("prod/acl.conf", rules),
@@ -102,6 +105,28 @@ fn an_env_file_sees_the_projects_variables_and_a_nested_default_is_not_taken_as_
     };
     let own = "EMQX_AUTHORIZATION__NO_MATCH=${MODE:-allow}";
     assert_eq!(["", "MODE=deny"].map(|project| may_publish(&files(own, project))), [true, false]);
+    for (line, project) in [(": deny", ""), ("", "EMQX_AUTHORIZATION__NO_MATCH=deny")] {
+        let own = format!("{own}\nEMQX_AUTHORIZATION__NO_MATCH{line}");
+        let files = [("compose.yaml", &*main), ("acl.conf", ""), ("own", &own), (".env", project)];
+        assert!(!may_publish(&files), "{own}");
+    }
     let nested = files("EMQX_AUTHORIZATION__NO_MATCH=${MODE:-${OTHER}}", "MODE=");
     assert!(error(&nested).contains("variable"));
+}
+
+#[test]
+fn an_acl_file_that_matches_only_by_name_must_have_no_rival() {
+    let files = |name| [("emqx.conf", ""), (name, "{allow, all}."), ("prod.conf", "{deny, all}.")];
+    assert!(error(&files("acl.conf")).contains("prod.conf could be meant"));
+    assert!(may_publish(&files("etc/acl.conf")));
+    let service = json!({"image": "own", "volumes": ["./prod.conf:/opt/emqx/etc/acl.conf"]});
+    let compose = json!({"services": {"mqtt": service}}).to_string();
+    assert!(!may_publish(&[&files("acl.conf")[..], &[("compose.yaml", &compose)]].concat()));
+}
+
+#[test]
+fn a_dockerfiles_entry_script_can_replace_the_access_settings() {
+    let main = compose(json!({"build": "."}));
+    let files = [("compose.yaml", &*main), ("Dockerfile", "CMD /start.sh"), ("start.sh", DENY)];
+    assert!(error(&files).contains("Dockerfile:1"));
 }

@@ -161,3 +161,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_extensions_own_credentials_win_over_a_copy_nearer_to_the_top() {
+    let credentials = |name| {
+        let user = format!(
+            "<user><name>{name}</name><password>c2FsdA==:100:{}==</password></user>",
+            "A".repeat(86)
+        );
+        format!("<file-rbac><users>{user}</users></file-rbac>")
+    };
+    let there = imported(&[
+        ("credentials.example.xml", &credentials("old")),
+        ("extensions/hivemq-file-rbac-extension/conf/credentials.xml", &credentials("dev")),
+    ]);
+    assert_eq!(
+        Vec::from_iter(there.manifests.users.iter().map(|it| it.metadata.name.as_deref())),
+        [Some("dev")]
+    );
+}
