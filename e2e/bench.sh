@@ -5,7 +5,10 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 binaries=$target/release
-bench() { "$binaries/mqtt-bench" "$1" --binaries "$binaries" "${@:2}"; }
+# Docker enables connection tracking, whose table overflows with this many connections. A new network namespace has none.
+isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' -)
+"${isolated[@]}" true 2>/dev/null || isolated=()
+bench() { "${isolated[@]}" "$binaries/mqtt-bench" "$1" --binaries "$binaries" "${@:2}"; }
 
 run() {
 	case $1 in
