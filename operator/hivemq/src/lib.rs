@@ -11,7 +11,7 @@ mod xml;
 use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{
     AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
-    has_suffix,
+    has_suffix, may_deploy,
 };
 
 /// Extensions that never authenticate or authorise, or that the import translates.
@@ -38,15 +38,18 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     let is_copy = |name: &str| {
         name.contains("examples/")
             || name.contains("-archive/")
-            || file_name(name).contains("template")
+            || ["template", "example"].iter().any(|it| file_name(name).contains(it))
     };
     let is_in_use =
         |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
     let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
-    // An extension reads only the files in its own directory.
-    let is_installed = |name: &&str| root != "hivemq" && extension_of(name).is_some();
-    let has_installed = all.iter().any(is_installed);
-    input.only(all.into_iter().filter(|name| !has_installed || is_installed(name)))
+    let found = input.only(all.iter().copied())?;
+    // A deployment may mount either file into the extension's directory.
+    let Some(name) = found.as_ref().filter(|_| root != "hivemq") else { return Ok(found) };
+    match all.iter().find(|other| input.text(other).ok() != input.text(name).ok()) {
+        Some(other) => Err(Error::ambiguous(name, other)),
+        None => Ok(found),
+    }
 }
 
 /// The directory of the extension that a file belongs to.
@@ -77,12 +80,10 @@ fn may_reject(input: &Input<'_>) -> bool {
         text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
             || text.split("hivemq/extensions/").skip(1).any(is_added)
     };
-    let is_deployment =
-        |name: &str| [".yaml", ".yml", ".env", "Dockerfile"].iter().any(|end| name.ends_with(end));
     let mut installed = input.names().filter(|name| extension_of(name).is_some()).peekable();
     installed.peek().is_some()
         && !installed.any(|name| name.contains("allow-all") && !is_disabled(input, name))
-        || input.names().any(|name| is_deployment(name) && input.text(name).is_ok_and(restricts))
+        || input.names().any(|name| may_deploy(name) && input.text(name).is_ok_and(restricts))
 }
 
 /// Whether the input is HiveMQ's.

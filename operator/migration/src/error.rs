@@ -45,6 +45,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// The error for two files of which either could be the one in use.
+    #[must_use]
+    pub fn ambiguous(one: &str, other: &str) -> Self {
+        Self::file(one)(format!(
+            "{other} could be meant as well: remove one of them from the input"
+        ))
+    }
+
     /// Turns a reason into the error of a file.
     pub fn file(path: &str) -> impl FnOnce(String) -> Self {
         move |reason| Self::File { path: path.to_owned(), reason }

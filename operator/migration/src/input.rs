@@ -65,6 +65,28 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
+/// Whether a file could start a broker or set its variables, judging by its name.
+#[must_use]
+pub fn may_deploy(name: &str) -> bool {
+    const SUFFIXES: [&str; 10] = [
+        ".yaml",
+        ".yml",
+        ".sh",
+        ".bash",
+        ".bat",
+        ".ps1",
+        ".service",
+        ".container",
+        ".tf",
+        ".nomad",
+    ];
+    const WORDS: [&str; 5] = ["env", "dockerfile", "containerfile", "makefile", "justfile"];
+    let name = file_name(name).to_ascii_lowercase();
+    SUFFIXES.iter().any(|end| name.ends_with(end))
+        || name.split(['.', '-', '_']).any(|word| WORDS.contains(&word))
+            && !name.contains("example")
+}
+
 /// Whether a name ends with this lower-case suffix, in any case.
 #[must_use]
 pub fn has_suffix(name: &str, suffix: &str) -> bool {
@@ -176,10 +198,9 @@ impl<'a> Input<'a> {
         let mut names: Vec<_> = names.map(|name| (name.matches('/').count(), name)).collect();
         names.sort_unstable();
         match names[..] {
-            [(depth, one), (other_depth, other), ..] if depth == other_depth => Err(Location::of(
-                one,
-            )
-            .error(format!("{other} could be meant as well: remove one of them from the input"))),
+            [(depth, one), (other_depth, other), ..] if depth == other_depth => {
+                Err(Error::ambiguous(one, other))
+            }
             _ => Ok(names.first().map(|(_, name)| (*name).to_owned())),
         }
     }

@@ -13,7 +13,7 @@ pub mod tls;
 
 pub use backup::write_backup;
 pub use error::Error;
-pub use input::{Input, Location, ReadFile, beside, file_name, has_suffix};
+pub use input::{Input, Location, ReadFile, beside, file_name, has_suffix, may_deploy};
 pub use manifests::{Manifests, name};
 pub use names::object_name;
 pub use plan::{

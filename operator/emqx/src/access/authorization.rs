@@ -77,15 +77,14 @@ fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Erro
     let (input, full) = (&source.input, container_path(path, ""));
     let is_certain = source.has_mount_for(path)
         || input.main.as_ref() == Some(&name)
-        || name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
+        || !source.mounts.contains(&full) && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
     let own = input.text(&name)?;
     let is_rival = |other: &&str| {
         (other.contains("acl") || other.contains(".conf"))
             && input.text(other).is_ok_and(|text| is_acl_file(&text) && text != own)
     };
     match input.names().filter(|_| !is_certain).find(is_rival) {
-        Some(other) => Err(Location::of(&name)
-            .error(format!("{other} could be meant as well: remove one of them from the input"))),
+        Some(other) => Err(Error::ambiguous(&name, other)),
         None => Ok(Some(name)),
     }
 }

@@ -1,9 +1,9 @@
 //! Decides whether the input has all of a node's settings. Only then can an absent one be assumed to
 //! have EMQX's default, which admits every client and allows every topic.
 
-use operator_migration::{Input, Location, has_suffix};
+use operator_migration::{Input, Location, may_deploy};
 
-use super::deployment::{Deployment, is_yaml};
+use super::deployment::Deployment;
 use super::{HOME, LAYERS, OVERRIDES};
 
 /// The prefixes of variables that can restrict access.
@@ -37,9 +37,7 @@ pub(super) fn gaps(
         RESTRICTING.iter().any(|it| word.starts_with(it))
             && !deployment.variables.contains_key(*word)
     };
-    let may_set =
-        |name: &&str| is_yaml(name) || has_suffix(name, ".env") || name.ends_with("Dockerfile");
-    for name in input.names().filter(may_set) {
+    for name in input.names().filter(|name| may_deploy(name)) {
         let text = input.text(name).unwrap_or_default();
         for (line, number) in text.lines().zip(1..) {
             let code = line.split('#').next().unwrap_or(line);

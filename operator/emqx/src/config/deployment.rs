@@ -48,11 +48,8 @@ fn is_resource(document: &Value) -> bool {
 fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
     let services = document["services"].as_object().into_iter().flatten();
     let is_emqx = |(name, service): &(&String, &Value)| match service["image"].as_str() {
-        // An initialisation container may use the same image.
         Some(image) if file_name(image).starts_with("emqx") => {
             !file_name(image).contains("exporter")
-                && !name.contains("init")
-                && service["restart"] != "no"
         }
         _ => {
             name.contains("emqx") && !service["build"].is_null()
@@ -61,7 +58,11 @@ fn compose_services(document: &Value) -> impl Iterator<Item = (&String, &Value)>
                     && !(service["image"].is_null() && service["build"].is_null())
         }
     };
-    services.filter(is_emqx)
+    // An initialisation container may use the same image as the broker.
+    let (others, brokers): (Vec<_>, Vec<_>) = services
+        .filter(is_emqx)
+        .partition(|(name, service)| name.contains("init") || service["restart"] == "no");
+    if brokers.is_empty() { others } else { brokers }.into_iter()
 }
 
 /// What can make a service's access settings differ from another's.
@@ -117,6 +118,9 @@ pub(super) fn read(
     let variants = BTreeSet::from_iter(documents.iter().flat_map(compose_services).map(variant));
     if variants.len() > 1 {
         return Err(Location::of(name).error("its EMQX services have different profiles, configuration files or access variables: remove all but one of the services"));
+    }
+    if documents.iter().flat_map(compose_services).count() > 1 {
+        overrides::check_dashboards(input)?;
     }
     let mut resources = documents.iter().filter(|it| is_resource(it));
     match (
@@ -225,8 +229,9 @@ fn read_service(
         }
         variables.insert(name, (expand(&value), at));
     }
-    let (mut files, volumes) =
-        (overrides::dockerfile(input, file, &service["build"], plan), volumes(service, expand));
+    let copies = overrides::dockerfile(input, file, &service["build"], plan);
+    gaps.extend(copies.is_none().then(|| line_of(file, &text, "build")));
+    let (mut files, volumes) = (copies.unwrap_or_default(), volumes(service, expand));
     // A volume hides the image's files.
     files
         .retain(|(_, copy)| !volumes.iter().any(|(_, target)| Path::new(copy).starts_with(target)));

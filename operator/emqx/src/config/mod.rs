@@ -326,7 +326,8 @@ impl Source<'_> {
         let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
         let is_guess = |name: &&String| {
             !self.has_mount_for(path)
-                && ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}"))
+                && (self.mounts.contains(&full)
+                    || ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}")))
         };
         let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));
         self.guesses.borrow_mut().extend(guess);

@@ -23,7 +23,8 @@ const COMMANDS: [&str; 7] = [
     "extraContainers",
 ];
 /// The fields that supply settings.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
+    "extends",
     "environment",
     "env_file",
     "volumes",
@@ -50,40 +51,49 @@ fn can_replace_settings(input: &Input<'_>, command: &str) -> bool {
 }
 
 /// Returns the sources and targets of the files that a service's Dockerfile copies, and reports its
-/// other instructions that can replace settings.
+/// other instructions that can replace settings. `None` if the input lacks the Dockerfile.
 pub(super) fn dockerfile(
     input: &Input<'_>,
     file: &str,
     build: &Value,
     plan: &mut Plan<'_>,
-) -> Vec<(String, String)> {
+) -> Option<Vec<(String, String)>> {
+    if build.is_null() {
+        return Some(Vec::new());
+    }
     let context = build.as_str().or(build["context"].as_str()).unwrap_or(".");
     let path = format!("{context}/{}", build["dockerfile"].as_str().unwrap_or("Dockerfile"));
-    let Some(name) = beside(file, &path).filter(|_| !build.is_null()) else { return Vec::new() };
-    let (mut copies, text) = (Vec::new(), input.text(&name).unwrap_or_default());
-    let has_stages = text.lines().filter(|line| line.starts_with("FROM ")).count() > 1;
+    let name = beside(file, &path)?;
+    let (mut copies, text) = (Vec::new(), input.text(&name).ok()?);
+    let instruction =
+        |line: &str| line.split_whitespace().next().unwrap_or("#").to_ascii_uppercase();
+    let has_stages = text.lines().filter(|line| instruction(line) == "FROM").count() > 1;
     for (line, number) in text.lines().zip(1..) {
         let is_option = |word: &&str| word.starts_with("--ch") || *word == "--link";
+        let is_copy = ["COPY", "ADD"].contains(&&*instruction(line));
         match line.split_whitespace().filter(|word| !is_option(word)).collect::<Vec<_>>()[..] {
-            ["COPY" | "ADD", source, target]
-                if target.starts_with('/') && !source.contains('*') && !has_stages =>
+            [_, source, target]
+                if is_copy && target.starts_with('/') && !source.contains('*') && !has_stages =>
             {
                 let source = format!("./{context}/{source}");
                 let is_file = beside(file, &source).is_some_and(|it| input.has(&it));
-                let name = if is_file && target.ends_with('/') { file_name(&source) } else { "" };
-                let target = format!("{target}{name}");
+                let is_dir =
+                    ["", "etc", "certs", "data", "configs", "authz"].contains(&file_name(target));
+                let target = match is_file && is_dir {
+                    true => format!("{}/{}", target.trim_end_matches('/'), file_name(&source)),
+                    false => target.to_owned(),
+                };
                 copies.push((source, target));
             }
             [first, ..]
-                if ["COPY", "ADD"].contains(&first)
-                    || !first.starts_with('#') && can_replace_settings(input, line) =>
+                if is_copy || !first.starts_with('#') && can_replace_settings(input, line) =>
             {
                 plan.note_line(Wider, ADVICE, &Location::of(&name).plus(number));
             }
             _ => {}
         }
     }
-    copies
+    Some(copies)
 }
 
 /// Reports a container's commands.
@@ -135,6 +145,14 @@ pub(super) fn replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
     {
         plan.note_line(Wider, ADVICE, at);
     }
+}
+
+/// Rejects an input whose services have different dashboard settings, and so are not one cluster.
+pub(super) fn check_dashboards(input: &Input<'_>) -> Result<(), Error> {
+    let mut all = input.names().filter(|name| file_name(name) == "cluster.hocon");
+    let Some(first) = all.next() else { return Ok(()) };
+    let other = all.find(|name| input.text(name).ok() != input.text(first).ok());
+    other.map_or(Ok(()), |other| Err(Error::ambiguous(first, other)))
 }
 
 /// Rejects an input in which a name that the resource uses could mean several objects.

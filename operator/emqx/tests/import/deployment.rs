@@ -130,3 +130,44 @@ fn a_dockerfiles_entry_script_can_replace_the_access_settings() {
     let files = [("compose.yaml", &*main), ("Dockerfile", "CMD /start.sh"), ("start.sh", DENY)];
     assert!(error(&files).contains("Dockerfile:1"));
 }
+
+#[test]
+fn a_restriction_is_found_however_the_broker_is_started() {
+    let service = |mut it: Value| {
+        it["image"] = json!("emqx:5.8");
+        json!({"services": {"broker": it}}).to_string()
+    };
+    let strict = "authorization.no_match = deny";
+    let once = service(json!({"restart": "no", "volumes": ["./prod:/opt/emqx/etc/emqx.conf"]}));
+    let built = service(json!({"build": "."}));
+    let copy = "copy prod/cluster.hocon /opt/emqx/data/configs";
+    let open = [("etc/emqx.conf", ""), ("etc/acl.conf", "")];
+    assert!(may_publish(&open));
+    for more in [
+        &[("run.sh", DENY)][..],
+        &[("emqx.service", DENY)],
+        &[(".env.production", DENY)],
+        &[("compose.yaml", &once), ("prod", strict)],
+        &[("compose.yaml", &built)],
+        &[("compose.yaml", &built), ("Dockerfile", copy), ("prod/cluster.hocon", strict)],
+    ] {
+        assert!(!may_publish(&[&open, more].concat()), "{more:?}");
+    }
+}
+
+#[test]
+fn a_mount_from_outside_or_a_second_dashboard_file_leaves_no_room_for_a_guess() {
+    let outside = compose(json!({"volumes": ["/srv/acl.conf:/opt/emqx/etc/acl.conf"]}));
+    let service = json!({"image": "emqx:5.8"});
+    let two = json!({"services": {"a": service, "b": service}}).to_string();
+    for files in [
+        [
+            ("compose.yaml", &*outside),
+            ("etc/acl.conf", "{allow, all}."),
+            ("acl.conf", "{deny, all}."),
+        ],
+        [("compose.yaml", &two), ("cluster.hocon", "a = 1"), ("b/cluster.hocon", "a = 2")],
+    ] {
+        assert!(error(&files).contains("could be meant as well"), "{files:?}");
+    }
+}

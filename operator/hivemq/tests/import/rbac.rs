@@ -163,20 +163,16 @@ proptest! {
 }
 
 #[test]
-fn the_extensions_own_credentials_win_over_a_copy_nearer_to_the_top() {
+fn a_second_credentials_file_is_an_error_unless_it_is_an_example() {
     let credentials = |name| {
-        let user = format!(
-            "<user><name>{name}</name><password>c2FsdA==:100:{}==</password></user>",
-            "A".repeat(86)
-        );
+        let user = format!("<user><name>{name}</name><password>{HASH}</password></user>");
         format!("<file-rbac><users>{user}</users></file-rbac>")
     };
-    let there = imported(&[
-        ("credentials.example.xml", &credentials("old")),
-        ("extensions/hivemq-file-rbac-extension/conf/credentials.xml", &credentials("dev")),
-    ]);
-    assert_eq!(
-        Vec::from_iter(there.manifests.users.iter().map(|it| it.metadata.name.as_deref())),
-        [Some("dev")]
-    );
+    let (old, dev) = (credentials("old"), credentials("dev"));
+    let files = |name| {
+        [(name, &*old), ("extensions/hivemq-file-rbac-extension/conf/credentials.xml", &dev)]
+    };
+    let users = imported(&files("credentials.example.xml")).manifests.users;
+    assert_eq!(Vec::from_iter(users.iter().map(|it| it.metadata.name.as_deref())), [Some("dev")]);
+    assert!(error(&files("credentials.xml")).contains("could be meant as well"));
 }
