@@ -12,6 +12,7 @@ mod limits;
 mod listeners;
 mod remote;
 mod state;
+mod units;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use operator_migration::{Error, Plan, Setting};
 use serde_json::json;
 
 use crate::Source;
-use crate::config::{bytes, millis};
+use crate::units::{bytes, millis};
 
 /// Settings that forbid something, and the value that does not.
 const RESTRICTIONS: [(&str, &str); 6] = [

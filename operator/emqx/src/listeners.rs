@@ -6,7 +6,7 @@ use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, S
 use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
-use crate::config::parse_millis;
+use crate::units::parse_millis;
 use crate::{Source, is_enabled};
 
 /// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::http;
 use super::users::{self, Scheme, is_user_file};
-use crate::config::millis;
 use crate::listeners::Listeners;
 use crate::remote::Remote;
+use crate::units::millis;
 use crate::{Source, is_enabled};
 
 /// A provider's fields, or what to do instead.

@@ -10,9 +10,10 @@ use serde_json::json;
 use super::acl_rule::{Rule, Who, parse_file};
 use super::acl_translation::{self, Clients};
 use super::{http, is_acl_file};
-use crate::config::{container_path, millis};
+use crate::config::container_path;
 use crate::erlang::Term;
 use crate::remote::Remote;
+use crate::units::millis;
 use crate::{Source, is_enabled};
 
 const REDIS_COMES_FIRST: &str = "Dunlin applies the mqtt_acl: hashes, even where an earlier authoriser denies. Delete the hashes, and write MqttAcls";

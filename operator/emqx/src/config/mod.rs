@@ -1,12 +1,16 @@
 //! Finds EMQX's configuration in the input, and merges its layers as EMQX does.
 
 mod completeness;
+mod compose;
 mod conflicts;
 mod deployment;
 mod hocon;
+mod objects;
 mod overrides;
+mod paths;
 mod resource;
 mod variables;
+mod yaml;
 
 use broker_config::replace_placeholders;
 use operator_migration::Difference::{Different, Note, Unsupported};
@@ -16,8 +20,11 @@ use operator_migration::{
 use serde_json::Value;
 
 use crate::{Source, access, archive};
-use deployment::{Deployment, deploys_emqx, is_yaml};
+use deployment::{Deployment, deploys_emqx};
+pub(crate) use paths::container_path;
+use paths::may_stand_for;
 use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
+use yaml::is_yaml;
 
 const HOME: &str = "/opt/emqx";
 /// The configuration files. A later one overrides the earlier ones.
@@ -287,121 +294,10 @@ fn substitute(node: &mut Node, room: &mut usize, find: &dyn Fn(&str) -> Option<S
     }
 }
 
-/// A configured path as the EMQX image resolves it. A relative one starts at `base`.
-pub(crate) fn container_path(path: &str, base: &str) -> String {
-    match path.trim_start_matches("./").replace("${EMQX_ETC_DIR}", &format!("{HOME}/etc")) {
-        path if path.starts_with('/') => path,
-        path => format!("{HOME}/{base}{path}"),
-    }
-}
-
-/// An installation's `etc/` has a default `acl.conf` and a demo CA, so a file there must not stand in
-/// for one with the same name elsewhere.
-fn may_stand_for(name: &str, path: &str) -> bool {
-    let name = format!("/{name}");
-    let Some((_, rest)) = name.rsplit_once("/etc/") else { return true };
-    [format!("/etc/{rest}"), format!("/emqx/{rest}")].iter().any(|end| path.ends_with(end))
-}
-
 impl Source<'_> {
     /// A protocol setting. Listeners use the default zone, which overrides the global section.
     pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
         let root = self.config.root();
         root.get("zones.default.mqtt").get(key).or(root.get("mqtt").get(key))
-    }
-
-    /// Whether the deployment replaces this file of the image.
-    pub(crate) fn is_mounted(&self, file: &str) -> bool {
-        completeness::is_mounted(&self.mounts, file)
-    }
-
-    /// Whether the input has the mount that supplies a configured path.
-    pub(crate) fn has_mount_for(&self, path: &str) -> bool {
-        self.input.mounted(&container_path(path, "")).is_some()
-    }
-
-    /// The input's name for a configured path.
-    pub(crate) fn find(&self, path: &str) -> Result<Option<String>, Error> {
-        let full = container_path(path, "");
-        let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
-        let is_guess = |name: &&String| {
-            !self.has_mount_for(path)
-                && (self.mounts.contains(&full)
-                    || ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}")))
-        };
-        let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));
-        self.guesses.borrow_mut().extend(guess);
-        Ok(found)
-    }
-
-    /// The PEM text that a setting contains or refers to.
-    pub(crate) fn pem(&self, setting: &Setting<'_>) -> Result<Option<String>, Error> {
-        match setting.text()? {
-            Some(text) if text.contains("-----BEGIN") => Ok(Some(text.to_owned())),
-            Some(path) => self.find(path)?.map(|name| self.input.text(&name)).transpose(),
-            None => Ok(None),
-        }
-    }
-
-    /// A password, which may be in a file.
-    pub(crate) fn secret(&self, setting: &Setting<'_>) -> Result<Option<Vec<u8>>, Error> {
-        let Some(text) = setting.text()?.filter(|text| !text.is_empty()) else { return Ok(None) };
-        let Some(path) = text.strip_prefix("file://") else { return Ok(Some(text.into())) };
-        let name = self
-            .find(path)?
-            .ok_or_else(|| setting.error(&format!("is in {path}: copy that file to the input")))?;
-        Ok(Some(self.input.text(&name)?.trim_end().into()))
-    }
-}
-
-/// A duration such as `1h30m`, in milliseconds.
-pub(crate) fn millis(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
-    setting.parsed("a duration such as 15s or 2h", parse_millis)
-}
-
-pub(crate) fn parse_millis(text: &str) -> Option<u64> {
-    let units = [
-        ("ms", 1),
-        ("s", 1_000),
-        ("m", 60_000),
-        ("h", 3_600_000),
-        ("d", 86_400_000),
-        ("w", 604_800_000),
-        ("", 1),
-    ];
-    measure(text, &units)
-}
-
-/// A size such as `1MB`, in bytes.
-pub(crate) fn bytes(setting: &Setting<'_>) -> Result<Option<u64>, Error> {
-    let units = [
-        ("kb", 1 << 10),
-        ("mb", 1 << 20),
-        ("gb", 1 << 30),
-        ("k", 1 << 10),
-        ("m", 1 << 20),
-        ("b", 1),
-        ("", 1),
-    ];
-    setting.parsed("a size such as 1MB", |text| measure(text, &units))
-}
-
-fn measure(mut text: &str, units: &[(&str, u32)]) -> Option<u64> {
-    if text == "infinity" {
-        return Some(u64::MAX);
-    }
-    let mut sum = 0.0;
-    loop {
-        let (number, rest) = text.split_at(
-            text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len()),
-        );
-        let (rest, factor) = units
-            .iter()
-            .find_map(|(unit, factor)| Some((rest.trim_start().strip_prefix(unit)?, factor)))?;
-        sum += number.parse::<f64>().ok()? * f64::from(*factor);
-        if rest.is_empty() {
-            return Some(sum as u64);
-        }
-        text = rest;
     }
 }

@@ -1,15 +1,13 @@
 //! Finds the parts of a deployment that can replace settings which the import has read. Nothing
 //! narrower can be assumed about those, so each stops the import unless the user accepts it.
 
-use std::collections::BTreeMap;
-
 use operator_migration::Difference::{Unsupported, Wider};
 use operator_migration::{Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
 use super::completeness::RESTRICTING;
-use super::deployment::{deploys_emqx, documents, is_yaml, line_of};
-use super::resource::objects;
+use super::deployment::deploys_emqx;
+use super::yaml::{documents, is_yaml, line_of};
 
 const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
 /// The fields of a service or pod template that run code.
@@ -153,20 +151,4 @@ pub(super) fn check_dashboards(input: &Input<'_>) -> Result<(), Error> {
     let Some(first) = all.next() else { return Ok(()) };
     let other = all.find(|name| input.text(name).ok() != input.text(first).ok());
     other.map_or(Ok(()), |other| Err(Error::ambiguous(first, other)))
-}
-
-/// Rejects an input in which a name that the resource uses could mean several objects.
-pub(super) fn check_object_names(input: &Input<'_>, file: &str, spec: &Value) -> Result<(), Error> {
-    let (used, mut seen) = (spec.to_string(), BTreeMap::new());
-    for object in objects(input) {
-        let name = object["metadata"]["name"].to_string();
-        let content = ["data", "stringData"].map(|field| object[field].clone());
-        let kind = object["kind"].as_str().unwrap_or_default().to_owned();
-        let earlier = seen.entry((kind.clone(), name.clone())).or_insert(content.clone());
-        if used.contains(&name) && *earlier != content {
-            let advice = format!("several {kind}s are named {name}: remove all but one");
-            return Err(Location::of(file).error(advice));
-        }
-    }
-    Ok(())
 }

@@ -1,80 +1,36 @@
 //! Reads an `EMQX` resource, with its Secrets and ConfigMaps.
 
-use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
-use super::deployment::{Deployment, documents, is_yaml, line_of, list, scalar};
+use super::deployment::Deployment;
+use super::objects::Objects;
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables};
-
-/// The input's Secrets and ConfigMaps.
-pub(super) fn objects(input: &Input<'_>) -> impl Iterator<Item = Value> {
-    let files = input.names().filter(|file| is_yaml(file));
-    let all = files.flat_map(|file| documents(input, file).unwrap_or_default());
-    all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]))
-        .filter(|it| it["kind"] == "Secret" || it["kind"] == "ConfigMap")
-}
-
-/// The entries of the Secret with the first name, or else of the ConfigMap with the second.
-fn object_data(input: &Input<'_>, [secret, map]: [&Value; 2]) -> Vec<(String, Vec<u8>)> {
-    let (kind, name) = if secret.is_null() { ("ConfigMap", map) } else { ("Secret", secret) };
-    let is_meant =
-        |it: &Value| name.is_string() && it["kind"] == kind && it["metadata"]["name"] == *name;
-    let mut data = Vec::new();
-    for object in objects(input).filter(is_meant) {
-        let fields: &[_] = match object["kind"].as_str() {
-            Some("Secret") => &[("data", true), ("stringData", false)],
-            _ => &[("data", false)],
-        };
-        for (field, is_encoded) in fields {
-            data.extend(object[field].as_object().into_iter().flatten().filter_map(
-                |(key, value)| {
-                    let bytes = value.as_str()?.as_bytes();
-                    Some((
-                        key.clone(),
-                        if *is_encoded { BASE64.decode(bytes).ok()? } else { bytes.to_vec() },
-                    ))
-                },
-            ));
-        }
-    }
-    data
-}
+use super::yaml::{line_of, list, scalar};
 
 /// Adds the entries of mounted Secrets and ConfigMaps to the input.
-fn mount_volumes(input: &mut Input<'_>, file: &str, core: &Value) {
+fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Value) {
     for mount in list(&core["extraVolumeMounts"]) {
         let volume = list(&core["extraVolumes"])
             .find(|it| it["name"] == mount["name"])
             .unwrap_or(&Value::Null);
         let Some(path) = mount["mountPath"].as_str() else { continue };
-        let mut data =
-            object_data(input, [&volume["secret"]["secretName"], &volume["configMap"]["name"]]);
+        let names = [&volume["secret"]["secretName"], &volume["configMap"]["name"]];
+        let Some(entries) = objects.entries(names) else { continue };
         let dir = format!("{file}/{}", volume["name"].as_str().unwrap_or_default());
-        if !data.is_empty() {
-            input.mount(
-                path,
-                format!("{dir}/{}", mount["subPath"].as_str().unwrap_or_default())
-                    .trim_end_matches('/')
-                    .to_owned(),
-            );
-        }
-        if let Some(items) = volume["secret"].get("items").or(volume["configMap"].get("items")) {
-            let project = |item: &Value| {
-                let (_, content) = data.iter().find(|(key, _)| item["key"] == *key)?;
-                Some((scalar(&item["path"])?, content.clone()))
-            };
-            data = list(items).filter_map(project).collect();
-        }
-        data.into_iter().for_each(|(key, content)| input.add(format!("{dir}/{key}"), content));
+        let name = format!("{dir}/{}", mount["subPath"].as_str().unwrap_or_default());
+        input.mount(path, name.trim_end_matches('/').to_owned());
+        let project = |item: &Value| {
+            Some((scalar(&item["path"])?, entries.get(item["key"].as_str()?)?.clone()))
+        };
+        let files = match volume["secret"].get("items").or(volume["configMap"].get("items")) {
+            Some(items) => list(items).filter_map(project).collect(),
+            None => entries.clone(),
+        };
+        files.into_iter().for_each(|(key, content)| input.add(format!("{dir}/{key}"), content));
     }
-}
-
-/// The text of one entry of a Secret or ConfigMap.
-fn stored(input: &Input<'_>, names: [&Value; 2], key: &Value) -> Option<String> {
-    String::from_utf8(object_data(input, names).into_iter().find(|(own, _)| key == own)?.1).ok()
 }
 
 /// Replaces `$(NAME)` as the kubelet does. `None` if a value is unknown, or `room` is used up.
@@ -94,20 +50,22 @@ fn expand(mut text: &str, variables: &Variables, room: &mut usize) -> Option<Str
 
 /// The container's variables, and the sources of variables that are not in the input.
 fn environment(
-    input: &Input<'_>,
+    objects: &Objects,
     core: &Value,
     line_of: impl Fn(&str) -> Location,
 ) -> (Variables, Vec<Location>) {
     let (mut variables, mut gaps, mut room) = (Variables::new(), Vec::new(), EXPANSION_BYTES_MAX);
     for source in list(&core["envFrom"]) {
-        let data = object_data(input, ["secretRef", "configMapRef"].map(|it| &source[it]["name"]));
+        let data = objects.entries(["secretRef", "configMapRef"].map(|it| &source[it]["name"]));
         let (at, prefix) = (line_of("envFrom"), source["prefix"].as_str().unwrap_or_default());
-        if data.is_empty() {
+        if data.is_none() {
             gaps.push(at.clone());
         }
-        for (name, value) in data {
-            variables
-                .insert(format!("{prefix}{name}"), (String::from_utf8(value).ok(), at.clone()));
+        for (name, value) in data.into_iter().flatten() {
+            variables.insert(
+                format!("{prefix}{name}"),
+                (String::from_utf8(value.clone()).ok(), at.clone()),
+            );
         }
     }
     for variable in list(&core["env"]) {
@@ -115,11 +73,8 @@ fn environment(
             ["secretKeyRef", "configMapKeyRef"].map(|it| &variable["valueFrom"][it]);
         let value = match scalar(&variable["value"]) {
             Some(text) => expand(&text, &variables, &mut room),
-            None => stored(
-                input,
-                [&secret["name"], &map["name"]],
-                secret.get("key").unwrap_or(&map["key"]),
-            ),
+            None => objects
+                .text([&secret["name"], &map["name"]], secret.get("key").unwrap_or(&map["key"])),
         };
         let name = scalar(&variable["name"]).unwrap_or_default();
         variables.insert(name.clone(), (value, line_of(&name)));
@@ -150,9 +105,9 @@ pub(super) fn read(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let (mut variables, gaps) = environment(input, core, |word| line_of(file, &text, word));
-    mount_volumes(input, file, core);
-    overrides::check_object_names(input, file, spec)?;
+    let objects = Objects::read(input, file, spec)?;
+    let (mut variables, gaps) = environment(&objects, core, |word| line_of(file, &text, word));
+    mount_volumes(input, &objects, file, core);
     overrides::commands(input, core, |word| line_of(file, &text, word), plan);
     overrides::replicants(spec, &line_of(file, &text, "replicantTemplate"), plan);
     let mut keys = String::new();
@@ -160,7 +115,7 @@ pub(super) fn read(
         let [key, secret] = ["key", "secret"].map(|part| {
             let from = &entry["secretRef"][part];
             scalar(&entry[part])
-                .or_else(|| stored(input, [&from["secretName"], &Value::Null], &from["secretKey"]))
+                .or_else(|| objects.text([&from["secretName"], &Value::Null], &from["secretKey"]))
         });
         match key.zip(secret) {
             Some((key, secret)) => keys += &format!("{}:{}\n", key.trim(), secret.trim()),

@@ -5,9 +5,9 @@ use operator_migration::{Error, Setting, object_name};
 use serde_json::{Value, json};
 
 use super::{Endpoint, Integrations, endpoint, template};
-use crate::config::millis;
 use crate::is_enabled;
 use crate::remote::Remote;
+use crate::units::millis;
 
 const ONLY_FORWARDS: &str = "A bridge forwards a remote topic unchanged, under an optional prefix. Bridge it in, and write an MqttRule on the local topic";
 

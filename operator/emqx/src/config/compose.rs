@@ -1,0 +1,169 @@
+//! Reads EMQX's service in a Compose file.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use operator_migration::Difference::Different;
+use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use serde_json::Value;
+
+use super::deployment::Deployment;
+use super::overrides;
+use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
+use super::yaml::{line_of, list, scalar};
+
+const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
+
+const LOOPBACK: &str = "Some of these ports are published only on loopback. Do not expose their listeners outside the Kubernetes cluster";
+
+/// The services that run EMQX.
+pub(super) fn services(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let services = document["services"].as_object().into_iter().flatten();
+    let is_emqx = |(name, service): &(&String, &Value)| match service["image"].as_str() {
+        Some(image) if file_name(image).starts_with("emqx") => {
+            !file_name(image).contains("exporter")
+        }
+        _ => {
+            name.contains("emqx") && !service["build"].is_null()
+                || service["environment"].to_string().contains("EMQX_NODE__")
+                || service["volumes"].to_string().contains("/opt/emqx/etc")
+                    && !(service["image"].is_null() && service["build"].is_null())
+        }
+    };
+    // An initialisation container may use the same image as the broker.
+    let (others, brokers): (Vec<_>, Vec<_>) = services
+        .filter(is_emqx)
+        .partition(|(name, service)| name.contains("init") || service["restart"] == "no");
+    if brokers.is_empty() { others } else { brokers }.into_iter()
+}
+
+/// What can make a service's access settings differ from another's.
+pub(super) fn variant((_, service): (&String, &Value)) -> BTreeSet<String> {
+    let all = environment(service).into_iter().filter(|(name, _)| overrides::names_settings(name));
+    let all = all.map(|(name, value)| format!("{name}={}", value.unwrap_or_default()));
+    let volumes = list(&service["volumes"]).filter_map(scalar);
+    let volumes = volumes.filter(|it| overrides::names_settings(it) || it.contains("emqx/etc"));
+    let others = ["profiles", "env_file", "configs", "secrets", "build"].into_iter();
+    all.chain(volumes)
+        .chain(others.flat_map(|key| list(&service[key]).filter_map(scalar)))
+        .collect()
+}
+
+/// A service's own variables. One without a value comes from the project.
+fn environment(service: &Value) -> Vec<(String, Option<String>)> {
+    match &service["environment"] {
+        Value::Object(pairs) => {
+            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
+        }
+        lines => list(lines)
+            .filter_map(scalar)
+            .map(|line| match line.split_once('=') {
+                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+                None => (line, None),
+            })
+            .collect(),
+    }
+}
+
+/// The sources and targets of a service's `volumes`.
+fn volumes(service: &Value, expand: impl Fn(&str) -> Option<String>) -> Vec<(String, String)> {
+    let split = |volume: &Value| {
+        let both = match volume.is_object() {
+            true => format!("{}:{}", scalar(&volume["source"])?, scalar(&volume["target"])?),
+            false => scalar(volume)?,
+        };
+        let both = expand(&both).unwrap_or(both);
+        // The target is the last absolute path.
+        let (source, target) = both.rsplit_once(":/")?;
+        Some((source.to_owned(), format!("/{}", target.split(':').next()?)))
+    };
+    list(&service["volumes"]).filter_map(split).collect()
+}
+
+/// The sources and targets of a service's `configs` and `secrets`.
+fn mounted_files(file: &str, service: &Value, document: &Value) -> Vec<(String, String)> {
+    let mut files = Vec::new();
+    for (section, dir) in [("configs", ""), ("secrets", "/run/secrets")] {
+        for entry in list(&service[section]) {
+            let name = entry.get("source").unwrap_or(entry).as_str().unwrap_or_default();
+            let source = scalar(&document[section][name]["file"]);
+            let source = source.unwrap_or_else(|| format!("{file}/{name}"));
+            let target = match entry["target"].as_str().unwrap_or(name) {
+                path if path.starts_with('/') => path.to_owned(),
+                name => format!("{dir}/{name}"),
+            };
+            files.push((format!("./{source}"), target));
+        }
+    }
+    files
+}
+
+pub(super) fn read(
+    input: &mut Input<'_>,
+    file: &str,
+    service: &Value,
+    document: &Value,
+    plan: &mut Plan<'_>,
+) -> Result<Deployment, Error> {
+    let text = input.text(file)?;
+    let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
+        Some(name) => read_env_file(&name, &input.text(&name)?, &Variables::new()),
+        None => Variables::new(),
+    };
+    project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
+    let room = Cell::new(EXPANSION_BYTES_MAX);
+    let expand = |value: &str| interpolate(value, &project, false, &room);
+    let (mut variables, mut gaps) = (Variables::new(), Vec::new());
+    for entry in list(&service["env_file"]) {
+        let path = scalar(entry.get("path").unwrap_or(entry))
+            .and_then(|path| beside(file, &expand(&path)?));
+        match path.filter(|name| input.has(name)) {
+            Some(name) => {
+                let (text, mut outer) = (input.text(&name)?, variables.clone());
+                outer.extend(project.clone());
+                if uses_default(&text, &outer) {
+                    plan.report.about(Different, DEFAULTS, &name);
+                }
+                variables.extend(read_env_file(&name, &text, &outer));
+            }
+            None => gaps.push(line_of(file, &text, "env_file")),
+        }
+    }
+    for (name, value) in environment(service) {
+        let (value, at) =
+            (value.unwrap_or_else(|| format!("${name}")), line_of(file, &text, &name));
+        if name.starts_with("EMQX_") && uses_default(&value, &project) {
+            plan.note_line(Different, DEFAULTS, &at);
+        }
+        variables.insert(name, (expand(&value), at));
+    }
+    let copies = overrides::dockerfile(input, file, &service["build"], plan);
+    gaps.extend(copies.is_none().then(|| line_of(file, &text, "build")));
+    let (mut files, volumes) = (copies.unwrap_or_default(), volumes(service, expand));
+    // A volume hides the image's files.
+    files
+        .retain(|(_, copy)| !volumes.iter().any(|(_, target)| Path::new(copy).starts_with(target)));
+    files.extend(volumes);
+    files.extend(mounted_files(file, service, document));
+    let mut mounts = Vec::new();
+    for (source, target) in files {
+        // A file from outside the input may have been copied into it.
+        let name = beside(file, &source).unwrap_or_else(|| source.clone());
+        let is_copied = source.starts_with('.') && input.names().any(|it| it.starts_with(&name));
+        if is_copied || source.starts_with("./") {
+            input.mount(&target, name);
+        }
+        mounts.push(target);
+    }
+    // A built image may have its own configuration file.
+    mounts.extend(service.get("build").map(|_| "/opt/emqx/etc/emqx.conf".to_owned()));
+    let unread = ["extends", "volumes_from"].into_iter().filter(|key| service.get(key).is_some());
+    gaps.extend(unread.map(|key| line_of(file, &text, key)));
+    overrides::commands(input, service, |word| line_of(file, &text, word), plan);
+    if ["127.0.0.1", "::1"].iter().any(|it| service["ports"].to_string().contains(it)) {
+        plan.note_line(Different, LOOPBACK, &line_of(file, &text, "ports"));
+    }
+    let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
+    Ok(Deployment { variables, image, mounts, gaps, ..Deployment::default() })
+}

@@ -1,0 +1,66 @@
+//! The Secrets and ConfigMaps in the input's YAML files.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64;
+use operator_migration::{Error, Input, Location};
+use serde_json::Value;
+
+use super::yaml::{documents, is_yaml, scalar};
+
+type Entries = BTreeMap<String, Vec<u8>>;
+
+/// The entries of each object, by kind and name.
+pub(super) struct Objects(BTreeMap<(&'static str, String), Entries>);
+
+impl Objects {
+    /// Fails if a name in `spec`, which is in `file`, could mean several objects.
+    pub(super) fn read(input: &Input<'_>, file: &str, spec: &Value) -> Result<Self, Error> {
+        let (used, mut objects) = (spec.to_string(), BTreeMap::new());
+        let files = input.names().filter(|name| is_yaml(name));
+        let all = files.flat_map(|name| documents(input, name).unwrap_or_default());
+        for object in all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]))
+        {
+            let kind = ["Secret", "ConfigMap"].into_iter().find(|kind| object["kind"] == *kind);
+            let name = &object["metadata"]["name"];
+            let (Some(kind), Some(text)) = (kind, scalar(name)) else { continue };
+            let own = decode(kind, &object);
+            let earlier = objects.insert((kind, text), own.clone());
+            if earlier.is_some_and(|it| it != own) && used.contains(&name.to_string()) {
+                let advice = format!("several {kind}s are named {name}: remove all but one");
+                return Err(Location::of(file).error(advice));
+            }
+        }
+        Ok(Self(objects))
+    }
+
+    /// The entries of the Secret with the first name, or else of the ConfigMap with the second.
+    pub(super) fn entries(&self, [secret, map]: [&Value; 2]) -> Option<&Entries> {
+        let (kind, name) = if secret.is_null() { ("ConfigMap", map) } else { ("Secret", secret) };
+        self.0.get(&(kind, scalar(name)?)).filter(|entries| !entries.is_empty())
+    }
+
+    /// The text of one entry.
+    pub(super) fn text(&self, names: [&Value; 2], key: &Value) -> Option<String> {
+        String::from_utf8(self.entries(names)?.get(key.as_str()?)?.clone()).ok()
+    }
+}
+
+/// As in Kubernetes, a Secret's `stringData` overrides its `data`.
+fn decode(kind: &str, object: &Value) -> Entries {
+    let fields: &[_] = if kind == "Secret" {
+        &[("data", true), ("stringData", false)]
+    } else {
+        &[("data", false)]
+    };
+    let mut entries = Entries::new();
+    for (field, is_encoded) in fields {
+        for (key, value) in object[field].as_object().into_iter().flatten() {
+            let Some(bytes) = value.as_str().map(str::as_bytes) else { continue };
+            let content =
+                if *is_encoded { BASE64.decode(bytes).ok() } else { Some(bytes.to_vec()) };
+            entries.extend(content.map(|content| (key.clone(), content)));
+        }
+    }
+    entries
+}
