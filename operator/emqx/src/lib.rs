@@ -54,8 +54,6 @@ struct Source<'a> {
     config: Node,
     /// Whether the input has the node's own configuration, so that an absent setting has its default.
     is_complete: bool,
-    /// The container's paths that are mounted from elsewhere.
-    mounts: Vec<String>,
     /// The directory of the export's tables.
     tables: Option<String>,
     /// The files that were matched to a configured path only by its end.

@@ -59,9 +59,8 @@ pub(crate) fn add(
         } else {
             ClientCertificates::Ignored
         };
-        if let Some(restriction) = restriction(source, &setting, certificates, plan)?
-            && !plan.keeps_without(restriction, "these listeners are", setting.describe())
-        {
+        let restrictions = restrictions(source, &setting, certificates, plan)?;
+        if !plan.keeps_without_settings(restrictions, "these listeners are") {
             plan.note(Unsupported, "These listeners are omitted", &setting);
             continue;
         }
@@ -144,13 +143,13 @@ fn client_certificates(
     })
 }
 
-/// Something that the listener enforces and an MqttCluster's cannot.
-fn restriction(
-    source: &Source<'_>,
-    listener: &Setting<'_>,
+/// What an MqttCluster's listener cannot enforce: whether this one does, and through which setting.
+fn restrictions<'a>(
+    source: &'a Source<'_>,
+    listener: &Setting<'a>,
     certificates: ClientCertificates,
     plan: &Plan<'_>,
-) -> Result<Option<&'static str>, Error> {
+) -> Result<Vec<(bool, &'static str, Setting<'a>)>, Error> {
     let tls = listener.get("ssl_options");
     let versions = tls.get("versions").items();
     let versions = versions.iter().map(|it| it.text_or("")).collect::<Result<Vec<_>, _>>()?;
@@ -164,42 +163,32 @@ fn restriction(
     let is_login = certificates == ClientCertificates::Login;
     let authenticates = listener.get("enable_authn").text_or("true")? != "false";
     let has_proxy = listener.get("proxy_protocol").flag(false)?;
-    let restrictions = [
-        (
-            has_proxy && !is_login && username_field(source)?.is_some(),
-            "a username from the certificate in a PROXY header",
-        ),
-        (!listener.get("mountpoint").text_or("")?.is_empty(), "a mount point"),
-        (filters_addresses, "a listener's access_rules"),
-        (
-            !listener.get("authentication").items().is_empty(),
-            "a listener's own authentication chain",
-        ),
-        (listener.get("zone").text_or("default")? != "default", "the settings of a zone"),
-        (listener.get("websocket.check_origin_enable").flag(false)?, "a WebSocket origin check"),
-        (
-            is_login && authenticates && has_authenticators(source)?,
-            "authentication in addition to a certificate's username",
-        ),
-        (
-            is_login && username_field(source)?.is_some_and(|field| field != "cn"),
-            "a username other than the certificate's Common Name",
-        ),
-        (versions == ["tlsv1.3"], "TLS 1.3 as the only version"),
-        (
-            certificates != ClientCertificates::Ignored
-                && (!tls.get("verify_peer_ext_key_usage").text_or("")?.is_empty()
-                    || tls.get("depth").number()?.is_some_and(|depth| depth < CHAIN_DEPTH)),
-            "a client certificate's key usage or chain length",
-        ),
-        (has_other_ca, "a second CA for clients that also need a password"),
-        (
-            certificates != ClientCertificates::Ignored
-                && tls.get("enable_crl_check").flag(false)?,
-            "CRL checks without crlURLs",
-        ),
-    ];
-    Ok(restrictions.into_iter().find(|(applies, _)| *applies).map(|(_, restriction)| restriction))
+    let (username, field) = (source.mqtt("peer_cert_as_username"), username_field(source)?);
+    let [mount, chain, zone, origin] =
+        ["mountpoint", "authentication", "zone", "websocket.check_origin_enable"]
+            .map(|key| listener.get(key));
+    let [usage, depth, crl] =
+        ["verify_peer_ext_key_usage", "depth", "enable_crl_check"].map(|key| tls.get(key));
+    let verifies = certificates != ClientCertificates::Ignored;
+    let is_proxied = has_proxy && !is_login && field.is_some();
+    let needs_both = is_login && authenticates && has_authenticators(source)?;
+    let is_other_field = is_login && field.is_some_and(|field| field != "cn");
+    let is_shallow = verifies && depth.number()?.is_some_and(|depth| depth < CHAIN_DEPTH);
+    Ok(vec![
+        (is_proxied, "a username from the certificate in a PROXY header", username.clone()),
+        (!mount.text_or("")?.is_empty(), "a mount point", mount),
+        (filters_addresses, "a listener's access_rules", listener.get("access_rules")),
+        (!chain.items().is_empty(), "a listener's own authentication chain", chain),
+        (zone.text_or("default")? != "default", "the settings of a zone", zone),
+        (origin.flag(false)?, "a WebSocket origin check", origin),
+        (needs_both, "authentication in addition to a certificate's username", tls.get("verify")),
+        (is_other_field, "a username other than the certificate's Common Name", username),
+        (versions == ["tlsv1.3"], "TLS 1.3 as the only version", tls.get("versions")),
+        (verifies && !usage.text_or("")?.is_empty(), "a client certificate's key usage", usage),
+        (is_shallow, "a client certificate's chain length", depth),
+        (has_other_ca, "a second CA for clients that also need a password", tls.get("cacertfile")),
+        (verifies && crl.flag(false)?, "CRL checks without crlURLs", crl),
+    ])
 }
 
 fn add_server_certificate(

@@ -73,20 +73,21 @@ pub(crate) fn add(
             (
                 !secured.is_empty() && !secured.contains(&name) && setting.is_set(),
                 "users for some listeners only",
+                setting.get("name"),
             ),
             (
                 certificates == ClientCertificates::WithPassword
                     && has_other_value(&truststore, &mut first_truststore),
                 "a second truststore",
+                truststore,
             ),
             (
                 protocols.len() == 1 && protocols[0].text()? == Some("TLSv1.3"),
                 "TLS 1.3 as the only version",
+                setting.get("tls.protocols"),
             ),
         ];
-        if let Some((_, restriction)) = restrictions.into_iter().find(|(applies, _)| *applies)
-            && !plan.keeps_without(restriction, "these listeners are", setting.describe())
-        {
+        if !plan.keeps_without_settings(restrictions, "these listeners are") {
             plan.note(Unsupported, "These listeners are omitted", &setting);
             continue;
         }

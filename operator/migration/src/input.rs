@@ -55,7 +55,8 @@ pub struct Input<'a> {
     /// The content of files that were found inside others, such as an archive.
     files: BTreeMap<String, Option<Vec<u8>>>,
     /// Paths in a container, and the file or directory of the input that is mounted there.
-    mounts: BTreeMap<String, String>,
+    /// `None` if the source is outside the input.
+    mounts: BTreeMap<String, Option<String>>,
     read: ReadFile<'a>,
 }
 
@@ -123,9 +124,15 @@ impl<'a> Input<'a> {
         self.files.insert(name, Some(content));
     }
 
-    /// Records that a container sees the file or directory `name` at `path`.
-    pub fn mount(&mut self, path: &str, name: String) {
+    /// Records that a container sees the file or directory `name` at `path`, or, without a name,
+    /// something from outside the input.
+    pub fn mount(&mut self, path: &str, name: Option<String>) {
         self.mounts.insert(path.trim_end_matches('/').to_owned(), name);
+    }
+
+    /// The container's paths at which something is mounted.
+    pub fn mount_points(&self) -> impl Iterator<Item = &str> {
+        self.mounts.keys().map(String::as_str)
     }
 
     /// The names of all files, sorted.
@@ -159,14 +166,26 @@ impl<'a> Input<'a> {
         Ok(decode(self.bytes(name)?).replace("\r\n", "\n"))
     }
 
-    /// The name that a container's path has in the input, if a mount covers it. The file may be missing.
-    #[must_use]
-    pub fn mounted(&self, path: &str) -> Option<String> {
-        self.mounts.iter().rev().find_map(|(target, name)| {
+    /// A container path's name in each mount that covers it. The first mount hides the others.
+    fn covering(&self, path: &str) -> impl Iterator<Item = Option<String>> {
+        self.mounts.iter().rev().filter_map(move |(target, name)| {
             let rest =
                 path.strip_prefix(target).filter(|it| it.is_empty() || it.starts_with('/'))?;
-            Some(format!("{name}{rest}").trim_start_matches('/').to_owned())
+            Some(name.as_ref().map(|name| format!("{name}{rest}").trim_start_matches('/').into()))
         })
+    }
+
+    /// Whether a mount covers a container's path.
+    #[must_use]
+    pub fn is_mounted(&self, path: &str) -> bool {
+        self.covering(path).next().is_some()
+    }
+
+    /// The name that a container's path has in the input, if it is mounted from there. The file may
+    /// be missing.
+    #[must_use]
+    pub fn mounted(&self, path: &str) -> Option<String> {
+        self.covering(path).next().flatten()
     }
 
     /// Finds the file that a configuration refers to: through a mount, or else the candidate
@@ -185,7 +204,10 @@ impl<'a> Input<'a> {
         let common = |name: &str| {
             name.rsplit('/').zip(path.rsplit(['/', '\\'])).take_while(|(a, b)| a == b).count()
         };
-        let names = || self.names().filter(|name| is_candidate(name));
+        let hidden = Vec::from_iter(self.covering(path).flatten());
+        let names = || {
+            self.names().filter(|name| is_candidate(name) && !hidden.iter().any(|it| it == name))
+        };
         let best = names().map(common).max().filter(|best| *best > 0);
         self.only(names().filter(|name| Some(common(name)) == best))
     }

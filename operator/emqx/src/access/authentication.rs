@@ -296,21 +296,17 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
         };
         if !field.is_empty() && jwt[field].is_null() {
             jwt[field] = json!(value);
-        } else if !plan.keeps_without(
-            "these verify_claims",
+        } else if !plan.keeps_without_settings(
+            [(true, "these verify_claims", given.clone())],
             "their authenticators are",
-            given.describe(),
         ) {
             return Ok(Err("Verify only iss, aud and the username"));
         }
     }
-    if setting.get("acl_claim_name").text_or("acl")? != "acl"
-        && !plan.keeps_without(
-            "an ACL claim with another name than acl",
-            "these authenticators are",
-            setting.describe(),
-        )
-    {
+    let claim = setting.get("acl_claim_name");
+    let renamed =
+        (claim.text_or("acl")? != "acl", "an ACL claim with another name than acl", claim);
+    if !plan.keeps_without_settings([renamed], "their authenticators are") {
         return Ok(Err("Name the claim acl"));
     }
     if setting.get("use_jwks").flag(false)? {

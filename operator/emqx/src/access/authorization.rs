@@ -78,7 +78,8 @@ fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Erro
     let (input, full) = (&source.input, container_path(path, ""));
     let is_certain = source.has_mount_for(path)
         || input.main.as_ref() == Some(&name)
-        || !source.mounts.contains(&full) && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
+        || !input.mount_points().any(|it| it == full)
+            && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
     let own = input.text(&name)?;
     let is_rival = |other: &&str| {
         (other.contains("acl") || other.contains(".conf"))
@@ -105,7 +106,9 @@ fn default_steps<'a>(
         .map_or_else(|| find_acl_file(source, DEFAULT_FILE), |name| Ok(Some(name)))?
     {
         Some(name) => file_rules(source, &name)?,
-        None if source.is_complete && !source.is_mounted("etc/acl.conf") => {
+        None if source.is_complete
+            && !source.input.is_mounted(&container_path(DEFAULT_FILE, "")) =>
+        {
             plan.report.add(Different, "The input has no acl.conf, so the rules of a new installation are assumed. If you have edited it, add it and import again");
             parse_file(DEFAULT_RULES, Location::of("(default) acl.conf"), false)?
         }

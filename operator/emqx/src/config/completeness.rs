@@ -10,12 +10,6 @@ use super::{HOME, LAYERS, OVERRIDES};
 pub(super) const RESTRICTING: [&str; 3] =
     ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
 
-/// Whether one of the mounts replaces this file of the image.
-pub(super) fn is_mounted(mounts: &[String], file: &str) -> bool {
-    let path = format!("{HOME}/{file}/");
-    mounts.iter().any(|target| path.starts_with(&format!("{}/", target.trim_end_matches('/'))))
-}
-
 /// The files and variables that may override settings, but that the import has not read.
 pub(super) fn gaps(
     input: &Input<'_>,
@@ -25,14 +19,14 @@ pub(super) fn gaps(
     let mut gaps = Vec::from_iter(deployment.gaps.iter().map(Location::to_string));
     for (layer, _) in LAYERS.iter().zip(layers).filter(|(_, found)| found.is_none()) {
         // A mounted directory need not have the optional layers.
-        let is_named = deployment.mounts.iter().any(|target| target.ends_with(layer));
-        if is_named || *layer == LAYERS[2] && is_mounted(&deployment.mounts, layer) {
+        let is_named = input.mount_points().any(|target| target.ends_with(layer));
+        if is_named || *layer == LAYERS[2] && input.is_mounted(&format!("{HOME}/{layer}")) {
             gaps.push(format!("{HOME}/{layer}"));
         }
     }
-    let is_override = |target: &&String| OVERRIDES.iter().any(|it| target.ends_with(it));
-    let is_missing = |target: &&String| input.mounted(target).is_none_or(|name| !input.has(&name));
-    gaps.extend(deployment.mounts.iter().filter(is_override).filter(is_missing).cloned());
+    let is_override = |target: &&str| OVERRIDES.iter().any(|it| target.ends_with(it));
+    let is_missing = |target: &&str| input.mounted(target).is_none_or(|name| !input.has(&name));
+    gaps.extend(input.mount_points().filter(is_override).filter(is_missing).map(str::to_owned));
     let is_unread = |word: &&str| {
         RESTRICTING.iter().any(|it| word.starts_with(it))
             && !deployment.variables.contains_key(*word)

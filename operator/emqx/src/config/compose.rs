@@ -8,7 +8,7 @@ use operator_migration::Difference::Different;
 use operator_migration::{Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
-use super::deployment::Deployment;
+use super::deployment::{Deployment, note_unread};
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
 use super::yaml::{line_of, list, scalar};
@@ -16,6 +16,21 @@ use super::yaml::{line_of, list, scalar};
 const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
 
 const LOOPBACK: &str = "Some of these ports are published only on loopback. Do not expose their listeners outside the Kubernetes cluster";
+
+const MAIN_FILE: &str = "/opt/emqx/etc/emqx.conf";
+
+/// The fields of a service that are read or have their own report entry, apart from commands.
+const READ: [&str; 9] = [
+    "image",
+    "build",
+    "environment",
+    "env_file",
+    "volumes",
+    "configs",
+    "secrets",
+    "extends",
+    "volumes_from",
+];
 
 /// The services that run EMQX.
 pub(super) fn services(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -146,24 +161,24 @@ pub(super) fn read(
         .retain(|(_, copy)| !volumes.iter().any(|(_, target)| Path::new(copy).starts_with(target)));
     files.extend(volumes);
     files.extend(mounted_files(file, service, document));
-    let mut mounts = Vec::new();
     for (source, target) in files {
         // A file from outside the input may have been copied into it.
         let name = beside(file, &source).unwrap_or_else(|| source.clone());
         let is_copied = source.starts_with('.') && input.names().any(|it| it.starts_with(&name));
-        if is_copied || source.starts_with("./") {
-            input.mount(&target, name);
-        }
-        mounts.push(target);
+        input.mount(&target, (is_copied || source.starts_with("./")).then_some(name));
     }
     // A built image may have its own configuration file.
-    mounts.extend(service.get("build").map(|_| "/opt/emqx/etc/emqx.conf".to_owned()));
+    if service.get("build").is_some() && !input.is_mounted(MAIN_FILE) {
+        input.mount(MAIN_FILE, None);
+    }
     let unread = ["extends", "volumes_from"].into_iter().filter(|key| service.get(key).is_some());
     gaps.extend(unread.map(|key| line_of(file, &text, key)));
     overrides::commands(input, service, |word| line_of(file, &text, word), plan);
+    let read = [&READ[..], &overrides::COMMANDS].concat();
+    note_unread(service, &read, &|word| line_of(file, &text, word), plan);
     if ["127.0.0.1", "::1"].iter().any(|it| service["ports"].to_string().contains(it)) {
         plan.note_line(Different, LOOPBACK, &line_of(file, &text, "ports"));
     }
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
-    Ok(Deployment { variables, image, mounts, gaps, ..Deployment::default() })
+    Ok(Deployment { variables, image, gaps, ..Deployment::default() })
 }

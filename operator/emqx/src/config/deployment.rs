@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use operator_migration::Difference::Different;
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::Value;
 
@@ -18,10 +19,22 @@ pub(super) struct Deployment {
     pub(super) image: String,
     /// The Service of the listeners.
     pub(super) service: Value,
-    /// The container's paths that are mounted from elsewhere.
-    pub(super) mounts: Vec<String>,
     /// Where it takes settings from something that is not in the input.
     pub(super) gaps: Vec<Location>,
+}
+
+/// Reports an object's fields other than those that are `read`.
+pub(super) fn note_unread(
+    object: &Value,
+    read: &[&str],
+    line_of: &dyn Fn(&str) -> Location,
+    plan: &mut Plan<'_>,
+) {
+    let text = "These deployment settings are not imported, because the operator manages the brokers' pods, volumes and Services. See the production guide";
+    let keys = object.as_object().into_iter().flat_map(|fields| fields.keys());
+    for key in keys.filter(|key| !read.contains(&key.as_str())) {
+        plan.report.about(Different, text, format!("{} {key}", line_of(key)));
+    }
 }
 
 fn is_resource(document: &Value) -> bool {

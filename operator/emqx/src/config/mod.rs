@@ -147,7 +147,7 @@ pub(crate) fn load<'a>(
     let is_complete = has_node && gaps.is_empty();
     // An export may have only some sections, so it does not replace the file.
     layers.insert(2, in_export);
-    let Deployment { variables, config: inline, image, service, mounts, .. } = deployment;
+    let Deployment { variables, config: inline, image, service, .. } = deployment;
     let version = image
         .rsplit_once(':')
         .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
@@ -170,10 +170,7 @@ pub(crate) fn load<'a>(
         .iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
-    Ok((
-        Source { input, config, is_complete, mounts, tables, guesses: Default::default() },
-        service,
-    ))
+    Ok((Source { input, config, is_complete, tables, guesses: Default::default() }, service))
 }
 
 fn find_layers(

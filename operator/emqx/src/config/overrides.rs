@@ -11,7 +11,7 @@ use super::yaml::{documents, is_yaml, line_of};
 
 const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
 /// The fields of a service or pod template that run code.
-const COMMANDS: [&str; 7] = [
+pub(super) const COMMANDS: [&str; 7] = [
     "command",
     "entrypoint",
     "post_start",

@@ -2,7 +2,7 @@
 
 use operator_migration::{Error, Setting};
 
-use super::{HOME, completeness};
+use super::HOME;
 use crate::Source;
 
 /// A configured path as the EMQX image resolves it. A relative one starts at `base`.
@@ -22,11 +22,6 @@ pub(super) fn may_stand_for(name: &str, path: &str) -> bool {
 }
 
 impl Source<'_> {
-    /// Whether the deployment replaces this file of the image.
-    pub(crate) fn is_mounted(&self, file: &str) -> bool {
-        completeness::is_mounted(&self.mounts, file)
-    }
-
     /// Whether the input has the mount that supplies a configured path.
     pub(crate) fn has_mount_for(&self, path: &str) -> bool {
         self.input.mounted(&container_path(path, "")).is_some()
@@ -38,7 +33,7 @@ impl Source<'_> {
         let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
         let is_guess = |name: &&String| {
             !self.has_mount_for(path)
-                && (self.mounts.contains(&full)
+                && (self.input.mount_points().any(|it| it == full)
                     || ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}")))
         };
         let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));

@@ -4,11 +4,15 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
-use super::deployment::Deployment;
+use super::deployment::{Deployment, note_unread};
 use super::objects::Objects;
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables};
 use super::yaml::{line_of, list, scalar};
+
+/// The fields that limit who can reach a Service.
+const SERVICE_RESTRICTIONS: [&str; 3] =
+    ["loadBalancerSourceRanges", "loadBalancerClass", "loadBalancerIP"];
 
 /// Adds the entries of mounted Secrets and ConfigMaps to the input.
 fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Value) {
@@ -18,10 +22,13 @@ fn mount_volumes(input: &mut Input<'_>, objects: &Objects, file: &str, core: &Va
             .unwrap_or(&Value::Null);
         let Some(path) = mount["mountPath"].as_str() else { continue };
         let names = [&volume["secret"]["secretName"], &volume["configMap"]["name"]];
-        let Some(entries) = objects.entries(names) else { continue };
+        let Some(entries) = objects.entries(names) else {
+            input.mount(path, None);
+            continue;
+        };
         let dir = format!("{file}/{}", volume["name"].as_str().unwrap_or_default());
         let name = format!("{dir}/{}", mount["subPath"].as_str().unwrap_or_default());
-        input.mount(path, name.trim_end_matches('/').to_owned());
+        input.mount(path, Some(name.trim_end_matches('/').to_owned()));
         let project = |item: &Value| {
             Some((scalar(&item["path"])?, entries.get(item["key"].as_str()?)?.clone()))
         };
@@ -86,7 +93,7 @@ fn environment(
 fn service(template: &Value, plan: &mut Plan<'_>, line_of: impl Fn(&str) -> Location) -> Value {
     let spec = &template["spec"];
     let is_exposed = template["enabled"] != false
-        && ["loadBalancerSourceRanges", "loadBalancerClass", "loadBalancerIP"]
+        && SERVICE_RESTRICTIONS
             .into_iter()
             .filter(|key| list(&spec[key]).next().is_some())
             .all(|key| plan.keeps_without(key, "the Service's type is", line_of(key)));
@@ -96,6 +103,27 @@ fn service(template: &Value, plan: &mut Plan<'_>, line_of: impl Fn(&str) -> Loca
     }
     let kind = is_exposed.then(|| &spec["type"]);
     json!({"type": kind, "annotations": template["metadata"]["annotations"]})
+}
+
+fn note_unread_fields(spec: &Value, line_of: &dyn Fn(&str) -> Location, plan: &mut Plan<'_>) {
+    let templates = ["coreTemplate", "replicantTemplate", "listenersServiceTemplate"];
+    let own = ["image", "config", "bootstrapConfig", "bootstrapAPIKeys"];
+    let pod = ["replicas", "env", "envFrom", "extraVolumes", "extraVolumeMounts"];
+    let pod = [&pod[..], &overrides::COMMANDS].concat();
+    let objects: [(_, &[_]); 9] = [
+        ("", &[&own[..], &templates].concat()),
+        ("/config", &["data"]),
+        ("/coreTemplate", &["spec"]),
+        ("/coreTemplate/spec", &pod),
+        ("/replicantTemplate", &["spec"]),
+        ("/replicantTemplate/spec", &pod),
+        ("/listenersServiceTemplate", &["enabled", "metadata", "spec"]),
+        ("/listenersServiceTemplate/metadata", &["annotations"]),
+        ("/listenersServiceTemplate/spec", &[&["type"], &SERVICE_RESTRICTIONS[..]].concat()),
+    ];
+    for (pointer, read) in objects {
+        note_unread(spec.pointer(pointer).unwrap_or(&Value::Null), read, line_of, plan);
+    }
 }
 
 pub(super) fn read(
@@ -159,8 +187,7 @@ pub(super) fn read(
             )
         });
     let service = service(&spec["listenersServiceTemplate"], plan, |it| line_of(file, &text, it));
-    let mounts =
-        list(&core["extraVolumeMounts"]).filter_map(|it| scalar(&it["mountPath"])).collect();
+    note_unread_fields(spec, &|word| line_of(file, &text, word), plan);
     let image = scalar(&spec["image"]).unwrap_or_default();
-    Ok(Deployment { variables, config, image, service, mounts, gaps })
+    Ok(Deployment { variables, config, image, service, gaps })
 }

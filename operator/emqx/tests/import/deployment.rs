@@ -171,3 +171,31 @@ fn a_mount_from_outside_or_a_second_dashboard_file_leaves_no_room_for_a_guess() 
         assert!(error(&files).contains("could be meant as well"), "{files:?}");
     }
 }
+
+#[test]
+fn a_file_that_another_mount_hides_is_not_read() {
+    let may = |volumes: &[&str]| {
+        let main = compose(json!({"volumes": volumes}));
+        may_publish(&[
+            ("compose.yaml", &main),
+            ("etc/emqx.conf", ""),
+            ("etc/acl.conf", "{allow, all}."),
+        ])
+    };
+    assert!(may(&["./etc:/opt/emqx/etc"]));
+    assert!(!may(&["./etc:/opt/emqx/etc", "/srv/strict:/opt/emqx/etc/acl.conf"]));
+}
+
+#[test]
+fn the_report_lists_the_fields_of_a_deployment_that_are_not_imported() {
+    let service = "services:\n  a:\n    image: emqx:5.8\n    network_mode: host\n";
+    let resource = "kind: EMQX\nspec:\n  image: emqx:5.8\n  clusterDomain: a\n  coreTemplate:\n    spec:\n      tolerations: []\n";
+    for (yaml, items) in [
+        (service, &["a.yaml:4 network_mode"][..]),
+        (resource, &["a.yaml:4 clusterDomain", "a.yaml:7 tolerations"]),
+    ] {
+        let there = imported(&[("a.yaml", yaml)]);
+        assert_says(&there, Different, items);
+        assert!(!public_text(&there).contains(" image`"));
+    }
+}

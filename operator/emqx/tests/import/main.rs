@@ -8,6 +8,7 @@ mod configuration;
 mod deployment;
 mod export;
 mod integrations;
+mod report;
 mod resource;
 mod tls;
 

@@ -138,3 +138,9 @@ fn the_connection_limit_covers_all_listeners_together() {
     let spec = spec(&imported(&[("config.xml", xml)]));
     assert_eq!(spec["brokerConfig"]["limits"]["connections_max"], 600);
 }
+
+#[test]
+fn an_empty_file_has_no_setting_to_report() {
+    let report = imported(&[("config.xml", "<hivemq/>")]).report.render(usize::MAX);
+    assert!(!report.contains("config.xml:1"), "{report}");
+}

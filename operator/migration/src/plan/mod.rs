@@ -133,6 +133,9 @@ impl<'a> Plan<'a> {
 
     /// Reports all remaining settings of a configuration.
     pub fn note_rest(&mut self, root: &Setting<'_>) {
+        if root.members().is_empty() {
+            return;
+        }
         let text = "Dunlin has no equivalent, so its own behaviour applies. Check whether you depend on these";
         self.note_unused(Unsupported, text, root);
         for (leaf, _) in root.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Read) {
@@ -156,6 +159,22 @@ impl<'a> Plan<'a> {
             self.report.about(Unsupported, &text, item);
         }
         self.options.accepts_wider
+    }
+
+    /// As [`Self::keeps_without`], for each restriction that applies, with the setting that asks for it.
+    pub fn keeps_without_settings<'s>(
+        &mut self,
+        restrictions: impl IntoIterator<Item = (bool, &'static str, Setting<'s>)>,
+        what: &str,
+    ) -> bool {
+        let mut is_kept = true;
+        for (_, restriction, setting) in restrictions.into_iter().filter(|(applies, ..)| *applies) {
+            is_kept = self.keeps_without(restriction, what, setting.describe());
+            if is_kept {
+                setting.leaves().iter().for_each(|(_, usage)| usage.set(Usage::Reported));
+            }
+        }
+        is_kept
     }
 
     /// Stores values in a Secret that is named after `purpose`, and returns its name.

@@ -1,0 +1,96 @@
+//! The report lists every setting, and calls it translated only if it affects the manifests.
+
+use operator_migration::Difference::{Translated, Wider};
+
+use crate::*;
+
+const TLS: &str =
+    "listeners.ssl.default.ssl_options {verify = verify_peer, fail_if_no_peer_cert = true}";
+
+/// Real settings, each with two values.
+const SETTINGS: &str = "
+    mqtt.idle_timeout 5s 20s
+    mqtt.max_packet_size 1KB 2MB
+    mqtt.max_clientid_len 100 200
+    mqtt.max_topic_levels 10 20
+    mqtt.max_topic_alias 5 10
+    mqtt.max_qos_allowed 1 2
+    mqtt.retain_available true false
+    mqtt.wildcard_subscription true false
+    mqtt.shared_subscription true false
+    mqtt.shared_subscription_strategy sticky round_robin
+    mqtt.exclusive_subscription true false
+    mqtt.ignore_loop_deliver true false
+    mqtt.strict_mode true false
+    mqtt.server_keepalive 30 60
+    mqtt.keepalive_multiplier 2 3
+    mqtt.retry_interval 10s 20s
+    mqtt.use_username_as_clientid true false
+    mqtt.peer_cert_as_username cn dn
+    mqtt.session_expiry_interval 1h 3h
+    mqtt.max_session_expiry_interval 1h 3h
+    mqtt.message_expiry_interval 1h 3h
+    mqtt.max_awaiting_rel 10 20
+    mqtt.await_rel_timeout 10s 20s
+    mqtt.max_subscriptions 10 20
+    mqtt.upgrade_qos true false
+    mqtt.max_inflight 10 20
+    mqtt.max_mqueue_len 100 200
+    mqtt.mqueue_store_qos0 true false
+    listeners.tcp.default.bind 1884 1885
+    listeners.tcp.default.enable true false
+    listeners.tcp.default.enable_authn true false
+    listeners.tcp.default.max_connections 100 200
+    listeners.tcp.default.max_conn_rate 100 200
+    listeners.tcp.default.messages_rate 100 200
+    listeners.tcp.default.proxy_protocol true false
+    listeners.tcp.default.acceptors 4 8
+    listeners.ssl.default.ssl_options.verify verify_none verify_peer
+    listeners.ssl.default.ssl_options.depth 1 2
+    listeners.tcp.default.mountpoint a b
+    listeners.tcp.default.zone a b
+    listeners.ws.default.websocket.mqtt_path a b
+    listeners.ws.default.websocket.check_origin_enable true false
+    authorization.no_match allow deny
+    authorization.deny_action ignore disconnect
+    authorization.cache.ttl 1m 2m
+    retainer.enable true false
+    retainer.max_payload_size 1KB 2KB
+    retainer.msg_expiry_interval 1h 2h
+    retainer.backend.max_retained_messages 10 20
+    delayed.enable true false
+    delayed.max_delayed_messages 10 20
+    flapping_detect.enable true false
+    durable_sessions.enable true false
+    sys_topics.sys_event_messages.client_connected true false
+    sys_topics.sys_msg_interval 1m 2m
+";
+
+#[test]
+fn every_setting_is_listed_and_no_translated_one_is_ignored() {
+    let mut wrong = Vec::new();
+    for line in SETTINGS.trim().lines() {
+        let words = Vec::from_iter(line.split_whitespace());
+        let item = format!("`emqx.conf:2 {}`", words[0]);
+        let [one, other] = [words[1], words[2]].map(|value| {
+            let conf = format!("authentication = [{BUILT_IN}], {TLS}\n{} = {value}", words[0]);
+            let there = try_import(&[("emqx.conf", &*conf), ("acl.conf", "")], true).unwrap();
+            if !there.report.render(usize::MAX).contains(&item) {
+                wrong.push(format!("{item} = {value} is not listed"));
+            }
+            let is_translated = there.report.list(Translated, usize::MAX).contains(&item);
+            is_translated.then(|| json!([there.manifests.cluster, there.manifests.acls]))
+        });
+        if one.is_some() && one == other {
+            wrong.push(format!("{item} has no effect"));
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
+}
+
+#[test]
+fn each_dropped_restriction_of_a_listener_is_listed() {
+    let conf = "listeners.tcp.default {mountpoint = a, access_rules = [\"deny all\"]}";
+    let there = try_import(&[("emqx.conf", conf)], true).unwrap();
+    assert_says(&there, Wider, &["default.mountpoint", "default.access_rules"]);
+}
