@@ -75,15 +75,7 @@ pub(crate) fn add(
             (_, "false") => listeners.open.push(name),
             _ => listeners.authenticated.push(name),
         }
-        let text = "Rate limits apply per user. Set an MqttUser's quotas, or return them from the identity provider";
-        ["messages_rate", "bytes_rate"]
-            .iter()
-            .for_each(|key| plan.note_unused(Unsupported, text, &setting.get(key)));
-        plan.note_unused(
-            Different,
-            "WebSocket listeners accept every path",
-            &setting.get("websocket.mqtt_path"),
-        );
+        note_differences(source, &setting, plan);
     }
     plan.note_unused(
         Unsupported,
@@ -102,6 +94,20 @@ pub(crate) fn add(
         plan.report.add(Different, text);
     }
     Ok(listeners)
+}
+
+fn note_differences(source: &Source<'_>, listener: &Setting<'_>, plan: &mut Plan<'_>) {
+    if !listener.is_set() && !source.is_complete {
+        let text = "These default listeners are assumed, because the input lacks some of the node's configuration. Remove those that EMQX does not have";
+        plan.note(Different, text, listener);
+    }
+    let text = "Rate limits apply per user. Set an MqttUser's quotas, or return them from the identity provider";
+    for key in ["messages_rate", "bytes_rate"] {
+        plan.note_unused(Unsupported, text, &listener.get(key));
+    }
+    let text = "WebSocket listeners accept every path";
+    plan.note_unused(Different, text, &listener.get("websocket.mqtt_path"));
+    plan.note_tls_versions(&listener.get("ssl_options.versions"));
 }
 
 fn limits(listener: &Setting<'_>) -> Result<Value, Error> {

@@ -98,10 +98,7 @@ pub(crate) fn add(
             Listener { name, protocol, host, port, has_proxy, certificates, limits },
             &setting,
         ));
-        let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
-        plan.note_unused(Unsupported, text, &setting.get("tls.keystore"));
-        let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
-        plan.note_unused(Unsupported, text, &setting.get("tls.truststore"));
+        note_tls(&setting.get("tls"), plan)?;
         plan.note_unused(Different, "WebSocket listeners accept every path", &setting.get("path"));
         if certificates == ClientCertificates::WithPassword {
             plan.client_ca =
@@ -114,6 +111,19 @@ pub(crate) fn add(
         plan.note_unused(Different, text, &config.get(section));
     }
     Ok(names)
+}
+
+fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
+    let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
+    plan.note_unused(Unsupported, text, &tls.get("keystore"));
+    let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
+    plan.note_unused(Unsupported, text, &tls.get("truststore"));
+    plan.note_tls_versions(&tls.get("protocols.protocol"));
+    let mode = tls.get("client-authentication-mode");
+    if mode.text()? == Some("OPTIONAL") {
+        plan.note(Different, "These listeners do not ask for a client certificate", &mode);
+    }
+    Ok(())
 }
 
 /// Compares a setting with the first one, without counting it as translated.

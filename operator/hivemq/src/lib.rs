@@ -69,16 +69,29 @@ fn is_known(extension: &str) -> bool {
     extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
 }
 
+/// The extensions whose directories a deployment file mentions.
+fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
+    let is_end = |it: char| !it.is_alphanumeric() && !"-_".contains(it);
+    let paths = text.split("hivemq/extensions/").skip(1);
+    paths.filter_map(move |rest| rest.split(is_end).next().filter(|name| !name.is_empty()))
+}
+
+/// The directories of unknown extensions, and the deployment files that add one.
+fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
+    let dirs = input.names().filter(|name| !is_disabled(input, name)).filter_map(extension_of);
+    let adds_one = |name: &&str| {
+        may_deploy(name)
+            && input.text(name).is_ok_and(|text| !added_extensions(&text).all(is_known))
+    };
+    dirs.filter(|dir| !is_known(file_name(dir))).chain(input.names().filter(adds_one)).collect()
+}
+
 /// Whether the allow-all extension is absent or turned off, or a deployment adds one that could reject clients.
 fn may_reject(input: &Input<'_>) -> bool {
     let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
-    let is_added = |rest: &str| {
-        let name = rest.split(|it: char| !it.is_alphanumeric() && !"-_".contains(it)).next();
-        name.is_some_and(|it| it.contains("file-rbac") || !it.is_empty() && !is_known(it))
-    };
     let restricts = |text: String| {
         text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
-            || text.split("hivemq/extensions/").skip(1).any(is_added)
+            || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
     };
     let mut installed = input.names().filter(|name| extension_of(name).is_some()).peekable();
     installed.peek().is_some()
@@ -113,13 +126,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         None => Ok(Node::map(Location::of("(default)"))),
     };
     let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
-    let mut unknown = Vec::from_iter(
-        input
-            .names()
-            .filter(|name| !is_disabled(input, name))
-            .filter_map(extension_of)
-            .filter(|dir| !is_known(file_name(dir))),
-    );
+    let mut unknown = unknown_extensions(input);
     let security = find(input, "enterprise-security-extension")?;
     unknown.extend(security.as_deref());
     unknown.dedup();

@@ -175,6 +175,16 @@ impl<'a> Input<'a> {
         })
     }
 
+    /// The path at which a container sees a file of the input, if it is mounted.
+    #[must_use]
+    pub fn container_path(&self, name: &str) -> Option<String> {
+        let mut paths = self.mounts.iter().filter_map(|(target, source)| {
+            let rest = name.strip_prefix(source.as_deref()?)?.trim_start_matches('/');
+            Some(format!("{target}/{rest}").trim_end_matches('/').to_owned())
+        });
+        paths.rfind(|path| self.mounted(path).as_deref() == Some(name))
+    }
+
     /// Whether a mount covers a container's path.
     #[must_use]
     pub fn is_mounted(&self, path: &str) -> bool {

@@ -46,7 +46,7 @@ impl SourceTree {
                 let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                     let is_wanted = !name.starts_with('.')
-                        && !SKIPPED.contains(&name.as_str())
+                        && (!SKIPPED.contains(&name.as_str()) || path.ends_with("var/lib"))
                         && prefix.matches('/').count() < DEPTH_MAX;
                     dirs.extend(is_wanted.then(|| (path, format!("{prefix}{name}/"))));
                 } else if !path.is_dir()

@@ -177,6 +177,16 @@ fn a_named_emqx_file_is_merged_with_the_variables_beside_it() {
 }
 
 #[test]
+fn the_directories_of_an_emqx_package_are_read() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("root/etc/emqx/emqx.conf", "");
+    dir.write("root/var/lib/emqx/configs/cluster.hocon", "mqtt.max_inflight = 7");
+    dir.run("import root").unwrap();
+    let cluster = String::from_utf8(dir.read("imported/cluster.yaml")).unwrap();
+    assert!(cluster.contains("inflightMax: 7"), "{cluster}");
+}
+
+#[test]
 fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     let dir = Directory(tempfile::tempdir().unwrap());
     dir.write(

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use broker_config::TemplatePurpose;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
+use operator_migration::{
+    AclRule, Audience, Error, Input, Location, NodeValue, Plan, RuleTopic, Setting,
+};
 use serde_json::json;
 
 use super::acl_rule::{Rule, Who, parse_file};
@@ -71,6 +73,12 @@ fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
     Ok(rules.into_iter().map(|(_, rule)| rule).collect())
 }
 
+/// The names and texts of the input's ACL files.
+fn acl_files<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a str, String)> {
+    let names = input.names().filter(|name| name.contains("acl") || name.contains(".conf"));
+    names.filter_map(|name| Some((name, input.text(name).ok().filter(|text| is_acl_file(text))?)))
+}
+
 /// Finds the ACL file. One that matches only by its name must be the input's only one, because a
 /// deployment that the import does not know may install another.
 fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Error> {
@@ -81,12 +89,8 @@ fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Erro
         || !input.mount_points().any(|it| it == full)
             && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
     let own = input.text(&name)?;
-    let is_rival = |other: &&str| {
-        (other.contains("acl") || other.contains(".conf"))
-            && input.text(other).is_ok_and(|text| is_acl_file(&text) && text != own)
-    };
-    match input.names().filter(|_| !is_certain).find(is_rival) {
-        Some(other) => Err(Error::ambiguous(&name, other)),
+    match acl_files(input).find(|(_, text)| !is_certain && *text != own) {
+        Some((other, _)) => Err(Error::ambiguous(&name, other)),
         None => Ok(Some(name)),
     }
 }
@@ -106,6 +110,11 @@ fn default_steps<'a>(
         .map_or_else(|| find_acl_file(source, DEFAULT_FILE), |name| Ok(Some(name)))?
     {
         Some(name) => file_rules(source, &name)?,
+        None if let Some(other) = acl_files(&source.input).next() => {
+            let text = "These ACL files were not read. If EMQX uses one, copy it to etc/acl.conf and import again";
+            plan.report.about(Unsupported, text, other.0);
+            return Ok(vec![Step::Unknown(sources, "Add acl.conf to the input")]);
+        }
         None if source.is_complete
             && !source.input.is_mounted(&container_path(DEFAULT_FILE, "")) =>
         {

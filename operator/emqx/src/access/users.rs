@@ -288,14 +288,17 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
         return Ok(keys);
     };
     for (number, line) in (1..).zip(source.input.text(&name)?.lines()) {
-        if let [key, secret] | [key, secret, "administrator" | "publisher"] =
-            line.trim().split(':').collect::<Vec<_>>()[..]
-        {
-            keys.push((
-                key.to_owned(),
-                Ok(Password::Plain(secret.into())),
-                Location::of(&name).plus(number),
-            ));
+        let at = Location::of(&name).plus(number);
+        match line.trim().split(':').collect::<Vec<_>>()[..] {
+            [key, secret] | [key, secret, "administrator" | "publisher"] => {
+                keys.push((key.to_owned(), Ok(Password::Plain(secret.into())), at));
+            }
+            [""] | [_, _, "viewer"] => {}
+            _ => plan.note_line(
+                Unsupported,
+                "These API keys are omitted. Write each as KEY:SECRET or KEY:SECRET:ROLE",
+                &at,
+            ),
         }
     }
     Ok(keys)

@@ -7,8 +7,14 @@ use super::deployment::Deployment;
 use super::{HOME, LAYERS, OVERRIDES};
 
 /// The prefixes of variables that can restrict access.
-pub(super) const RESTRICTING: [&str; 3] =
-    ["EMQX_AUTHENTICATION", "EMQX_AUTHORIZATION", "EMQX_LISTENERS__"];
+pub(super) const RESTRICTING: [&str; 6] = [
+    "EMQX_AUTHENTICATION",
+    "EMQX_AUTHORIZATION",
+    "EMQX_LISTENERS__",
+    "EMQX_MQTT__",
+    "EMQX_ZONES__",
+    "EMQX_EXHOOK__",
+];
 
 /// The files and variables that may override settings, but that the import has not read.
 pub(super) fn gaps(

@@ -255,8 +255,12 @@ impl Reader<'_> {
                     "there are more than {INCLUDES_MAX} includes: remove any cycle"
                 )));
             }
-            let name = beside(&at.file, path).filter(|name| self.input.has(name));
-            let full = container_path(path, "etc/");
+            let own = self.input.container_path(&at.file);
+            let mounted =
+                own.and_then(|own| beside(&own, path)).filter(|it| self.input.is_mounted(it));
+            let name =
+                beside(&at.file, path).filter(|name| mounted.is_none() && self.input.has(name));
+            let full = mounted.unwrap_or_else(|| container_path(path, "etc/"));
             let name = name.map_or_else(
                 || self.input.find(&full, |name| may_stand_for(name, &full)),
                 |name| Ok(Some(name)),

@@ -19,8 +19,8 @@ impl Objects {
         let (used, mut objects) = (spec.to_string(), BTreeMap::new());
         let files = input.names().filter(|name| is_yaml(name));
         let all = files.flat_map(|name| documents(input, name).unwrap_or_default());
-        for object in all.flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]))
-        {
+        // An object that SOPS has encrypted is as good as missing.
+        for object in all.filter(|it| it["sops"].is_null()) {
             let kind = ["Secret", "ConfigMap"].into_iter().find(|kind| object["kind"] == *kind);
             let name = &object["metadata"]["name"];
             let (Some(kind), Some(text)) = (kind, scalar(name)) else { continue };

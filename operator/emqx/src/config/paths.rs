@@ -18,6 +18,8 @@ pub(crate) fn container_path(path: &str, base: &str) -> String {
 pub(super) fn may_stand_for(name: &str, path: &str) -> bool {
     let name = format!("/{name}");
     let Some((_, rest)) = name.rsplit_once("/etc/") else { return true };
+    // The packages use /etc/emqx.
+    let rest = rest.strip_prefix("emqx/").unwrap_or(rest);
     [format!("/etc/{rest}"), format!("/emqx/{rest}")].iter().any(|end| path.ends_with(end))
 }
 

@@ -10,6 +10,9 @@ use super::hocon::{merge, nested, parse_value};
 /// Limits all substitutions in a file together, since each line can double a value.
 pub(super) const EXPANSION_BYTES_MAX: usize = 16 << 20;
 
+/// The prefixes of values that SOPS or a Vault integration replaces before EMQX starts.
+const SECRET_REFERENCES: [&str; 3] = ["ENC[", "<path:", "vault:"];
+
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
 
@@ -151,7 +154,8 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
         if path.len() > DEPTH_MAX {
             return Err(at.error(format!("the variable's name has more than {DEPTH_MAX} parts")));
         }
-        let value = match value {
+        let is_known = |text: &&String| !SECRET_REFERENCES.iter().any(|it| text.starts_with(it));
+        let value = match value.as_ref().filter(is_known) {
             Some(text) => parse_value(text, at)?,
             None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),
         };

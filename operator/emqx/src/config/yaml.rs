@@ -7,11 +7,17 @@ pub(super) fn is_yaml(name: &str) -> bool {
     [".yaml", ".yml"].iter().any(|end| has_suffix(name, end))
 }
 
+/// A file's documents, with each Kubernetes list replaced by its items.
 pub(super) fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Error> {
     let options = serde_saphyr::options! { with_snippet: false };
-    serde_saphyr::from_str_multiple_with_options(&input.text(name)?, options).map_err(|error| {
-        Location::of(name).error(broker_redact::parser_message(&error.to_string()))
-    })
+    let all: Vec<Value> = serde_saphyr::from_str_multiple_with_options(&input.text(name)?, options)
+        .map_err(|error| {
+            Location::of(name).error(broker_redact::parser_message(&error.to_string()))
+        })?;
+    Ok(all
+        .into_iter()
+        .flat_map(|it| it["items"].as_array().cloned().unwrap_or_else(|| vec![it]))
+        .collect())
 }
 
 /// The first line that has this word, since the YAML parser returns no positions.

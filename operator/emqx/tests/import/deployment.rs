@@ -199,3 +199,38 @@ fn the_report_lists_the_fields_of_a_deployment_that_are_not_imported() {
         assert!(!public_text(&there).contains(" image`"));
     }
 }
+
+#[test]
+fn an_include_follows_the_mounts() {
+    let may = |volumes: &[&str]| {
+        let service = json!({"image": "emqx:5.8", "volumes": volumes});
+        may_publish(&[
+            ("compose.yaml", &json!({"services": {"a": service}}).to_string()),
+            ("etc/emqx.conf", "include \"own.conf\""),
+            ("etc/acl.conf", ""),
+            ("etc/own.conf", "authorization.no_match = allow"),
+            ("strict", "authorization.no_match = deny"),
+        ])
+    };
+    assert!(may(&["./etc:/opt/emqx/etc"]));
+    assert!(!may(&["./etc:/opt/emqx/etc", "./strict:/opt/emqx/etc/own.conf"]));
+}
+
+#[test]
+fn the_default_rules_are_assumed_only_without_any_acl_file() {
+    for dir in ["etc", "etc/emqx", "backup/etc/emqx", "conf"] {
+        let [conf, acl] = ["emqx.conf", "acl.conf"].map(|name| format!("{dir}/{name}"));
+        let may = |rules| may_publish(&[(&conf, ""), (&acl, rules)]);
+        assert_eq!(["{deny, all}.", "{allow, all}."].map(may), [false, true], "{dir}");
+    }
+    assert!(may_publish(&[("emqx.conf", "")]));
+    assert!(!may_publish(&[("emqx.conf", ""), ("acl.conf.prod", "{deny, all}.")]));
+}
+
+#[test]
+fn an_unread_protocol_variable_and_the_listeners_that_are_then_assumed_are_reported() {
+    let values = "emqxConfig: {EMQX_MQTT__USE_USERNAME_AS_CLIENTID: true}";
+    let there = imported(&[("emqx.conf", ""), ("values.yaml", values)]);
+    assert_says(&there, Unsupported, &["values.yaml:1"]);
+    assert_says(&there, Different, &["(default) listeners.tcp.default"]);
+}

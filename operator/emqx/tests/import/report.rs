@@ -1,6 +1,6 @@
 //! The report lists every setting, and calls it translated only if it affects the manifests.
 
-use operator_migration::Difference::{Translated, Wider};
+use operator_migration::Difference::{Translated, Unsupported, Wider};
 
 use crate::*;
 
@@ -47,6 +47,7 @@ const SETTINGS: &str = "
     listeners.tcp.default.acceptors 4 8
     listeners.ssl.default.ssl_options.verify verify_none verify_peer
     listeners.ssl.default.ssl_options.depth 1 2
+    listeners.ssl.default.ssl_options.versions tlsv1.1 tlsv1.2
     listeners.tcp.default.mountpoint a b
     listeners.tcp.default.zone a b
     listeners.ws.default.websocket.mqtt_path a b
@@ -93,4 +94,11 @@ fn each_dropped_restriction_of_a_listener_is_listed() {
     let conf = "listeners.tcp.default {mountpoint = a, access_rules = [\"deny all\"]}";
     let there = try_import(&[("emqx.conf", conf)], true).unwrap();
     assert_says(&there, Wider, &["default.mountpoint", "default.access_rules"]);
+}
+
+#[test]
+fn an_obsolete_tls_version_and_a_malformed_api_key_are_unsupported() {
+    let conf = "listeners.ssl.default.ssl_options.versions = [tlsv1.2, tlsv1]\napi_key.bootstrap_file = keys";
+    let there = imported(&[("emqx.conf", conf), ("keys", "a:b\nc:d:e:f")]);
+    assert_says(&there, Unsupported, &["only TLS 1.2 and 1.3", "keys:2"]);
 }

@@ -80,3 +80,24 @@ fn a_load_balancer_never_loses_its_source_ranges_silently() {
         assert!(there.report.render(9).contains("loadBalancerSourceRanges"));
     }
 }
+
+#[test]
+fn a_resource_in_a_list_is_read() {
+    let resource = json!({"kind": "EMQX", "spec": {"config": {"data": "mqtt.max_inflight = 7"}}});
+    let list = json!({"kind": "List", "items": [resource]}).to_string();
+    assert_eq!(spec(&imported(&[("all.yaml", &list)]))["sessions"]["inflightMax"], 7);
+}
+
+#[test]
+fn an_encrypted_value_never_becomes_a_credential() {
+    let jwt = "EMQX_AUTHENTICATION__1__MECHANISM=jwt\nEMQX_AUTHENTICATION__1__SECRET=ENC[AES256_GCM,data:a]";
+    assert!(error(&[(".env", jwt)]).contains("variable"));
+
+    let part = json!({"secretName": "s", "secretKey": "k"});
+    let keys = json!([{"secretRef": {"key": part, "secret": part}}]);
+    let resource = json!({"kind": "EMQX", "spec": {"bootstrapAPIKeys": keys}});
+    let secret = json!({"kind": "Secret", "metadata": {"name": "s"}, "stringData": {"k": "ENC[a]"}, "sops": {}});
+    let there = imported(&[("emqx.yaml", &format!("{resource}\n---\n{secret}"))]);
+    assert!(there.manifests.users.is_empty());
+    assert_says(&there, Unsupported, &["API keys are omitted"]);
+}

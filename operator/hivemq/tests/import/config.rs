@@ -144,3 +144,26 @@ fn an_empty_file_has_no_setting_to_report() {
     let report = imported(&[("config.xml", "<hivemq/>")]).report.render(usize::MAX);
     assert!(!report.contains("config.xml:1"), "{report}");
 }
+
+#[test]
+fn an_extension_that_a_dockerfile_adds_is_reported_next_to_file_rbac() {
+    let there = imported(&[
+        ("config.xml", CONFIG),
+        ("credentials.xml", "<file-rbac/>"),
+        ("Dockerfile", "COPY own /opt/hivemq/extensions/own"),
+    ]);
+    assert_says(&there, Unsupported, "Dockerfile");
+}
+
+#[test]
+fn an_obsolete_tls_version_and_an_optional_certificate_are_reported() {
+    let there = imported(&[(
+        "config.xml",
+        "<hivemq><listeners><tls-tcp-listener><tls>\
+        <protocols><protocol>TLSv1.1</protocol></protocols>\
+        <client-authentication-mode>OPTIONAL</client-authentication-mode>\
+        </tls></tls-tcp-listener></listeners></hivemq>",
+    )]);
+    assert_says(&there, Unsupported, "tls.protocols.protocol");
+    assert_says(&there, Different, "client-authentication-mode");
+}

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::Plan;
 use crate::Difference::{Different, Unsupported};
-use crate::{Setting, object_name};
+use crate::{NodeValue, Setting, object_name};
 
 /// The ports between brokers and of the admin API.
 const RESERVED_PORTS: [u16; 2] = [7883, 8443];
@@ -41,6 +41,16 @@ pub struct Listener<'a> {
 }
 
 impl Plan<'_> {
+    /// Reports the obsolete ones among a listener's TLS versions.
+    pub fn note_tls_versions(&mut self, versions: &Setting<'_>) {
+        let is_obsolete = |version: &Setting<'_>| !matches!(version.value(), Some(NodeValue::Text(it)) if it.ends_with("1.2") || it.ends_with("1.3"));
+        for version in versions.items().into_iter().filter(is_obsolete) {
+            let text =
+                "Dunlin accepts only TLS 1.2 and 1.3. Terminate older versions at a load balancer";
+            self.note(Unsupported, text, &version);
+        }
+    }
+
     /// The listeners so far.
     #[must_use]
     pub fn listeners(&self) -> &[Value] {
