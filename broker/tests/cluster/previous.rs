@@ -247,9 +247,9 @@ fn a_rollback_deletes_the_second_copies_that_its_erasure_would_miss() {
     broker.found();
     broker.set_policy(&policy(&["pump"]));
     broker.process.stop();
-    let copies = broker.raw.data_dir.join("queues/copies");
-    assert!(copies.exists());
+    let copies = broker.raw.data_dir.join("queues");
+    assert!(copies.join("entries").exists());
     broker.process.binary = previous;
     broker.restart();
-    assert!(!copies.exists());
+    assert_eq!(std::fs::read_dir(copies).into_iter().flatten().count(), 0);
 }

@@ -208,7 +208,7 @@ fn sessions_survive_the_loss_of_the_identity_its_copy_and_the_log() {
     let _client = enter(&broker, &connect_with_will("survivor", 3600, None));
     let data = broker.path("data");
     eventually("the session's entry is copied", || {
-        let copies = std::fs::read(data.join("queues/copies/entries")).unwrap();
+        let copies = std::fs::read(data.join("queues/entries")).unwrap();
         String::from_utf8_lossy(&copies).contains("survivor")
     });
     broker.kill();

@@ -17,7 +17,7 @@ use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::node::policy;
 
-const COPIES: &str = "queues/copies/entries";
+const COPIES: &str = "queues/entries";
 
 fn replay(broker: &Broker) -> Reader {
     Reader::of(broker, "reader", "$stream/plant/@first/#")
@@ -340,11 +340,12 @@ fn the_only_voter_never_starts_with_an_older_policy_unless_told_to() {
     let (mut broker, wanted) = (Broker::founded(), policy(&["pump", "valve"]));
     broker.change_policy(&policy(&["pump"]), &wanted);
     damage_log(&mut broker, Damage::Missing);
+    fs::remove_file(broker.raw.data_dir.join("queues/second-copies")).unwrap();
     broker.restart();
     broker.until_enforced(&wanted.revision().to_string());
 
     damage_log(&mut broker, Damage::Zeroed);
-    fs::remove_dir_all(broker.raw.data_dir.join("queues/copies")).unwrap();
+    fs::remove_dir_all(broker.raw.data_dir.join("queues")).unwrap();
     for _ in 0..2 {
         broker.try_restart();
         assert_eq!(broker.process.wait().code(), Some(1));

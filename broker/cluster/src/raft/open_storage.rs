@@ -104,7 +104,7 @@ impl<E: Environment> Stores<E> {
     ) -> Result<Self, RaftStartError> {
         let (group, checkpoint, copies) =
             (GroupId::META, &directory.checkpoint, Copies::new(directory));
-        let has_copies = copies.path().exists();
+        let has_copies = Copies::exist_in(directory.root());
         let has_state = snapshot.is_some() || has_copies;
         let synced = checkpoint.get(|it| it.log_next);
         let (writer, mut groups, report) =

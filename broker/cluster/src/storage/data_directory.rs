@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use super::{Checkpoint, DiskPath, OpenMode, is_unreadable};
+use super::{Checkpoint, Copies, DiskPath, OpenMode, is_unreadable};
 use crate::storage_health::{Health, Part};
 
 /// The start counter's file name.
@@ -127,7 +127,7 @@ impl DataDirectory {
         match lock.try_lock() {
             Ok(()) => {
                 // Earlier versions kept copies of messages there, and emptied it at each start.
-                if !root.join("queues").join("copies").exists() {
+                if !Copies::exist_in(&root) {
                     let _ = root.join("queues").remove_dir_all();
                 }
                 Ok(Self { _lock: Some(Arc::new(lock)), ..Self::unlocked(root)? })

@@ -7,7 +7,7 @@
 //! - `lock`: held by the running process.
 //! - `identity.json`: the directory's identity (see [`crate::node_identity`]).
 //! - `checkpoint`: what the other files must contain.
-//! - `queues/copies/`: the only voter's second copies.
+//! - `queues/`: the only voter's second copies, and their marker.
 //! - `damaged-<number>/`: quarantined files.
 //! - `rebuilding`, `discard`, `accept-record-loss`: markers.
 //! - `ballast`: space that is released when the disk is completely full.

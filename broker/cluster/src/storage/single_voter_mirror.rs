@@ -1,6 +1,6 @@
 //! Second copies for the only voter, which has no peer to repair from. IO.
 //!
-//! `copies/0.snapshot` duplicates the snapshot. `copies/entries` duplicates the later log entries
+//! `queues/0.snapshot` duplicates the snapshot. `queues/entries` duplicates the later log entries
 //! that others depend on, such as ACL changes and subscriptions, so that damage to the log costs
 //! only the messages in it. It has a summary of each other entry. A copy that cannot be written is
 //! omitted.
@@ -19,6 +19,9 @@ use super::log_record_format::frame_at;
 use super::{
     DataDirectory, DiskPath, File, GroupId, LogRecord, OpenMode, RecordKind, SnapshotStore,
 };
+
+/// An empty file that remains if the copies are lost.
+const MARKER: &str = "second-copies";
 
 /// Bytes of pending entries above which applying waits for their write.
 const PENDING_BYTES_MAX: usize = 4 << 20;
@@ -56,7 +59,7 @@ pub(crate) enum Backlog {
     Full,
 }
 
-/// The content of `copies/entries`: log frames, of which the first only carries an index.
+/// The content of `queues/entries`: log frames, of which the first only carries an index.
 #[derive(Debug, Default)]
 pub(crate) struct CopiedEntries {
     /// No entry is missing between this index and the last record. The file may be truncated.
@@ -88,9 +91,16 @@ impl Copies {
         Self { directory: directory.share(), next, entries, pending }
     }
 
-    /// Earlier versions delete `queues` at startup, so a rollback leaves no personal data there.
+    /// Earlier versions empty `queues` at startup, so a rollback leaves no personal data there.
+    /// It must have no subdirectory, which would stop 0.1.0 from starting.
     pub(crate) fn path(&self) -> DiskPath {
-        self.directory.root().join("queues").join("copies")
+        self.directory.root().join("queues")
+    }
+
+    /// Whether a data directory has had copies, and no earlier version has run since.
+    pub(crate) fn exist_in(root: &DiskPath) -> bool {
+        let names = [MARKER, "entries", SnapshotStore::FILE_NAME];
+        names.into_iter().any(|name| root.join("queues").join(name).exists())
     }
 
     pub(crate) fn are_kept(&self) -> bool {
@@ -199,12 +209,12 @@ impl Copies {
     }
 
     fn create(&self) -> io::Result<()> {
-        let path = self.path();
-        if path.exists() {
+        let (path, marker) = (self.path(), self.path().join(MARKER));
+        if path.exists() && marker.exists() {
             return Ok(());
         }
-        path.create_dir()?;
-        path.sync_parent().and_then(|()| self.directory.root().join("queues").sync_parent())
+        path.create_dir().and_then(|()| path.sync_parent())?;
+        marker.open(OpenMode::Truncate)?.sync_all().and_then(|()| marker.sync_parent())
     }
 }
 
