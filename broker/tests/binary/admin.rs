@@ -114,7 +114,7 @@ fn a_wrong_request_is_told_what_to_change() {
     assert!(body.message.contains("255"), "{}", body.message);
     let long = "b".repeat(1_025);
     for (drain, named) in [
-        (DrainRequest { clients_per_second: 0, ..DrainRequest::begin(1) }, "clients_per_second"),
+        (DrainRequest::begin(100_001), "clients_per_second"),
         (DrainRequest { server_reference: Some(long), ..DrainRequest::begin(1) }, "1024 bytes"),
         (DrainRequest { requested_by: Some(String::new()), ..DrainRequest::end() }, "requested_by"),
     ] {

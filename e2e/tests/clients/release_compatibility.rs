@@ -14,13 +14,13 @@ use crate::cluster::{quickstart, ready_in};
 use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
-/// Starts one broker with the quickstart's users and, given a module, with [`resources`].
+/// Starts one broker with the quickstart's users and [`resources`].
 fn start(directory: &Path, version: &str, module: Option<&Path>) -> Result<LocalUp> {
     let manifests = quickstart(directory)?;
     if let Some(module) = module {
         fs::copy(module, manifests.join("frames.wasm"))?;
-        fs::write(manifests.join("frames.yaml"), resources())?;
     }
+    fs::write(manifests.join("frames.yaml"), resources(module.is_some()))?;
     let cluster = cluster_manifest("fleet", json!({"version": version, "replicas": 1}));
     fs::write(manifests.join("cluster.yaml"), cluster.to_string())?;
     ready_in(directory, &manifests)
@@ -43,7 +43,7 @@ fn manifests_that_name_a_released_version_run() -> Result<()> {
 
 /// The extension decodes a frame. The stream stores the result, and the schema and the rule
 /// reject text that is not JSON.
-fn resources() -> String {
+fn resources(has_extension: bool) -> String {
     let (raw, values, text) = (telemetry("raw"), telemetry("values"), telemetry("text"));
     let extension = json!({"module": {"file": "frames.wasm"}, "topics": [raw],
         "allow": {"publish": [values], "metrics": true}, "limits": {"fuel": 1_000_000, "timeout": "2m"}});
@@ -58,7 +58,7 @@ fn resources() -> String {
         spec["clusterRef"] = json!({"name": "fleet"});
         format!("---\n{}\n", manifest(&format!("Mqtt{kind}"), "frames", spec))
     });
-    documents.concat()
+    documents[usize::from(!has_extension)..].concat()
 }
 
 /// Command lines, each with a part of its output. `DIR` stands for the test's directory.
@@ -67,17 +67,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("why user/pump-17", "pump-17"),
     ("whoami", "admin"),
     ("can pump-17 publish fleet/pump-17/telemetry/raw", "pumps"),
-    ("publish -u pump-17 --retain fleet/pump-17/telemetry/raw --file DIR/frame", ""),
-    ("subscribe -u control-room -C 1 --timeout 60s fleet/#", r#"{"celsius":21.5,"#),
-    ("publish -u pump-17 fleet/pump-17/telemetry/text warm", ""),
-    ("extension list", "Running"),
-    ("extension log frames", ""),
-    ("stream list", "billing"),
-    ("stream read frames", "celsius"),
-    ("stream rewind frames billing --to new", "lag of 0"),
-    ("schema list", "frames"),
-    ("schema describe frames", "frames"),
-    ("schema flagged frames", "warm"),
+    ("publish -u pump-17 --retain fleet/pump-17/telemetry/text warm", ""),
+    ("subscribe -u control-room -C 1 --timeout 60s fleet/+/telemetry/text", "warm"),
     ("rule list", "rule/frames"),
     ("dead-letters list frames", "warm"),
     ("dead-letters discard frames --all", ""),
@@ -96,18 +87,33 @@ const COMMANDS: &[(&str, &str)] = &[
     ("drain fleet-0 --force", ""),
 ];
 
+/// The same for extensions, streams and schemas, which 0.1.0 lacks.
+const COMMANDS_SINCE_0_2: &[(&str, &str)] = &[
+    ("publish -u pump-17 --retain fleet/pump-17/telemetry/raw --file DIR/frame", ""),
+    ("subscribe -u control-room -C 1 --timeout 60s fleet/#", r#"{"celsius":21.5,"#),
+    ("publish -u pump-17 fleet/pump-17/telemetry/text cold", ""),
+    ("extension list", "Running"),
+    ("extension log frames", ""),
+    ("stream list", "billing"),
+    ("stream read frames", "celsius"),
+    ("stream rewind frames billing --to new", "lag of 0"),
+    ("schema list", "frames"),
+    ("schema describe frames", "frames"),
+    ("schema flagged frames", "cold"),
+];
+
 #[test]
 fn the_previous_plugin_and_extension_module_work_with_todays_cluster() -> Result<()> {
-    let [Some(plugin), Some(module)] = ["kubectl-mqtt", "frames.wasm"].map(test_kit::previous)
-    else {
-        return Ok(());
-    };
+    let Some(plugin) = test_kit::previous("kubectl-mqtt") else { return Ok(()) };
+    let is_oldest = run(&plugin.to_string_lossy(), &["--version"])?.contains(" 0.1.0");
+    let module = if is_oldest { None } else { test_kit::previous("frames.wasm") };
+    let newer = if module.is_some() { COMMANDS_SINCE_0_2 } else { &[] };
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("frame"), [0x01, 0x00, 0xd7, 0x28, 0x0c, 0xe4, 0x16])?;
-    let up = start(directory.path(), env!("CARGO_PKG_VERSION"), Some(&module))?;
+    let up = start(directory.path(), env!("CARGO_PKG_VERSION"), module.as_deref())?;
     let runtime = tokio::runtime::Runtime::new()?;
     let _pump = runtime.block_on(Users::of(&up)?.pump(Version::V5, 0))?;
-    for (line, expected) in COMMANDS {
+    for (line, expected) in newer.iter().chain(COMMANDS) {
         let line = format!("{line} --state DIR/state");
         let line = line.replace("DIR", &directory.path().to_string_lossy());
         within(DEADLINE).until(&line, || -> Result<()> {

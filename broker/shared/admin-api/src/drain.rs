@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct DrainRequest {
     /// Whether to drain.
     pub enabled: bool,
-    /// Disconnections per second across all workers: 1 to 100,000.
+    /// Disconnections per second across all workers: 1 to 100,000, or 0 for the default.
     #[serde(default = "DrainRequest::default_rate")]
     pub clients_per_second: u32,
     /// The Server Reference sent to MQTT 5.0 clients with 0x9C (Use another server): 1 to 1,024
