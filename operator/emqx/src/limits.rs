@@ -173,8 +173,9 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             continue;
         }
         let option = |key| Ok::<_, Error>(entry.get(key).number()?.unwrap_or(0));
+        let share = if filter.starts_with("$queue/") { "$share/" } else { "" };
         let subscription = json!({
-            "filter": filter,
+            "filter": format!("{share}{filter}"),
             "qos": option("qos")?,
             "no_local": option("nl")? == 1,
             "retain_as_published": option("rap")? == 1,

@@ -75,7 +75,7 @@ pub(crate) fn add(
             (_, "false") => listeners.open.push(name),
             _ => listeners.authenticated.push(name),
         }
-        note_differences(source, &setting, plan);
+        note_differences(source, &setting, certificates, plan)?;
     }
     plan.note_unused(
         Unsupported,
@@ -96,7 +96,12 @@ pub(crate) fn add(
     Ok(listeners)
 }
 
-fn note_differences(source: &Source<'_>, listener: &Setting<'_>, plan: &mut Plan<'_>) {
+fn note_differences(
+    source: &Source<'_>,
+    listener: &Setting<'_>,
+    certificates: ClientCertificates,
+    plan: &mut Plan<'_>,
+) -> Result<(), Error> {
     if !listener.is_set() && !source.is_complete {
         let text = "These default listeners are assumed, because the input lacks some of the node's configuration. Remove those that EMQX does not have";
         plan.note(Different, text, listener);
@@ -108,6 +113,11 @@ fn note_differences(source: &Source<'_>, listener: &Setting<'_>, plan: &mut Plan
     let text = "WebSocket listeners accept every path";
     plan.note_unused(Different, text, &listener.get("websocket.mqtt_path"));
     plan.note_tls_versions(&listener.get("ssl_options.versions"));
+    let verify = listener.get("ssl_options.verify");
+    if certificates == ClientCertificates::Ignored && verify.text()? == Some("verify_peer") {
+        plan.note_optional_certificate(&verify);
+    }
+    Ok(())
 }
 
 fn limits(listener: &Setting<'_>) -> Result<Value, Error> {

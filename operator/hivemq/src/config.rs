@@ -121,7 +121,7 @@ fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     plan.note_tls_versions(&tls.get("protocols.protocol"));
     let mode = tls.get("client-authentication-mode");
     if mode.text()? == Some("OPTIONAL") {
-        plan.note(Different, "These listeners do not ask for a client certificate", &mode);
+        plan.note_optional_certificate(&mode);
     }
     Ok(())
 }

@@ -66,26 +66,16 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
-/// Whether a file could start a broker or set its variables, judging by its name.
+/// Whether a file could start a broker or set its variables. Only documents, examples, logs and
+/// archives cannot.
 #[must_use]
 pub fn may_deploy(name: &str) -> bool {
-    const SUFFIXES: [&str; 10] = [
-        ".yaml",
-        ".yml",
-        ".sh",
-        ".bash",
-        ".bat",
-        ".ps1",
-        ".service",
-        ".container",
-        ".tf",
-        ".nomad",
-    ];
-    const WORDS: [&str; 5] = ["env", "dockerfile", "containerfile", "makefile", "justfile"];
+    const OTHERS: [&str; 10] =
+        [".md", ".adoc", ".rst", ".html", ".pdf", ".log", ".gz", ".tgz", ".zip", ".jar"];
     let name = file_name(name).to_ascii_lowercase();
-    SUFFIXES.iter().any(|end| name.ends_with(end))
-        || name.split(['.', '-', '_']).any(|word| WORDS.contains(&word))
-            && !name.contains("example")
+    !OTHERS.iter().any(|end| name.ends_with(end))
+        && (name.ends_with("ml")
+            || !["example", "sample", "readme"].iter().any(|it| name.contains(it)))
 }
 
 /// Whether a name ends with this lower-case suffix, in any case.

@@ -44,10 +44,14 @@ impl SourceTree {
                     return Ok(Self { is_truncated: true, ..tree });
                 }
                 let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+                let is_wanted = !name.starts_with('.')
+                    && (!SKIPPED.contains(&name.as_str()) || path.ends_with("var/lib"))
+                    && prefix.matches('/').count() < DEPTH_MAX;
+                // An unreadable entry stands for whatever a link to a directory hides.
+                if is_wanted && path.is_symlink() && !path.is_file() {
+                    tree.files.insert(format!("{prefix}{name}/(symbolic link)"), None);
+                }
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    let is_wanted = !name.starts_with('.')
-                        && (!SKIPPED.contains(&name.as_str()) || path.ends_with("var/lib"))
-                        && prefix.matches('/').count() < DEPTH_MAX;
                     dirs.extend(is_wanted.then(|| (path, format!("{prefix}{name}/"))));
                 } else if !path.is_dir()
                     // macOS adds a metadata file for each file of an archive.

@@ -187,6 +187,15 @@ fn the_directories_of_an_emqx_package_are_read() {
 }
 
 #[test]
+fn a_linked_directory_is_reported_as_unread() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("emqx/emqx.conf", "");
+    dir.write("outside/cluster.hocon", "");
+    std::os::unix::fs::symlink("../outside", dir.0.path().join("emqx/data")).unwrap();
+    assert!(dir.run("import emqx").unwrap().contains("data/(symbolic link)"));
+}
+
+#[test]
 fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     let dir = Directory(tempfile::tempdir().unwrap());
     dir.write(

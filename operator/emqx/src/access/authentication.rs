@@ -242,7 +242,8 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         (fields["query"], fields["firstRow"], fields["superuserQuery"]) =
             (json!(query), json!(true), json!(superusers));
     }
-    Ok(Ok(json!({backend: fields, "hashScheme": scheme})))
+    // EMQX queries the database at each login, so a deleted user is rejected at once.
+    Ok(Ok(json!({backend: fields, "hashScheme": scheme, "cache": "0s"})))
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.

@@ -1,15 +1,17 @@
-//! Finds access settings that a running EMQX may apply although a file overrides them.
+//! Finds settings that a running EMQX may apply although a file overrides them.
 
-use operator_migration::{Node, NodeValue};
+use operator_migration::{NodeValue, Setting};
 
-/// Describes the dashboard's access settings that have another value in the merged configuration.
-pub(super) fn overridden(dashboard: &Node, merged: &Node) -> Vec<String> {
-    ["authentication", "authorization.sources", "authorization.no_match"]
-        .into_iter()
-        .map(|path| [dashboard, merged].map(|config| config.root().get(path)))
-        .filter(|[own, other]| own.value().is_some_and(|own| !is_kept(own, other.value())))
-        .map(|[own, _]| own.describe())
-        .collect()
+/// Describes the dashboard's settings that have another value in the merged configuration.
+pub(super) fn overridden(dashboard: &Setting<'_>, merged: &Setting<'_>) -> Vec<String> {
+    match dashboard.value() {
+        Some(NodeValue::Map(_)) => {
+            let members = dashboard.members();
+            members.iter().flat_map(|(key, own)| overridden(own, &merged.member(key))).collect()
+        }
+        Some(own) if !is_kept(own, merged.value()) => vec![dashboard.describe()],
+        _ => Vec::new(),
+    }
 }
 
 fn is_kept(own: &NodeValue, merged: Option<&NodeValue>) -> bool {

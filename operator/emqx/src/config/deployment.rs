@@ -10,12 +10,19 @@ use super::variables::Variables;
 use super::yaml::{documents, is_yaml};
 use super::{compose, overrides, resource};
 
+/// The configuration inside a resource.
+pub(super) struct InlineConfig {
+    pub(super) text: String,
+    pub(super) at: Location,
+    /// Whether the operator writes it to `base.hocon`, which the dashboard overrides.
+    pub(super) is_base: bool,
+}
+
 /// How EMQX is run.
 #[derive(Default)]
 pub(super) struct Deployment {
     pub(super) variables: Variables,
-    /// The configuration inside a resource.
-    pub(super) config: Option<(String, Location)>,
+    pub(super) config: Option<InlineConfig>,
     pub(super) image: String,
     /// The Service of the listeners.
     pub(super) service: Value,
@@ -76,7 +83,7 @@ pub(super) fn read(
         (Some(_), Some(_), _) => {
             Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
         }
-        (Some(resource), ..) => resource::read(input, name, &resource["spec"], plan),
+        (Some(resource), ..) => resource::read(input, name, resource, plan),
         (.., Some(((service_name, service), document))) => {
             overrides::compose_files(input, name, service_name, plan);
             compose::read(input, name, service, document, plan)

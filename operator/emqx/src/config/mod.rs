@@ -13,14 +13,14 @@ mod variables;
 mod yaml;
 
 use broker_config::replace_placeholders;
-use operator_migration::Difference::{Different, Note, Unsupported};
+use operator_migration::Difference::{Different, Note, Unsupported, Wider};
 use operator_migration::{
     Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
 };
 use serde_json::Value;
 
 use crate::{Source, access, archive};
-use deployment::{Deployment, deploys_emqx};
+use deployment::{Deployment, InlineConfig, deploys_emqx};
 pub(crate) use paths::container_path;
 use paths::may_stand_for;
 use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
@@ -156,15 +156,10 @@ pub(crate) fn load<'a>(
     let mut reader =
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
     let mut config = reader.layers(&layers, inline, is_alone, plan)?;
-    let known = config.clone();
-    substitute(&mut config, &mut { EXPANSION_BYTES_MAX }, &|name| match known
-        .root()
-        .get(name)
-        .value()
-    {
-        Some(NodeValue::Text(text)) => Some(text.clone()),
-        _ => variables.get(name)?.0.clone(),
-    });
+    resolve(&mut config, &variables);
+    for at in completeness::contradictions(&input, &variables, &config.root()) {
+        plan.note_line(Wider, overrides::ADVICE, &at);
+    }
     reader
         .read
         .iter()
@@ -210,12 +205,17 @@ impl Reader<'_> {
     fn layers(
         &mut self,
         layers: &[Option<String>],
-        inline: Option<(String, Location)>,
+        inline: Option<InlineConfig>,
         is_alone: bool,
         plan: &mut Plan<'_>,
     ) -> Result<Node, Error> {
         let mut config = Node::map(Location::of("(default)"));
         let mut dashboard = config.clone();
+        let inline = inline.map(|it| self.text(&it.text, it.at, 0).map(|node| (node, it.is_base)));
+        let mut inline = inline.transpose()?;
+        if let Some((base, _)) = inline.take_if(|(_, is_base)| *is_base) {
+            hocon::merge(&mut config, base);
+        }
         for (index, name) in layers.iter().enumerate() {
             let Some(name) = name else { continue };
             let layer = self.file(name, 0)?;
@@ -224,8 +224,8 @@ impl Reader<'_> {
             }
             hocon::merge(&mut config, layer);
         }
-        if let Some((text, at)) = inline {
-            hocon::merge(&mut config, self.text(&text, at, 0)?);
+        if let Some((last, _)) = inline {
+            hocon::merge(&mut config, last);
         }
         variables::apply(self.variables, &mut config)?;
         for path in OVERRIDES.iter().filter(|_| !is_alone) {
@@ -233,7 +233,7 @@ impl Reader<'_> {
                 hocon::merge(&mut config, self.file(&name, 0)?);
             }
         }
-        for item in conflicts::overridden(&dashboard, &config) {
+        for item in conflicts::overridden(&dashboard.root(), &config.root()) {
             plan.report.about(Different, CONFLICTS, item);
         }
         Ok(config)
@@ -277,6 +277,15 @@ impl Reader<'_> {
 }
 
 /// Resolves unquoted `${…}` from other settings or the environment.
+fn resolve(config: &mut Node, variables: &Variables) {
+    let known = config.clone();
+    let find = |name: &str| match known.root().get(name).value() {
+        Some(NodeValue::Text(text)) => Some(text.clone()),
+        _ => variables.get(name)?.0.clone(),
+    };
+    substitute(config, &mut { EXPANSION_BYTES_MAX }, &find);
+}
+
 fn substitute(node: &mut Node, room: &mut usize, find: &dyn Fn(&str) -> Option<String>) {
     match &mut node.value {
         NodeValue::Unresolved(text) if !text.is_empty() => {

@@ -9,7 +9,7 @@ use super::completeness::RESTRICTING;
 use super::deployment::deploys_emqx;
 use super::yaml::{documents, is_yaml, line_of};
 
-const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
+pub(super) const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
 /// The fields of a service or pod template that run code.
 pub(super) const COMMANDS: [&str; 7] = [
     "command",

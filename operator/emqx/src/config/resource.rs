@@ -4,7 +4,7 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
-use super::deployment::{Deployment, note_unread};
+use super::deployment::{Deployment, InlineConfig, note_unread};
 use super::objects::Objects;
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables};
@@ -126,12 +126,24 @@ fn note_unread_fields(spec: &Value, line_of: &dyn Fn(&str) -> Location, plan: &m
     }
 }
 
+fn inline_config(file: &str, text: &str, resource: &Value) -> Option<InlineConfig> {
+    let spec = &resource["spec"];
+    let config = spec["config"]["data"].as_str().or(spec["bootstrapConfig"].as_str())?;
+    let (skipped, first) =
+        config.lines().enumerate().find(|(_, line)| !line.trim().is_empty()).unwrap_or_default();
+    let line = text.lines().position(|line| line.trim() == first.trim());
+    let at = Location::of(file).plus(line.map_or(1, |index| (index + 1).saturating_sub(skipped)));
+    let is_base = resource["apiVersion"] == "apps.emqx.io/v2";
+    Some(InlineConfig { text: config.to_owned(), at, is_base })
+}
+
 pub(super) fn read(
     input: &mut Input<'_>,
     file: &str,
-    spec: &Value,
+    resource: &Value,
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
+    let spec = &resource["spec"];
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
     let objects = Objects::read(input, file, spec)?;
     let (mut variables, gaps) = environment(&objects, core, |word| line_of(file, &text, word));
@@ -172,20 +184,7 @@ pub(super) fn read(
             &line_of(file, &text, "replicas"),
         );
     }
-    let config =
-        spec["config"]["data"].as_str().or(spec["bootstrapConfig"].as_str()).map(|config| {
-            let (skipped, first) = config
-                .lines()
-                .enumerate()
-                .find(|(_, line)| !line.trim().is_empty())
-                .unwrap_or_default();
-            let line = text.lines().position(|line| line.trim() == first.trim());
-            (
-                config.to_owned(),
-                Location::of(file)
-                    .plus(line.map_or(1, |index| (index + 1).saturating_sub(skipped))),
-            )
-        });
+    let config = inline_config(file, &text, resource);
     let service = service(&spec["listenersServiceTemplate"], plan, |it| line_of(file, &text, it));
     note_unread_fields(spec, &|word| line_of(file, &text, word), plan);
     let image = scalar(&spec["image"]).unwrap_or_default();

@@ -123,6 +123,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             );
         }
     }
+    note_renamed_rules(&root.get("rule_engine.rules"), integrations.plan);
     for (kind, bridges) in root.get("bridges").members() {
         for (name, bridge) in bridges.members() {
             integrations.without_rule(&format!("{kind}:{name}"), &bridge)?;
@@ -133,6 +134,20 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         plan.note_unused(Unsupported, text, &root.get(section));
     }
     Ok(())
+}
+
+/// A rule republishes with its ID as the client ID, which another rule may test.
+fn note_renamed_rules(rules: &Setting<'_>, plan: &mut Plan<'_>) {
+    for (_, rule) in rules.members() {
+        let Some(NodeValue::Text(sql)) = rule.get("sql").value() else { continue };
+        for id in sql.split('\'').filter(|id| rules.member(id).is_set() && object_name(id) != *id) {
+            let text = format!(
+                "These rules refer to a rule that is now named {}. Change their SQL",
+                object_name(id)
+            );
+            plan.report.about(Different, &text, rule.describe());
+        }
+    }
 }
 
 impl Integrations<'_, '_> {

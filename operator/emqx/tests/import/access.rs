@@ -244,6 +244,7 @@ fn a_database_keeps_its_query_and_its_hash_scheme() {
     let expected = json!({
         "/authentication/0/postgresql/query": "SELECT password_hash, salt FROM users WHERE name = $1 LIMIT 1",
         "/authentication/0/hashScheme": "md5:suffix",
+        "/authentication/0/cache": "0s",
     });
     assert_fields(&spec(&there), &expected);
     assert!(!public_text(&there).contains("db-secret"));

@@ -265,6 +265,11 @@ fn limits_mean_what_they_mean_in_emqx() {
         ("listeners.tcp.default.max_conn_rate = \"20/10s\"", rate, json!(2)),
         ("listeners.tcp.default.max_conn_rate = \"600/m\"", rate, json!(10)),
         ("listeners.tcp.default.max_conn_rate = 5", rate, json!(5)),
+        (
+            "auto_subscribe.topics = [{topic = \"$queue/jobs\"}]",
+            "/brokerConfig/auto_subscriptions/0/filter",
+            json!("$share/$queue/jobs"),
+        ),
         ("listeners.tcp.default.max_conn_rate = infinity", rate, json!(0)),
     ] {
         assert_fields(&spec(&imported(&[("emqx.conf", conf)])), &json!({pointer: value}));

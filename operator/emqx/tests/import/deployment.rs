@@ -142,11 +142,14 @@ fn a_restriction_is_found_however_the_broker_is_started() {
     let built = service(json!({"build": "."}));
     let copy = "copy prod/cluster.hocon /opt/emqx/data/configs";
     let open = [("etc/emqx.conf", ""), ("etc/acl.conf", "")];
-    assert!(may_publish(&open));
+    assert!(may_publish(&[&open[..], &[("README.md", DENY), (".env.example", DENY)]].concat()));
     for more in [
         &[("run.sh", DENY)][..],
         &[("emqx.service", DENY)],
         &[(".env.production", DENY)],
+        &[("emqx.service.d/override.conf", DENY)],
+        &[("etc/default/emqx", DENY)],
+        &[("task-definition.json", DENY)],
         &[("compose.yaml", &once), ("prod", strict)],
         &[("compose.yaml", &built)],
         &[("compose.yaml", &built), ("Dockerfile", copy), ("prod/cluster.hocon", strict)],
@@ -233,4 +236,16 @@ fn an_unread_protocol_variable_and_the_listeners_that_are_then_assumed_are_repor
     let there = imported(&[("emqx.conf", ""), ("values.yaml", values)]);
     assert_says(&there, Unsupported, &["values.yaml:1"]);
     assert_says(&there, Different, &["(default) listeners.tcp.default"]);
+}
+
+#[test]
+fn a_variable_in_another_file_must_agree_with_the_setting_that_was_read() {
+    for (name, start) in
+        [(".env", "EMQX_AUTHORIZATION__NO_MATCH="), ("emqx.conf", "authorization.no_match = ")]
+    {
+        let files =
+            |value| [(name, format!("{start}{value}")), (".env.production", DENY.to_owned())];
+        assert!(error(&files("allow")).contains(".env.production:1"), "{name}");
+        assert!(try_import(&files("deny"), false).is_ok(), "{name}");
+    }
 }

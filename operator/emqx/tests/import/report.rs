@@ -1,6 +1,6 @@
 //! The report lists every setting, and calls it translated only if it affects the manifests.
 
-use operator_migration::Difference::{Translated, Unsupported, Wider};
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 
 use crate::*;
 
@@ -101,4 +101,16 @@ fn an_obsolete_tls_version_and_a_malformed_api_key_are_unsupported() {
     let conf = "listeners.ssl.default.ssl_options.versions = [tlsv1.2, tlsv1]\napi_key.bootstrap_file = keys";
     let there = imported(&[("emqx.conf", conf), ("keys", "a:b\nc:d:e:f")]);
     assert_says(&there, Unsupported, &["only TLS 1.2 and 1.3", "keys:2"]);
+}
+
+#[test]
+fn an_optional_certificate_and_a_renamed_rule_are_different() {
+    let conf = "listeners.ssl.default.ssl_options.verify = verify_peer
+        rule_engine.rules {rule_a.enable = false, b.sql = \"SELECT * FROM t WHERE clientid = 'rule_a'\"}";
+    let there = imported(&[("emqx.conf", conf)]);
+    assert_says(
+        &there,
+        Different,
+        &["no longer request a client certificate", "now named rule-a-"],
+    );
 }

@@ -101,3 +101,17 @@ fn an_encrypted_value_never_becomes_a_credential() {
     assert!(there.manifests.users.is_empty());
     assert_says(&there, Unsupported, &["API keys are omitted"]);
 }
+
+#[test]
+fn the_dashboard_overrides_a_v2_resource_and_conflicts_with_an_older_one() {
+    for (version, inflight) in [("v2", 9), ("v2beta1", 7)] {
+        let resource = json!({"apiVersion": format!("apps.emqx.io/{version}"), "kind": "EMQX",
+            "spec": {"config": {"data": "mqtt.max_inflight = 7"}}});
+        let there = imported(&[
+            ("emqx.yaml", &resource.to_string()),
+            ("cluster.hocon", "mqtt.max_inflight = 9"),
+        ]);
+        assert_eq!(spec(&there)["sessions"]["inflightMax"], inflight);
+        assert_eq!(there.report.render(9).contains("are overridden"), inflight == 7);
+    }
+}

@@ -51,6 +51,12 @@ impl Plan<'_> {
         }
     }
 
+    /// Reports the setting with which a listener accepts a client certificate without requiring one.
+    pub fn note_optional_certificate(&mut self, setting: &Setting<'_>) {
+        let text = "These listeners no longer request a client certificate. If authentication uses its fields, add --ca-key and set clientCertificates: optional";
+        self.note(Different, text, setting);
+    }
+
     /// The listeners so far.
     #[must_use]
     pub fn listeners(&self) -> &[Value] {
