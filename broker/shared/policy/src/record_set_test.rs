@@ -204,15 +204,28 @@ fn clients_are_removed_first_and_added_last() {
         Record::Group(Group { name: "new".into(), ..Group::default() }),
     ])
     .unwrap();
-    let changes = desired.changes_for(&theirs.digests(), &all_keys(&theirs), 1).unwrap();
-    let order: Vec<String> = changes
+    let order = order_of_changes(&theirs, &desired);
+    assert_eq!(order, ["-client/old", "+role/new", "+group/new", "+client/new", "-role/old"]);
+}
+
+#[test]
+fn records_of_other_kinds_are_added_before_any_client() {
+    let other =
+        broker_records::Opaque { kind: "later".into(), name: "x".into(), body: "{}".into() };
+    let clients = (0..50).map(|number| client(&number.to_string()));
+    let desired = RecordSet::from_records(clients.chain([Record::Other(other)])).unwrap();
+    assert_eq!(order_of_changes(&RecordSet::default(), &desired)[0], "+later/x");
+}
+
+fn order_of_changes(theirs: &RecordSet, desired: &RecordSet) -> Vec<String> {
+    let changes = desired.changes_for(&theirs.digests(), &all_keys(theirs), 1).unwrap();
+    changes
         .iter()
         .flat_map(|change| {
             let removed = change.removals.iter().map(|key| format!("-{key}"));
             change.upserts.iter().map(|record| format!("+{}", record.key())).chain(removed)
         })
-        .collect();
-    assert_eq!(order, ["-client/old", "+role/new", "+group/new", "+client/new", "-role/old"]);
+        .collect()
 }
 
 #[test]

@@ -100,17 +100,19 @@ impl RecordKey {
     }
 
     /// The sort rank within a multi-step change. Revocations come first. Roles and content are
-    /// added before the records that reference them, and removed after them.
+    /// added before the records that reference them, and removed after them. Schemas and other
+    /// kinds precede the settings and clients that admit publishers.
     pub(crate) fn rank(&self, is_removal: bool) -> u8 {
         match (self.kind(), is_removal) {
             (_, false) if self.kind_name() == CONTENT_KIND => 3,
-            (_, true) if self.kind_name() == CONTENT_KIND => 6,
+            (_, true) if self.kind_name() == CONTENT_KIND => 8,
             (RecordKind::Client, true) => 0,
             (RecordKind::Role, false) => 1,
             (RecordKind::Group, false) => 2,
-            (RecordKind::Settings, false) => 3,
-            (_, false) => 4,
-            (_, true) => 5,
+            (RecordKind::Other, false) => 4,
+            (RecordKind::Settings, false) => 5,
+            (RecordKind::Client, false) => 6,
+            (_, true) => 7,
         }
     }
 

@@ -65,6 +65,11 @@ impl Declared {
         true
     }
 
+    /// The feature level that the list needs, unless it is empty.
+    pub(super) fn level(&self) -> Option<u32> {
+        self.record.is_some().then_some(REVOCATION_LEVEL)
+    }
+
     /// Records the cluster's feature level. Returns whether the policy may change.
     pub(super) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
         let knows = |status: &BrokerStatus| status.cluster_feature_level >= REVOCATION_LEVEL;

@@ -11,7 +11,7 @@ use operator_api::acl::RuleAction;
 use operator_api::latest::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
-use super::{BrokerStatuses, Coverage, FailureKind, PushFailure, Report, RetrySchedule};
+use super::{BrokerStatuses, Coverage, FailureKind, Obstacle, PushFailure, Report, RetrySchedule};
 use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
@@ -36,15 +36,6 @@ pub enum SyncState {
     Behind,
     /// No broker is reachable, or nothing is compiled.
     Unknown,
-}
-
-/// Why pending objects are not enforced yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacle {
-    /// The reason in their conditions.
-    pub reason: &'static str,
-    /// The message in their conditions.
-    pub message: String,
 }
 
 /// Whether the last records of users and ACLs are known. After a start only the brokers have them.
@@ -340,6 +331,7 @@ impl Driver {
         self.reports = Reports::of(survey);
         self.list_source = ListSource::of(survey);
         self.integrations.observe(survey);
+        self.integrations.note_time(now);
         let Some(compiled) = &self.compiled else { return SyncState::Unknown };
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);
@@ -371,10 +363,22 @@ impl Driver {
         self.behind_since.get_or_insert(now);
     }
 
-    /// The records to push; `None` before the first compilation and during backoff.
+    /// Whether a new cluster's first push waits for [`Self::integrate`] or for the feature level.
+    /// Users would otherwise get in before their schemas, streams and revocations.
+    #[must_use]
+    pub fn holds_first_push(&self, now: Instant) -> bool {
+        self.integrations.awaits_objects(now) || self.awaits_level(now)
+    }
+
+    fn awaits_level(&self, now: Instant) -> bool {
+        self.integrations.awaits_level(self.revoked.level(), now)
+    }
+
+    /// The records to push; `None` before the first compilation, during backoff, and while a new
+    /// cluster's feature level is about to rise.
     #[must_use]
     pub fn due(&self, now: Instant) -> Option<&RecordSet> {
-        let compiled = self.compiled.as_ref()?;
+        let compiled = self.compiled.as_ref().filter(|_| !self.awaits_level(now))?;
         self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
     }
 

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Role};
-use broker_policy::{Action, Policy, RecordKey, Revision};
+use broker_policy::{Action, Policy, RecordKey, RecordSet, Revision};
 use jiff::Timestamp;
 use operator_api::latest::{MqttAcl, MqttUser};
 
 use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
 use crate::cluster::ValidatedCluster;
-use crate::cluster::fixture::validated;
+use crate::cluster::fixture::{cluster, validated};
+use crate::kinds::{DesiredRecords, Find, Kind};
 use crate::membership::simulated::SimulatedCluster;
 use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, REPLAY_LEVEL, UserCredential, UserInput};
 
@@ -316,4 +317,65 @@ fn assert_held_back_below(needed: u32, hash: &str) {
         assert_eq!(policy.client("old").unwrap().password.is_some(), has_password);
         assert_eq!(world.reason("old"), reason);
     }
+}
+
+fn revocation(world: &mut World) {
+    let tls = "tls: {revocation: {certificates: [{serialNumber: 4f0a4f0a4f0a4f0a}]}}";
+    world.driver.declare(&cluster(&format!("{{version: 0.1.0, {tls}}}")));
+}
+
+#[test]
+fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations() {
+    let schema = |world: &mut World| {
+        let object = serde_json::json!({"metadata": {"name": "s"}, "spec": {"clusterRef": {"name": "fleet"},
+            "topics": ["t"], "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]}});
+        let objects = [(Kind::named("MqttSchema").unwrap().parse)(object).unwrap()];
+        let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
+        world.driver.integrate(DesiredRecords::of(&world.cluster, &objects, "/".as_ref(), find));
+    };
+    let cases: [(fn(&mut World), _); 3] = [(schema, true), (revocation, true), (|_| {}, false)];
+    for (declare, restricts) in cases {
+        // Brokers that are too old never reach the level, and a running cluster must not wait.
+        for (is_new, supported, level, waits) in [
+            (true, 9, 1, restricts),
+            (true, 9, 9, false),
+            (true, 1, 1, false),
+            (false, 9, 1, false),
+        ] {
+            let mut world = World::new();
+            declare(&mut world);
+            if is_new {
+                world.enforce(RecordSet::default().revision());
+            }
+            for broker in world.survey.answers.values_mut() {
+                (broker.feature_level, broker.cluster_feature_level) = (supported, level);
+            }
+            world.driver.learn_level(&world.survey);
+            world.observe();
+            let is_held = world.driver.due(world.now).is_none();
+            assert_eq!(is_held, waits, "{is_new} {supported} {level}");
+            assert!(world.driver.due(world.now + 15 * SECOND).is_some(), "the wait is bounded");
+        }
+    }
+}
+
+#[test]
+fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
+    let mut world = World::new();
+    world.enforce(RecordSet::default().revision());
+    world.observe();
+    assert!(world.driver.holds_first_push(world.now));
+    let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
+    world.driver.integrate(DesiredRecords::of(&world.cluster, &[], "/".as_ref(), find));
+    assert!(!world.driver.holds_first_push(world.now));
+
+    world.driver = Driver::new(SCHEDULE);
+    revocation(&mut world);
+    world.compile(&["old"]);
+    for broker in world.survey.answers.values_mut() {
+        (broker.raft.role, broker.feature_level, broker.cluster_feature_level) =
+            (Role::Follower, 9, 1);
+    }
+    world.driver.learn_level(&world.survey);
+    assert!(world.driver.due(world.now).is_none());
 }

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use broker_policy::{Record, RecordKey, RecordSet, records};
 use operator_api::admit::is_object_name;
@@ -17,6 +18,10 @@ use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 
 /// The feature level of the settings that 0.2.0 cannot decode.
 const SETTINGS_LEVEL: u32 = 9;
+
+/// Bounds the wait before a new cluster's first push, because brokers that were started with a
+/// lower cap are restarted only after it.
+const FIRST_PUSH_WAIT: Duration = Duration::from_secs(15);
 
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,8 +146,10 @@ pub(crate) struct Compiler {
     claimed: BTreeSet<RecordKey>,
     /// The objects without a valid record whose placeholders are sent.
     closed: BTreeSet<RecordKey>,
-    /// Whether the leader had no records in the last poll.
-    is_new_cluster: bool,
+    /// Whether the leader had no records in the last poll; `None` until there is a leader.
+    is_new_cluster: Option<bool>,
+    /// When the leader was first seen without records.
+    new_since: Option<Instant>,
 }
 
 impl Compiler {
@@ -191,7 +198,7 @@ impl Compiler {
     /// Records whether the cluster is new, which it is until its first push.
     pub(crate) fn observe(&mut self, survey: &BrokerStatuses) {
         if let Some(applied) = survey.applied() {
-            self.is_new_cluster = applied == RecordSet::default().revision();
+            self.is_new_cluster = Some(applied == RecordSet::default().revision());
         }
     }
 
@@ -200,6 +207,32 @@ impl Compiler {
         let lowest = self.level_lowest.filter(|_| self.level_reached < level)?;
         let rises = lowest >= level && self.wanted.level_max.is_none_or(|max| max >= level);
         Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
+    }
+
+    /// Starts the [`FIRST_PUSH_WAIT`] of a new cluster.
+    pub(crate) fn note_time(&mut self, now: Instant) {
+        self.new_since = self.new_since.or(Some(now)).filter(|_| self.is_new_cluster == Some(true));
+    }
+
+    /// Whether the cluster may be new, and its first push may still wait.
+    fn may_wait(&self, now: Instant) -> bool {
+        self.is_new_cluster != Some(false)
+            && self.new_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
+    }
+
+    /// Whether the first push waits for a level that an object needs, or for `other`.
+    pub(crate) fn awaits_level(&self, other: Option<u32>, now: Instant) -> bool {
+        // A held level is 1 until a broker has reported it.
+        let cap = self.wanted.level_max.filter(|max| *max > 1).unwrap_or(u32::MAX);
+        let kinds = self.wanted.drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
+        let mut levels = kinds.map(|kind| kind.traits.level).chain(other);
+        self.may_wait(now)
+            && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
+    }
+
+    /// Whether the first push waits for the objects to be listed.
+    pub(crate) fn awaits_objects(&self, now: Instant) -> bool {
+        self.is_new_cluster == Some(true) && self.may_wait(now) && self.wanted.cluster_id.is_empty()
     }
 
     fn support(&self, level: u32) -> Support {
@@ -285,7 +318,9 @@ impl Compiler {
                 // Until the brokers' records are compared, they may have a valid version.
                 let is_due = self.stock.is_complete && (it.is_required || !self.wanted.is_complete);
                 !self.records.contains_key(&draft.key)
-                    && (self.is_new_cluster || is_due || self.closed.contains(&draft.key))
+                    && (self.is_new_cluster == Some(true)
+                        || is_due
+                        || self.closed.contains(&draft.key))
             })
         };
         let closed = self.wanted.drafts.iter().filter(is_closed).map(|it| it.key.clone()).collect();

@@ -49,7 +49,9 @@ impl Worker {
         match self.observe(&before) {
             SyncState::Enforced { .. } => return EnforceResult::Enforced,
             SyncState::Unknown => return EnforceResult::OnItsWay,
-            SyncState::Behind if self.restored.is_held => return EnforceResult::OnItsWay,
+            SyncState::Behind if self.restored.is_held || self.driver.holds_first_push(now()) => {
+                return EnforceResult::OnItsWay;
+            }
             SyncState::Behind => {}
         }
         if self.driver.must_recall_access() {
