@@ -17,7 +17,7 @@ mod units;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use operator_migration::Difference::{Different, Wider};
+use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
 
 pub use config::is_source;
@@ -75,6 +75,8 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
     integrations::add(&source, &mut plan)?;
     state::add(&source, &mut plan)?;
     note_hooks(&root, &mut plan)?;
+    let text = "Cluster links are omitted. Replace each with an MqttBridge";
+    plan.note_unused(Unsupported, text, &root.get("cluster.links"));
     for section in OPERATIONAL {
         let text = "The operator manages the brokers, their logs, metrics and console. See the production guide";
         plan.note_unused(Different, text, &root.get(section));

@@ -69,21 +69,30 @@ fn is_known(extension: &str) -> bool {
     extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
 }
 
-/// The extensions whose directories a deployment file mentions.
+/// The extensions that a deployment file installs: directories, and archives that it copies there.
 fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
     let is_end = |it: char| !it.is_alphanumeric() && !"-_".contains(it);
-    let paths = text.split("hivemq/extensions/").skip(1);
-    paths.filter_map(move |rest| rest.split(is_end).next().filter(|name| !name.is_empty()))
+    text.lines().filter(|line| line.contains("hivemq/extensions")).flat_map(move |line| {
+        let paths = line.split("hivemq/extensions/").skip(1);
+        let dirs = Vec::from_iter(
+            paths.filter_map(|rest| rest.split(is_end).next().filter(|it| !it.is_empty())),
+        );
+        let is_archive = |word: &&str| has_suffix(word, ".jar") || has_suffix(word, ".zip");
+        match dirs.is_empty() {
+            true => line.split_whitespace().filter(is_archive).map(file_name).collect(),
+            false => dirs,
+        }
+    })
 }
 
-/// The directories of unknown extensions, and the deployment files that add one.
+/// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.
 fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
-    let dirs = input.names().filter(|name| !is_disabled(input, name)).filter_map(extension_of);
-    let adds_one = |name: &&str| {
-        may_deploy(name)
-            && input.text(name).is_ok_and(|text| !added_extensions(&text).all(is_known))
+    let names = || input.names().filter(|name| !is_disabled(input, name));
+    let may_add_one = |name: &&str| {
+        may_deploy(name) && !input.text(name).is_ok_and(|it| added_extensions(&it).all(is_known))
     };
-    dirs.filter(|dir| !is_known(file_name(dir))).chain(input.names().filter(adds_one)).collect()
+    let dirs = names().filter_map(extension_of).filter(|dir| !is_known(file_name(dir)));
+    dirs.chain(names().filter(may_add_one)).collect()
 }
 
 /// Whether the allow-all extension is absent or turned off, or a deployment adds one that could reject clients.
@@ -141,7 +150,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     // A missing extension may reject what the others allow.
     let mut is_complete = true;
     for name in unknown {
-        plan.report.about(Unsupported, "These extensions are omitted. Replace them with an identity provider or a WebAssembly extension", name);
+        plan.report.about(Unsupported, "These extensions and unreadable files are omitted. Copy linked files into the input, and replace extensions with an identity provider or a WebAssembly extension", name);
         is_complete &= plan.keeps_without(
             "what these extensions may reject",
             "all users and permissions are",

@@ -74,8 +74,9 @@ pub fn may_deploy(name: &str) -> bool {
         [".md", ".adoc", ".rst", ".html", ".pdf", ".log", ".gz", ".tgz", ".zip", ".jar"];
     let name = file_name(name).to_ascii_lowercase();
     !OTHERS.iter().any(|end| name.ends_with(end))
+        && !name.contains(".log.")
         && (name.ends_with("ml")
-            || !["example", "sample", "readme"].iter().any(|it| name.contains(it)))
+            || !["example", "sample", "readme", ".dist"].iter().any(|it| name.contains(it)))
 }
 
 /// Whether a name ends with this lower-case suffix, in any case.

@@ -188,11 +188,13 @@ fn the_directories_of_an_emqx_package_are_read() {
 
 #[test]
 fn a_linked_directory_is_reported_as_unread() {
-    let dir = Directory(tempfile::tempdir().unwrap());
-    dir.write("emqx/emqx.conf", "");
-    dir.write("outside/cluster.hocon", "");
-    std::os::unix::fs::symlink("../outside", dir.0.path().join("emqx/data")).unwrap();
-    assert!(dir.run("import emqx").unwrap().contains("data/(symbolic link)"));
+    for (name, text) in [("in/emqx.conf", ""), ("in/config.xml", "<hivemq/>")] {
+        let dir = Directory(tempfile::tempdir().unwrap());
+        dir.write(name, text);
+        dir.write("outside/settings", "");
+        std::os::unix::fs::symlink("../outside", dir.0.path().join("in/data")).unwrap();
+        assert!(dir.run("import in").unwrap().contains("data/(symbolic link)"), "{name}");
+    }
 }
 
 #[test]

@@ -238,6 +238,9 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         if superusers.is_some() {
             let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
             plan.report.about(Different, text, setting.get(key).describe());
+        } else if query.contains('*') {
+            let text = "These queries grant no superuser access. If the table has is_superuser, select it by name and import again";
+            plan.report.about(Different, text, setting.get(key).describe());
         }
         (fields["query"], fields["firstRow"], fields["superuserQuery"]) =
             (json!(query), json!(true), json!(superusers));

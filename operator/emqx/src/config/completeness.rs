@@ -1,12 +1,13 @@
 //! Decides whether the input has all of a node's settings. Only then can an absent one be assumed to
 //! have EMQX's default, which admits every client and allows every topic.
 
-use operator_migration::{Input, Location, NodeValue, Setting, may_deploy};
+use operator_migration::Difference::Wider;
+use operator_migration::{Input, Location, NodeValue, Plan, may_deploy};
 
 use super::deployment::Deployment;
 use super::variables::Variables;
-use super::yaml::is_yaml;
-use super::{HOME, LAYERS, OVERRIDES};
+use super::{HOME, LAYERS, OVERRIDES, overrides};
+use crate::Source;
 
 /// The prefixes of variables that can restrict access.
 pub(super) const RESTRICTING: [&str; 6] = [
@@ -18,7 +19,7 @@ pub(super) const RESTRICTING: [&str; 6] = [
     "EMQX_EXHOOK__",
 ];
 
-/// The files and variables that may override settings, but that the import has not read.
+/// The files that may override settings, but that the input lacks.
 pub(super) fn gaps(
     input: &Input<'_>,
     deployment: &Deployment,
@@ -35,51 +36,71 @@ pub(super) fn gaps(
     let is_override = |target: &&str| OVERRIDES.iter().any(|it| target.ends_with(it));
     let is_missing = |target: &&str| input.mounted(target).is_none_or(|name| !input.has(&name));
     gaps.extend(input.mount_points().filter(is_override).filter(is_missing).map(str::to_owned));
-    for name in input.names().filter(|name| may_set_variables(name)) {
+    gaps
+}
+
+/// Reports the restricting variables in files that the import has not parsed. Returns those that are
+/// gaps. One that replaces an access setting with another value stops the import.
+pub(super) fn unread_variables(
+    source: &Source<'_>,
+    variables: &Variables,
+    read: &[String],
+    plan: &mut Plan<'_>,
+) -> Vec<String> {
+    let (input, mut gaps) = (&source.input, Vec::new());
+    let has_dashboard = read.iter().any(|name| name.ends_with("cluster.hocon"));
+    // The tables of an export hold only data.
+    let may_set = |name: &&str| may_deploy(name) && !name.contains("/mnesia/");
+    for name in input.names().filter(may_set) {
         let Ok(text) = input.text(name) else {
             gaps.push(name.to_owned());
             continue;
         };
-        let unread =
-            restricting(&text).filter(|(.., word)| !deployment.variables.contains_key(*word));
-        gaps.extend(unread.map(|(number, _, word)| format!("{name}:{number} {word}")));
+        // Without the dashboard's file, what a script has added through the API is unknown.
+        if !has_dashboard && text.contains("api/v5/auth") {
+            gaps.push(format!("{name} /api/v5"));
+        }
+        let is_read = read.iter().any(|it| it == name);
+        for (number, word, value) in restricting(&text) {
+            let own = variables.get(word).map(|(value, _)| value.as_deref());
+            let setting =
+                source.config.root().get(&word["EMQX_".len()..].replace("__", ".").to_lowercase());
+            let used = own.flatten().or(match setting.value() {
+                Some(NodeValue::Text(text)) => Some(text),
+                _ => None,
+            });
+            // A named file excludes its alternatives.
+            let value = value.filter(|_| !is_read && input.main.is_none());
+            let at = Location::of(name).plus(number);
+            match value {
+                None if own.is_some() => {}
+                Some(_) if value == used => {}
+                Some(_) if used.is_some() && word.starts_with("EMQX_AUTH") => {
+                    plan.note_line(Wider, overrides::ADVICE, &at);
+                }
+                _ => gaps.push(format!("{at} {word}")),
+            }
+        }
     }
     gaps
 }
 
-/// The lines of unread files whose restricting variable contradicts a setting that was read.
-pub(super) fn contradictions(
-    input: &Input<'_>,
-    variables: &Variables,
-    config: &Setting<'_>,
-) -> Vec<Location> {
-    let mut lines = Vec::new();
-    // A named file excludes its alternatives, and YAML may encode a value or put it on another line.
-    let compares = |name: &&str| input.main.is_none() && may_set_variables(name) && !is_yaml(name);
-    for name in input.names().filter(compares) {
-        for (number, line, word) in restricting(&input.text(name).unwrap_or_default()) {
-            let setting = config.get(&word["EMQX_".len()..].replace("__", ".").to_lowercase());
-            let is_own = variables.get(word).is_some_and(|(_, at)| *at.file == *name);
-            if !is_own && matches!(setting.value(), Some(NodeValue::Text(it)) if !line.contains(it))
-            {
-                lines.push(Location::of(name).plus(number));
-            }
-        }
-    }
-    lines
-}
-
-/// The tables of an export hold only data.
-fn may_set_variables(name: &str) -> bool {
-    may_deploy(name) && !name.contains("/mnesia/")
-}
-
-/// The restricting variables that a text names, each after its line number and line.
-fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, &str)> {
-    (1..).zip(text.lines()).filter(|(_, line)| line.contains("EMQX_")).flat_map(|(number, line)| {
+/// The restricting variables that a text names: each line number, name and assigned value.
+fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> {
+    let is_code =
+        |(_, line): &(_, &str)| line.contains("EMQX_") && !line.trim_start().starts_with("//");
+    (1..).zip(text.lines()).filter(is_code).flat_map(|(number, line)| {
         let code = line.split('#').next().unwrap_or(line);
-        let words = code.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
-        let words = words.filter(|word| RESTRICTING.iter().any(|it| word.starts_with(it)));
-        words.map(move |word| (number, line, word))
+        code.match_indices("EMQX_").filter_map(move |(start, _)| {
+            let rest = &code[start..];
+            let (name, rest) = rest.split_at(
+                rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                    .unwrap_or(rest.len()),
+            );
+            let value = rest.trim_start_matches(['"', '\'']).strip_prefix(['=', ':']);
+            let value = value.map(|it| it.trim_matches([' ', '"', '\'', '\\', ',']));
+            let value = value.filter(|it| !it.is_empty() && !it.contains("${"));
+            RESTRICTING.iter().any(|it| name.starts_with(it)).then_some((number, name, value))
+        })
     })
 }

@@ -130,6 +130,7 @@ pub(super) fn read(
     let room = Cell::new(EXPANSION_BYTES_MAX);
     let expand = |value: &str| interpolate(value, &project, false, &room);
     let (mut variables, mut gaps) = (Variables::new(), Vec::new());
+    let mut read_files = Vec::from_iter(beside(file, ".env"));
     for entry in list(&service["env_file"]) {
         let path = scalar(entry.get("path").unwrap_or(entry))
             .and_then(|path| beside(file, &expand(&path)?));
@@ -141,6 +142,7 @@ pub(super) fn read(
                     plan.report.about(Different, DEFAULTS, &name);
                 }
                 variables.extend(read_env_file(&name, &text, &outer));
+                read_files.push(name);
             }
             None => gaps.push(line_of(file, &text, "env_file")),
         }
@@ -180,5 +182,5 @@ pub(super) fn read(
         plan.note_line(Different, LOOPBACK, &line_of(file, &text, "ports"));
     }
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
-    Ok(Deployment { variables, image, gaps, ..Deployment::default() })
+    Ok(Deployment { variables, image, files: read_files, gaps, ..Deployment::default() })
 }

@@ -26,6 +26,8 @@ pub(super) struct Deployment {
     pub(super) image: String,
     /// The Service of the listeners.
     pub(super) service: Value,
+    /// The other files that it takes variables from.
+    pub(super) files: Vec<String>,
     /// Where it takes settings from something that is not in the input.
     pub(super) gaps: Vec<Location>,
 }

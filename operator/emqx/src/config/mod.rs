@@ -13,7 +13,7 @@ mod variables;
 mod yaml;
 
 use broker_config::replace_placeholders;
-use operator_migration::Difference::{Different, Note, Unsupported, Wider};
+use operator_migration::Difference::{Different, Note, Unsupported};
 use operator_migration::{
     Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
 };
@@ -142,12 +142,10 @@ pub(crate) fn load<'a>(
     let in_export =
         exported.as_ref().map(|dir| format!("{dir}/cluster.hocon")).filter(|it| input.has(it));
     let found = [layers[0].clone(), layers[1].clone().or(in_export.clone()), layers[2].clone()];
-    let gaps = if has_node { completeness::gaps(&input, &deployment, &found) } else { Vec::new() };
-    gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
-    let is_complete = has_node && gaps.is_empty();
+    let mut gaps = completeness::gaps(&input, &deployment, &found);
     // An export may have only some sections, so it does not replace the file.
     layers.insert(2, in_export);
-    let Deployment { variables, config: inline, image, service, .. } = deployment;
+    let Deployment { variables, config: inline, image, service, files, .. } = deployment;
     let version = image
         .rsplit_once(':')
         .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
@@ -157,15 +155,19 @@ pub(crate) fn load<'a>(
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
     let mut config = reader.layers(&layers, inline, is_alone, plan)?;
     resolve(&mut config, &variables);
-    for at in completeness::contradictions(&input, &variables, &config.root()) {
-        plan.note_line(Wider, overrides::ADVICE, &at);
-    }
-    reader
-        .read
-        .iter()
+    let mut read = reader.read;
+    read.iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
+    read.extend(files);
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
-    Ok((Source { input, config, is_complete, tables, guesses: Default::default() }, service))
+    let mut source =
+        Source { input, config, is_complete: false, tables, guesses: Default::default() };
+    if !is_alone {
+        gaps.extend(completeness::unread_variables(&source, &variables, &read, plan));
+    }
+    gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
+    source.is_complete = has_node && gaps.is_empty();
+    Ok((source, service))
 }
 
 fn find_layers(

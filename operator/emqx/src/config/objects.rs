@@ -10,34 +10,42 @@ use super::yaml::{documents, is_yaml, scalar};
 
 type Entries = BTreeMap<String, Vec<u8>>;
 
-/// The entries of each object, by kind and name.
-pub(super) struct Objects(BTreeMap<(&'static str, String), Entries>);
+pub(super) struct Objects {
+    /// The entries of each object, by kind and name.
+    all: BTreeMap<(&'static str, String), Entries>,
+    /// The files of the objects that the resource names.
+    pub(super) files: Vec<String>,
+}
 
 impl Objects {
     /// Fails if a name in `spec`, which is in `file`, could mean several objects.
     pub(super) fn read(input: &Input<'_>, file: &str, spec: &Value) -> Result<Self, Error> {
         let (used, mut objects) = (spec.to_string(), BTreeMap::new());
-        let files = input.names().filter(|name| is_yaml(name));
-        let all = files.flat_map(|name| documents(input, name).unwrap_or_default());
+        let read =
+            |name| documents(input, name).unwrap_or_default().into_iter().map(move |it| (name, it));
+        let (all, mut files) =
+            (input.names().filter(|name| is_yaml(name)).flat_map(read), Vec::new());
         // An object that SOPS has encrypted is as good as missing.
-        for object in all.filter(|it| it["sops"].is_null()) {
+        for (source, object) in all.filter(|(_, it)| it["sops"].is_null()) {
             let kind = ["Secret", "ConfigMap"].into_iter().find(|kind| object["kind"] == *kind);
             let name = &object["metadata"]["name"];
             let (Some(kind), Some(text)) = (kind, scalar(name)) else { continue };
             let own = decode(kind, &object);
             let earlier = objects.insert((kind, text), own.clone());
-            if earlier.is_some_and(|it| it != own) && used.contains(&name.to_string()) {
+            let is_used = used.contains(&name.to_string());
+            files.extend(is_used.then(|| source.to_owned()));
+            if is_used && earlier.is_some_and(|it| it != own) {
                 let advice = format!("several {kind}s are named {name}: remove all but one");
                 return Err(Location::of(file).error(advice));
             }
         }
-        Ok(Self(objects))
+        Ok(Self { all: objects, files })
     }
 
     /// The entries of the Secret with the first name, or else of the ConfigMap with the second.
     pub(super) fn entries(&self, [secret, map]: [&Value; 2]) -> Option<&Entries> {
         let (kind, name) = if secret.is_null() { ("ConfigMap", map) } else { ("Secret", secret) };
-        self.0.get(&(kind, scalar(name)?)).filter(|entries| !entries.is_empty())
+        self.all.get(&(kind, scalar(name)?)).filter(|entries| !entries.is_empty())
     }
 
     /// The text of one entry.

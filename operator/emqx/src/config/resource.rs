@@ -188,5 +188,5 @@ pub(super) fn read(
     let service = service(&spec["listenersServiceTemplate"], plan, |it| line_of(file, &text, it));
     note_unread_fields(spec, &|word| line_of(file, &text, word), plan);
     let image = scalar(&spec["image"]).unwrap_or_default();
-    Ok(Deployment { variables, config, image, service, gaps })
+    Ok(Deployment { variables, config, image, service, files: objects.files, gaps })
 }

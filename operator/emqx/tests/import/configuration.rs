@@ -118,6 +118,7 @@ fn the_report_lists_each_setting_once_with_its_line() {
         ("node.cookie", "cookie-secret", Different),
         ("listeners.quic.default.bind", "14567", Unsupported),
         ("gateway.coap.enable", "true", Unsupported),
+        ("cluster.links.name", "us", Unsupported),
         ("never.heard", "of", Unsupported),
     ];
     let conf = settings.map(|(key, value, _)| format!("{key} = {value}\n")).concat();

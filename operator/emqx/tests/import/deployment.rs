@@ -150,6 +150,7 @@ fn a_restriction_is_found_however_the_broker_is_started() {
         &[("emqx.service.d/override.conf", DENY)],
         &[("etc/default/emqx", DENY)],
         &[("task-definition.json", DENY)],
+        &[("init.sh", "curl -d @users.json $EMQX/api/v5/authentication")],
         &[("compose.yaml", &once), ("prod", strict)],
         &[("compose.yaml", &built)],
         &[("compose.yaml", &built), ("Dockerfile", copy), ("prod/cluster.hocon", strict)],
@@ -233,7 +234,7 @@ fn the_default_rules_are_assumed_only_without_any_acl_file() {
 #[test]
 fn an_unread_protocol_variable_and_the_listeners_that_are_then_assumed_are_reported() {
     let values = "emqxConfig: {EMQX_MQTT__USE_USERNAME_AS_CLIENTID: true}";
-    let there = imported(&[("emqx.conf", ""), ("values.yaml", values)]);
+    let there = imported(&[("cluster.hocon", ""), ("values.yaml", values)]);
     assert_says(&there, Unsupported, &["values.yaml:1"]);
     assert_says(&there, Different, &["(default) listeners.tcp.default"]);
 }
@@ -248,4 +249,18 @@ fn a_variable_in_another_file_must_agree_with_the_setting_that_was_read() {
         assert!(error(&files("allow")).contains(".env.production:1"), "{name}");
         assert!(try_import(&files("deny"), false).is_ok(), "{name}");
     }
+}
+
+#[test]
+fn only_an_assignment_in_an_unread_file_contradicts_a_variable() {
+    let service = json!({"image": "emqx:5.8", "env_file": ["common", "own"]});
+    let main = json!({"services": {"a": service}}).to_string();
+    let with = |name, text| {
+        let own = "EMQX_AUTHORIZATION__NO_MATCH=allow";
+        try_import(&[("compose.yaml", &*main), ("common", DENY), ("own", own), (name, text)], false)
+    };
+    assert!(with("check.sh", "printenv EMQX_AUTHORIZATION__NO_MATCH").is_ok());
+    assert!(with("erlang.log.1", DENY).is_ok());
+    assert!(with("values.yaml", "EMQX_AUTHORIZATION__NO_MATCH: deny").is_err());
+    assert!(with("prod", "EMQX_AUTHORIZATION__NO_MATCH=deny # never allow").is_err());
 }

@@ -147,12 +147,14 @@ fn an_empty_file_has_no_setting_to_report() {
 
 #[test]
 fn an_extension_that_a_dockerfile_adds_is_reported_next_to_file_rbac() {
-    let there = imported(&[
-        ("config.xml", CONFIG),
-        ("credentials.xml", "<file-rbac/>"),
-        ("Dockerfile", "COPY own /opt/hivemq/extensions/own"),
-    ]);
-    assert_says(&there, Unsupported, "Dockerfile");
+    for line in ["COPY own /opt/hivemq/extensions/own", "COPY own.jar /opt/hivemq/extensions/"] {
+        let there = imported(&[
+            ("config.xml", CONFIG),
+            ("credentials.xml", "<file-rbac/>"),
+            ("Dockerfile", line),
+        ]);
+        assert_says(&there, Unsupported, "Dockerfile");
+    }
 }
 
 #[test]
