@@ -108,7 +108,7 @@ async fn the_operator_compares_and_replaces_only_its_own_records() {
     let first = records.sync(&actor(), &change).await.unwrap();
     assert_eq!(records.sync(&actor(), &change).await, Ok(first), "a repetition changes nothing");
     assert!(matches!(records.sync(&actor(), &stale).await, Err(SyncError::Moved { .. })));
-    let note = records.trail().borrow().after(1)[0].note.clone();
+    let note = records.trail().borrow().after(1)[1].note.clone();
     assert_eq!(
         (note.actor, &*note.origin),
         (Actor::new(Via::Object, "kubectl"), "MqttUser iot/pump")
