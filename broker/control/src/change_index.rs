@@ -17,7 +17,7 @@ pub struct State {
 }
 
 impl Kind for State {
-    const KIND: &'static str = "dynsec-state";
+    const KIND: &'static str = broker_records::DYNSEC_STATE_KIND;
 
     fn name(&self) -> &str {
         NAME

@@ -29,6 +29,9 @@ pub(crate) const KIND_BYTES_MAX: usize = 63;
 /// The kind of record that stores content for other records, such as module chunks.
 pub const CONTENT_KIND: &str = "code";
 
+/// The kind of record that marks a dynamic security change or import as complete.
+pub const DYNSEC_STATE_KIND: &str = "dynsec-state";
+
 const CLIENT: &str = "client";
 const GROUP: &str = "group";
 const ROLE: &str = "role";
@@ -101,11 +104,12 @@ impl RecordKey {
 
     /// The sort rank within a multi-step change. Revocations come first. Roles and content are
     /// added before the records that reference them, and removed after them. Schemas and other
-    /// kinds precede the settings and clients that admit publishers.
+    /// kinds precede the settings and clients that admit publishers. A completion marker is last.
     pub(crate) fn rank(&self, is_removal: bool) -> u8 {
         match (self.kind(), is_removal) {
             (_, false) if self.kind_name() == CONTENT_KIND => 3,
             (_, true) if self.kind_name() == CONTENT_KIND => 8,
+            (_, false) if self.kind_name() == DYNSEC_STATE_KIND => 9,
             (RecordKind::Client, true) => 0,
             (RecordKind::Role, false) => 1,
             (RecordKind::Group, false) => 2,

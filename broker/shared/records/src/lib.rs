@@ -30,7 +30,7 @@ pub use digest::{
     BUCKET_COUNT, BucketIndex, Digest, InvalidDigest, REVISION_DIGITS_SHOWN, Revision, bucket_of,
 };
 pub use edit::{Edit, EditError};
-pub use key::{CONTENT_KIND, InvalidKey, RecordKey, RecordKind};
+pub use key::{CONTENT_KIND, DYNSEC_STATE_KIND, InvalidKey, RecordKey, RecordKind};
 pub use kind::{InvalidOpaque, Kind, Opaque};
 pub use owner::{Owner, Ownership};
 pub use record_set::RecordSet;
