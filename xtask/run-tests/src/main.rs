@@ -40,17 +40,24 @@ fn main() -> Result<ExitCode> {
 
 /// Runs the test binaries in order, and prints a line as each exits. Four run concurrently, of
 /// which at most three are I/O-bound.
+///
+/// Tests against the API server run last. Each needs several seconds of CPU on a single thread, and
+/// would miss its deadline beside the dozens of broker processes of the other tests.
 fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let total: usize = programs.iter().map(|program| program.tests).sum();
-    println!("== running {total} tests in {} binaries", programs.len());
+    let total: usize = programs.iter().map(|program| program.tests.len()).sum();
+    println!("== running {total} tests");
     let mut running: Vec<Running> = Vec::new();
     let (mut summary, mut ended, mut told) = (Summary::default(), 0, Instant::now());
     loop {
+        let mut unfinished = programs.iter().chain(running.iter().map(|one| &one.program));
+        let is_last_round = unfinished.all(|program| program.uses_api_server);
         for waits in [true, false] {
             let waiting = running.iter().filter(|one| one.program.waits).count();
             let room = (4 - running.len()).min(if waits { 3 - waiting } else { 4 });
-            for program in programs.extract_if(.., |program| program.waits == waits).take(room) {
+            let is_next =
+                |it: &mut Program| it.waits == waits && it.uses_api_server == is_last_round;
+            for program in programs.extract_if(.., is_next).take(room) {
                 running.push(program.start(dir, cores)?);
             }
         }
@@ -62,7 +69,7 @@ fn run(mut programs: Vec<Program>, dir: &Path) -> Result<Summary> {
         if let Some((at, status)) = finished {
             let one = running.remove(at);
             let outcome = Outcome::read(&one.output(), &one.left_out(), status.success());
-            ended += one.program.tests;
+            ended += one.program.tests.len();
             let (name, seconds) = (&one.program.name, one.started.elapsed().as_secs_f64());
             println!("{} {seconds:>5.1} s  {name}: {outcome}", progress(ended, &running));
             print!("{}", outcome.details);

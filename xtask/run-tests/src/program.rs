@@ -9,39 +9,47 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// A test binary.
+/// The names of all tests that use the Kubernetes API server contain this word.
+const API_SERVER: &str = "api_server";
+
+/// A test binary, and a selection of its tests.
+#[derive(Clone)]
 pub(crate) struct Program {
     /// Its source, as in `broker/tests/main.rs`.
     pub(crate) name: String,
-    /// How many of its tests are selected.
-    pub(crate) tests: usize,
+    /// The names of the selected tests.
+    pub(crate) tests: Vec<String>,
+    /// Whether they use the Kubernetes API server.
+    pub(crate) uses_api_server: bool,
     /// Whether its tests wait for processes and servers, as opposed to being CPU-bound.
     pub(crate) waits: bool,
     executable: PathBuf,
     package: PathBuf,
-    words: Vec<String>,
 }
 
 impl Program {
-    /// The binaries in cargo's messages that contain a selected test, in start order.
+    /// The binaries in cargo's messages that contain a selected test, in start order. A binary is
+    /// listed twice if only some of those tests use the API server.
     pub(crate) fn all_of(messages: &str, words: &[String]) -> Result<Vec<Self>> {
         let root = std::env::current_dir()?;
         let mut programs = Vec::new();
         for line in messages.lines() {
             let message: Value = serde_json::from_str(line).context("invalid cargo message")?;
-            if let Some(mut program) = Self::of(&message, &root, words) {
-                program.tests = program.count()?;
-                programs.push(program);
-            }
+            let Some(program) = Self::of(&message, &root) else { continue };
+            let uses_api_server = |name: &String| program.waits && name.contains(API_SERVER);
+            let (tests, others) = program.list(words)?.into_iter().partition(uses_api_server);
+            let name = format!("{} ({API_SERVER})", program.name);
+            programs.push(Self { name, tests, uses_api_server: true, ..program.clone() });
+            programs.push(Self { tests: others, ..program });
         }
-        programs.retain(|program| program.tests > 0);
+        programs.retain(|program| !program.tests.is_empty());
         // The longest must start first. Each test of the simulation runs many seeds.
         let weight = |program: &Self| if program.name.ends_with("/seeds.rs") { 25 } else { 1 };
-        programs.sort_by_key(|program| Reverse(program.tests * weight(program)));
+        programs.sort_by_key(|program| Reverse(program.tests.len() * weight(program)));
         Ok(programs)
     }
 
-    fn of(message: &Value, root: &Path, words: &[String]) -> Option<Self> {
+    fn of(message: &Value, root: &Path) -> Option<Self> {
         message["profile"]["test"].as_bool().filter(|is_test| *is_test)?;
         let source = Path::new(message["target"]["src_path"].as_str()?);
         let manifest = Path::new(message["manifest_path"].as_str()?);
@@ -50,10 +58,10 @@ impl Program {
         Some(Self {
             waits: has_servers && message["target"]["kind"][0] == "test",
             name: source.strip_prefix(root).unwrap_or(source).display().to_string(),
-            tests: 0,
+            tests: Vec::new(),
+            uses_api_server: false,
             executable: message["executable"].as_str()?.into(),
             package: manifest.parent()?.to_owned(),
-            words: words.to_vec(),
         })
     }
 
@@ -61,29 +69,32 @@ impl Program {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.executable);
         command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
-        command.args(&self.words).stdin(Stdio::null());
+        command.stdin(Stdio::null());
         command
     }
 
     /// I/O-bound tests need more threads than cores, and the largest binary must not finish last.
     fn threads(&self, cores: usize) -> usize {
-        if self.waits { cores + 1 + self.tests / 250 } else { cores }
+        if self.waits { cores + 1 + self.tests.len() / 250 } else { cores }
     }
 
-    fn count(&self) -> Result<usize> {
-        let output = self.command().arg("--list").output().with_context(|| self.name.clone())?;
+    fn list(&self, words: &[String]) -> Result<Vec<String>> {
+        let output =
+            self.command().args(words).arg("--list").output().with_context(|| self.name.clone())?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "cannot list the tests of {}: {errors}", self.name);
         let list = String::from_utf8_lossy(&output.stdout);
-        Ok(list.lines().filter(|line| line.ends_with(": test")).count())
+        Ok(list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
     }
 
     /// Starts the binary. Output goes to a file, since a leaked child would keep a pipe open.
     pub(crate) fn start(self, dir: &Path, cores: usize) -> Result<Running> {
-        let log = dir.join(self.name.replace('/', "-")).with_extension("log");
+        let stem = self.name.replace(".rs", "").replace(['/', ' '], "-").replace(['(', ')'], "");
+        let log = dir.join(stem).with_extension("log");
         File::create(log.with_extension("left-out"))?;
         let file = File::create(&log)?;
         let mut command = self.command();
+        command.arg("--exact").args(&self.tests);
         if std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.arg(format!("--test-threads={}", self.threads(cores)));
         }
