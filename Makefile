@@ -73,7 +73,7 @@ example-pipeline example-bridge example-schemas example-extension example-stream
 test: ## run the tests that need no Kubernetes cluster (SLOW=1, CRATE=broker-core, ONLY=word)
 	./e2e/test.sh
 
-test-full: ## run the second tier: all kind scenarios, 200 simulation seeds and model scripts, rustdoc and the build without drivers
+test-full: ## run the second tier: the slowest tests, all kind scenarios, 200 simulation seeds and model scripts, rustdoc and the build without drivers
 	./e2e/full.sh
 
 test-console: $(CONSOLE)/node_modules ## test the console in Chromium against real brokers (ONLY=word)

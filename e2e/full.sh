@@ -21,6 +21,8 @@ simulation() {
 }
 
 "${build[@]}" --bins
+./e2e/previous.sh >/dev/null
+part 'slowest tests' make --silent test TIER=2
 part 'scenarios on kind' make --silent e2e BINARIES="$target/debug" E2E_EDITS=20 E2E_SMOKE=0 E2E_KEEP=0 E2E_ONLY=
 part 'air-gapped installation' env BINARIES="$target/debug" ./e2e/install/bundle.sh
 part simulation simulation

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `make test`: the tests that need no Kubernetes cluster. It downloads only crates, and skips a test whose optional tool is missing.
-#   SLOW=1                    includes e2e/slow-tests.txt, the simulation, the fuzz targets and mqtt-bench, as CRATE and ONLY do
+#   SLOW=1                    includes the slow tests, the simulation, the fuzz targets and mqtt-bench, as CRATE and ONLY do
+#   TIER=1, TIER=2            as SLOW=1, but without or with only e2e/second-tier-tests.txt
 #   CRATE=broker-core         builds and runs the tests of this crate only
 #   ONLY="retained will"      runs only tests whose names contain one of these words
 #   DUNLIN_TEST_REQUIRE=all   fails a test whose optional tool is missing
@@ -12,10 +13,18 @@ target=${CARGO_TARGET_DIR:-target}; mkdir -p "$target/tests"; target=$(cd "$targ
 echo "== building"
 packages=(--workspace --bins)
 read -ra words <<<"${ONLY:-}"
-slow=${SLOW:-}; slow=${slow#0}${CRATE:-}${ONLY:-}
+slow=${SLOW:-}; slow=${slow#0}${CRATE:-}${ONLY:-}${TIER:-}
+# select_tests PREFIX LIST...: adds a filter for each line of the lists.
+select_tests() { mapfile -t -O ${#words[@]} words < <(sed -n "s/^[^#]/$1&/p" "${@:2}"); }
+case ${TIER:-} in
+'') ;;
+1) select_tests --skip= e2e/second-tier-tests.txt ;;
+2) select_tests '' e2e/second-tier-tests.txt ;;
+*) echo "TIER must be 1 or 2" >&2; exit 2 ;;
+esac
 if [ -z "$slow" ]; then
 	packages+=(--exclude broker-sim --exclude broker-fuzz --exclude mqtt-bench)
-	mapfile -t words < <(sed -n 's/^[^#]/--skip=&/p' e2e/slow-tests.txt)
+	select_tests --skip= e2e/slow-tests.txt e2e/second-tier-tests.txt
 fi
 [ -z "${CRATE:-}" ] || packages=(--package "$CRATE" --package workspace-features)
 # The tests of these crates start the binaries of other crates.

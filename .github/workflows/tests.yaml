@@ -36,5 +36,5 @@ jobs:
       shell: bash -el {0}
       env:
         E2E_ADDONS: e2e/install/prometheus-crds.sh
-        TIER: ${{ inputs.tier }}
-      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_17_X64" .ci/run "$TIER"
+        CI_TIER: ${{ inputs.tier }}
+      run: sudo -E env "PATH=$PATH" "JAVA_HOME=$JAVA_HOME_17_X64" .ci/run "$CI_TIER"
