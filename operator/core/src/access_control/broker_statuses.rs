@@ -2,10 +2,25 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use broker_admin_api::latest::BrokerStatus;
 use broker_admin_api::{BrokerState, Role};
 use broker_policy::Revision;
+
+/// Whether the brokers are in sync with the compiled policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncState {
+    /// Every serving broker enforces it.
+    Enforced {
+        /// How long the brokers were behind; `None` unless they have just caught up.
+        took: Option<Duration>,
+    },
+    /// Brokers are reachable, but not all enforce it.
+    Behind,
+    /// No broker is reachable, or nothing is compiled.
+    Unknown,
+}
 
 /// The result of polling every broker's status.
 #[derive(Clone, Debug, Default)]

@@ -5,8 +5,8 @@
 //!
 //! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::integrate`].
 //! 2. [`Driver::observe`], with the polled [`BrokerStatuses`].
-//! 3. [`Driver::due`] returns the records to send; [`Driver::pushed`] or [`Driver::push_failed`]
-//!    records the result.
+//! 3. Unless [`Driver::holds_first_push`], [`Driver::due`] returns the records to send.
+//!    [`Driver::pushed`] or [`Driver::push_failed`] records the result.
 //! 4. [`Driver::report`] returns the statuses to write.
 
 mod broker_statuses;
@@ -17,8 +17,8 @@ mod sync_state_machine;
 #[cfg(test)]
 mod sync_state_machine_test;
 
-pub use broker_statuses::{BrokerStatuses, Coverage, is_serving};
+pub use broker_statuses::{BrokerStatuses, Coverage, SyncState, is_serving};
 pub use object_statuses::{Obstacle, Report};
 pub use retry::{FailureKind, PushFailure, RetrySchedule};
 pub use revoked::ListSource;
-pub use sync_state_machine::{Driver, SyncState};
+pub use sync_state_machine::Driver;

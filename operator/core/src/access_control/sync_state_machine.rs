@@ -11,7 +11,9 @@ use operator_api::acl::RuleAction;
 use operator_api::latest::{MqttAcl, MqttCluster};
 
 use super::revoked::{Declared, ListSource};
-use super::{BrokerStatuses, Coverage, FailureKind, Obstacle, PushFailure, Report, RetrySchedule};
+use super::{
+    BrokerStatuses, Coverage, FailureKind, Obstacle, PushFailure, Report, RetrySchedule, SyncState,
+};
 use crate::cluster::ValidatedCluster;
 use crate::kinds::{self, Copies, DesiredRecords, ModuleCache, Reports};
 use crate::lenient_decode::unreadable;
@@ -24,19 +26,9 @@ use crate::policy::{
 /// How long status writes wait for a change to propagate, so that an edit costs one write.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Whether the brokers are in sync with the compiled policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncState {
-    /// Every serving broker enforces it.
-    Enforced {
-        /// How long the brokers were behind; `None` unless they have just caught up.
-        took: Option<Duration>,
-    },
-    /// Brokers are reachable, but not all enforce it.
-    Behind,
-    /// No broker is reachable, or nothing is compiled.
-    Unknown,
-}
+/// Bounds the wait before a new cluster's first push, because brokers that were started with a
+/// lower cap are restarted only after it.
+const FIRST_PUSH_WAIT: Duration = Duration::from_secs(15);
 
 /// Whether the last records of users and ACLs are known. After a start only the brokers have them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +73,8 @@ pub struct Driver {
     sent: Option<RecordSet>,
     /// The result of the last status poll.
     coverage: Option<Coverage>,
+    /// When the leader was first seen without records.
+    new_since: Option<Instant>,
     behind_since: Option<Instant>,
     failure: Option<PushFailure>,
     failures_in_a_row: u32,
@@ -111,6 +105,7 @@ impl Driver {
             enforced: EnforcedRecords::default(),
             sent: None,
             coverage: None,
+            new_since: None,
             behind_since: None,
             failure: None,
             failures_in_a_row: 0,
@@ -331,7 +326,7 @@ impl Driver {
         self.reports = Reports::of(survey);
         self.list_source = ListSource::of(survey);
         self.integrations.observe(survey);
-        self.integrations.note_time(now);
+        self.new_since = self.new_since.or(Some(now)).filter(|_| self.integrations.is_new());
         let Some(compiled) = &self.compiled else { return SyncState::Unknown };
         if self.coverage.insert(survey.coverage(compiled.revision())).is_complete() {
             self.enforced.note(&compiled.records, true);
@@ -364,21 +359,19 @@ impl Driver {
     }
 
     /// Whether a new cluster's first push waits for [`Self::integrate`] or for the feature level.
-    /// Users would otherwise get in before their schemas, streams and revocations.
+    /// Users would otherwise get in before their schemas, streams and revocations, or be
+    /// rejected by a cluster that is ready but lacks their password hashes.
     #[must_use]
     pub fn holds_first_push(&self, now: Instant) -> bool {
-        self.integrations.awaits_objects(now) || self.awaits_level(now)
+        let levels = self.hash_levels.keys().copied().chain(self.revoked.level());
+        self.new_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
+            && self.integrations.is_first_push_incomplete(levels)
     }
 
-    fn awaits_level(&self, now: Instant) -> bool {
-        self.integrations.awaits_level(self.revoked.level(), now)
-    }
-
-    /// The records to push; `None` before the first compilation, during backoff, and while a new
-    /// cluster's feature level is about to rise.
+    /// The records to push; `None` before the first compilation and during backoff.
     #[must_use]
     pub fn due(&self, now: Instant) -> Option<&RecordSet> {
-        let compiled = self.compiled.as_ref().filter(|_| !self.awaits_level(now))?;
+        let compiled = self.compiled.as_ref()?;
         self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
     }
 

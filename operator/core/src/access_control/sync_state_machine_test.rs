@@ -13,7 +13,7 @@ use operator_api::latest::{MqttAcl, MqttUser};
 use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
 use crate::cluster::ValidatedCluster;
 use crate::cluster::fixture::{cluster, validated};
-use crate::kinds::{DesiredRecords, Find, Kind};
+use crate::kinds::{DesiredRecords, Find, Kind, Object};
 use crate::membership::simulated::SimulatedCluster;
 use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, REPLAY_LEVEL, UserCredential, UserInput};
 
@@ -322,18 +322,46 @@ fn assert_held_back_below(needed: u32, hash: &str) {
 fn revocation(world: &mut World) {
     let tls = "tls: {revocation: {certificates: [{serialNumber: 4f0a4f0a4f0a4f0a}]}}";
     world.driver.declare(&cluster(&format!("{{version: 0.1.0, {tls}}}")));
+    world.integrate(&[]);
+}
+
+fn schema(world: &mut World) {
+    let object = serde_json::json!({"metadata": {"name": "s"}, "spec": {"clusterRef": {"name": "fleet"},
+        "topics": ["t"], "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]}});
+    world.integrate(&[(Kind::named("MqttSchema").unwrap().parse)(object).unwrap()]);
+}
+
+fn foreign_hash(world: &mut World) {
+    let hash =
+        broker_policy::PasswordHash::parse_any(&format!("$emqx$md5$suffix$${}", "0".repeat(32)));
+    let credential = UserCredential::Password(hash.unwrap(), None);
+    let user = user("old");
+    world.driver.compile(&world.cluster, vec![UserInput { user: &user, credential }], Vec::new());
+    world.integrate(&[]);
+}
+
+impl World {
+    fn integrate(&mut self, objects: &[Object]) {
+        let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
+        self.driver.integrate(DesiredRecords::of(&self.cluster, objects, "/".as_ref(), find));
+    }
+
+    /// Whether the push is held when the brokers support one feature level and run at another.
+    fn is_held_at(&mut self, supported: u32, level: u32) -> bool {
+        for broker in self.survey.answers.values_mut() {
+            (broker.feature_level, broker.cluster_feature_level) = (supported, level);
+        }
+        self.driver.learn_level(&self.survey);
+        self.observe();
+        self.driver.holds_first_push(self.now)
+    }
 }
 
 #[test]
 fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations() {
-    let schema = |world: &mut World| {
-        let object = serde_json::json!({"metadata": {"name": "s"}, "spec": {"clusterRef": {"name": "fleet"},
-            "topics": ["t"], "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]}});
-        let objects = [(Kind::named("MqttSchema").unwrap().parse)(object).unwrap()];
-        let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
-        world.driver.integrate(DesiredRecords::of(&world.cluster, &objects, "/".as_ref(), find));
-    };
-    let cases: [(fn(&mut World), _); 3] = [(schema, true), (revocation, true), (|_| {}, false)];
+    let nothing = |world: &mut World| world.integrate(&[]);
+    let cases: [(fn(&mut World), _); 4] =
+        [(schema, true), (revocation, true), (foreign_hash, true), (nothing, false)];
     for (declare, restricts) in cases {
         // Brokers that are too old never reach the level, and a running cluster must not wait.
         for (is_new, supported, level, waits) in [
@@ -347,15 +375,25 @@ fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations()
             if is_new {
                 world.enforce(RecordSet::default().revision());
             }
-            for broker in world.survey.answers.values_mut() {
-                (broker.feature_level, broker.cluster_feature_level) = (supported, level);
-            }
-            world.driver.learn_level(&world.survey);
-            world.observe();
-            let is_held = world.driver.due(world.now).is_none();
-            assert_eq!(is_held, waits, "{is_new} {supported} {level}");
-            assert!(world.driver.due(world.now + 15 * SECOND).is_some(), "the wait is bounded");
+            assert_eq!(world.is_held_at(supported, level), waits, "{is_new} {supported} {level}");
+            assert!(!world.driver.holds_first_push(world.now + 15 * SECOND), "the wait is bounded");
         }
+    }
+}
+
+#[test]
+fn the_first_push_waits_despite_a_hold_but_not_for_a_level_above_the_cap() {
+    for (fields, waits) in [
+        ("rollout: {holdFeatureLevel: true}", true),
+        ("brokerConfig: {cluster: {feature_level_max: 1}}", false),
+        ("brokerConfig: {cluster: {feature_level_max: 2}}", false),
+        ("brokerConfig: {cluster: {feature_level_max: 9}}", true),
+    ] {
+        let mut world = World::new();
+        world.cluster = validated(&format!("{{version: 0.3.0, {fields}}}"));
+        schema(&mut world);
+        world.enforce(RecordSet::default().revision());
+        assert_eq!(world.is_held_at(9, 1), waits, "{fields}");
     }
 }
 
@@ -363,19 +401,15 @@ fn a_new_cluster_gets_its_users_only_together_with_its_schemas_and_revocations()
 fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
     let mut world = World::new();
     world.enforce(RecordSet::default().revision());
-    world.observe();
-    assert!(world.driver.holds_first_push(world.now));
-    let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
-    world.driver.integrate(DesiredRecords::of(&world.cluster, &[], "/".as_ref(), find));
-    assert!(!world.driver.holds_first_push(world.now));
+    assert!(world.is_held_at(9, 9));
+    world.integrate(&[]);
+    assert!(!world.is_held_at(9, 9));
 
     world.driver = Driver::new(SCHEDULE);
     revocation(&mut world);
     world.compile(&["old"]);
     for broker in world.survey.answers.values_mut() {
-        (broker.raft.role, broker.feature_level, broker.cluster_feature_level) =
-            (Role::Follower, 9, 1);
+        broker.raft.role = Role::Follower;
     }
-    world.driver.learn_level(&world.survey);
-    assert!(world.driver.due(world.now).is_none());
+    assert!(world.is_held_at(9, 1));
 }

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
 use broker_policy::{Record, RecordKey, RecordSet, records};
 use operator_api::admit::is_object_name;
@@ -18,10 +17,6 @@ use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
 
 /// The feature level of the settings that 0.2.0 cannot decode.
 const SETTINGS_LEVEL: u32 = 9;
-
-/// Bounds the wait before a new cluster's first push, because brokers that were started with a
-/// lower cap are restarted only after it.
-const FIRST_PUSH_WAIT: Duration = Duration::from_secs(15);
 
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,8 +143,6 @@ pub(crate) struct Compiler {
     closed: BTreeSet<RecordKey>,
     /// Whether the leader had no records in the last poll; `None` until there is a leader.
     is_new_cluster: Option<bool>,
-    /// When the leader was first seen without records.
-    new_since: Option<Instant>,
 }
 
 impl Compiler {
@@ -209,30 +202,22 @@ impl Compiler {
         Some(if rises { ProblemReason::Propagating } else { ProblemReason::BrokersTooOld })
     }
 
-    /// Starts the [`FIRST_PUSH_WAIT`] of a new cluster.
-    pub(crate) fn note_time(&mut self, now: Instant) {
-        self.new_since = self.new_since.or(Some(now)).filter(|_| self.is_new_cluster == Some(true));
+    /// Whether the leader had no records in the last poll.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new_cluster == Some(true)
     }
 
-    /// Whether the cluster may be new, and its first push may still wait.
-    fn may_wait(&self, now: Instant) -> bool {
-        self.is_new_cluster != Some(false)
-            && self.new_since.is_none_or(|since| now < since + FIRST_PUSH_WAIT)
-    }
-
-    /// Whether the first push waits for a level that an object needs, or for `other`.
-    pub(crate) fn awaits_level(&self, other: Option<u32>, now: Instant) -> bool {
-        // A held level is 1 until a broker has reported it.
-        let cap = self.wanted.level_max.filter(|max| *max > 1).unwrap_or(u32::MAX);
-        let kinds = self.wanted.drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
-        let mut levels = kinds.map(|kind| kind.traits.level).chain(other);
-        self.may_wait(now)
-            && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
-    }
-
-    /// Whether the first push waits for the objects to be listed.
-    pub(crate) fn awaits_objects(&self, now: Instant) -> bool {
-        self.is_new_cluster == Some(true) && self.may_wait(now) && self.wanted.cluster_id.is_empty()
+    /// Whether the cluster may be new, and a push would lack objects that are not listed yet, or
+    /// records that need a level which the cluster is about to reach. `others` are further such levels.
+    pub(crate) fn is_first_push_incomplete(&self, others: impl Iterator<Item = u32>) -> bool {
+        let DesiredRecords { cluster_id, drafts, level_max, is_level_held, .. } = &self.wanted;
+        // A hold begins after bootstrap, so the first brokers run without its cap.
+        let cap = level_max.filter(|_| !is_level_held).unwrap_or(u32::MAX);
+        let kinds = drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
+        let mut levels = kinds.map(|kind| kind.traits.level).chain(others);
+        self.is_new() && cluster_id.is_empty()
+            || self.is_new_cluster != Some(false)
+                && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
     }
 
     fn support(&self, level: u32) -> Support {
@@ -318,9 +303,7 @@ impl Compiler {
                 // Until the brokers' records are compared, they may have a valid version.
                 let is_due = self.stock.is_complete && (it.is_required || !self.wanted.is_complete);
                 !self.records.contains_key(&draft.key)
-                    && (self.is_new_cluster == Some(true)
-                        || is_due
-                        || self.closed.contains(&draft.key))
+                    && (self.is_new() || is_due || self.closed.contains(&draft.key))
             })
         };
         let closed = self.wanted.drafts.iter().filter(is_closed).map(|it| it.key.clone()).collect();

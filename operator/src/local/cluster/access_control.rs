@@ -127,7 +127,8 @@ impl AccessControl {
         let (endpoints, wanted) = (brokers.endpoints(), self.driver.revision());
         self.sync.tend_owners(&mut self.driver, admin, &endpoints, &survey).await;
         let mut pushed = None;
-        if brokers.leader().is_some() && survey.applied() != self.driver.revision() {
+        let is_behind = brokers.leader().is_some() && survey.applied() != self.driver.revision();
+        if is_behind && !self.driver.holds_first_push(policy_sync::now()) {
             pushed = self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await;
         }
         if self.driver.revision() != wanted {
