@@ -1,6 +1,8 @@
 //! Fuzzes the parsers of EMQX's and HiveMQ's files. An import must not panic, and an error must name
 //! a line that exists.
 
+use std::collections::BTreeMap;
+
 use operator_migration::{Error, Input, Options};
 
 use super::Target;
@@ -170,6 +172,109 @@ pub(super) const XML_TARGET: Target = Target {
     bytes_max: 2_048,
 };
 
+const YAML_WORDS: &[&[u8]] = &[
+    b"\n",
+    b"{",
+    b"}",
+    b"[",
+    b"]",
+    b",",
+    b": ",
+    b":",
+    b"/",
+    b"..",
+    b"$",
+    b"${",
+    b"$(",
+    b"\xc3\xa9",
+];
+
+pub(super) const COMPOSE_TARGET: Target = Target {
+    name: "emqx_compose",
+    check: |input| {
+        import("compose.yaml", &[b"services:\n emqx:\n  image: emqx:5.8\n  ", input].concat());
+    },
+    seeds: || {
+        lines(
+            r#"environment: {EMQX_MQTT__MAX_INFLIGHT: "${A:-5}", EMQX_NAME: null}
+            environment: [EMQX_AUTHORIZATION__NO_MATCH=deny, EMQX_HOST]
+            volumes: ["./etc:/opt/emqx/etc:ro", {source: "${PWD}/a", target: /opt/emqx/etc/acl.conf}]
+            env_file: [a.env, {path: ../b.env}]
+            secrets: [a, {source: b, target: /opt/emqx/etc/emqx.conf}]
+            command: [sh, -c, "emqx ctl conf load compose.yaml"]"#,
+        )
+    },
+    words: YAML_WORDS,
+    bytes_max: 1_024,
+};
+
+pub(super) const DOCKERFILE_TARGET: Target = Target {
+    name: "emqx_dockerfile",
+    check: |input| {
+        let compose: &[u8] = b"services: {emqx: {build: .}}";
+        import_all(&[("Dockerfile", input), ("compose.yaml", compose), ("emqx.conf", b"")]);
+    },
+    seeds: || {
+        lines(
+            r#"FROM emqx:5.8 AS base
+            COPY emqx.conf /opt/emqx/etc/
+            COPY --chown=emqx --link ./ /opt/emqx/etc
+            add ../a/* /opt/emqx/data/configs/cluster.hocon
+            RUN sed -i 1d etc/acl.conf
+            ENV EMQX_AUTHORIZATION__NO_MATCH="deny" # strict"#,
+        )
+    },
+    words: &[b"\n", b" ", b"\\\n", b"/", b"..", b"COPY ", b"FROM a\n", b"EMQX_MQTT__", b"\xc3\xa9"],
+    bytes_max: 1_024,
+};
+
+pub(super) const RESOURCE_TARGET: Target = Target {
+    name: "emqx_resource",
+    check: |input| {
+        let start =
+            b"{kind: Secret, metadata: {name: s}, stringData: {k: v}}\n---\nkind: EMQX\nspec:\n ";
+        import("emqx.yaml", &[start, input].concat());
+    },
+    seeds: || {
+        lines(
+            r#"config: {data: "mqtt.max_inflight = 5"}
+            coreTemplate: {spec: {replicas: 2, env: [{name: A, value: "5"}, {name: EMQX_MQTT__MAX_INFLIGHT, value: "$(A)"}]}}
+            coreTemplate: {spec: {envFrom: [{prefix: EMQX_, secretRef: {name: s}}]}}
+            coreTemplate: {spec: {extraVolumes: [{name: v, secret: {secretName: s}}], extraVolumeMounts: [{name: v, mountPath: /opt/emqx/etc/acl.conf, subPath: k}]}}
+            bootstrapAPIKeys: [{key: a, secret: b}]
+            listenersServiceTemplate: {spec: {type: LoadBalancer, ports: [{port: 1, targetPort: 2}]}}"#,
+        )
+    },
+    words: YAML_WORDS,
+    bytes_max: 1_024,
+};
+
+pub(super) const DATA_HUB_TARGET: Target = Target {
+    name: "hivemq_data_hub",
+    check: |input| {
+        let schema = br#"{"id": "a", "version": 1, "type": "JSON", "schemaDefinition": "e30="}"#;
+        let start = br#"{"id": "p", "matching": {"topicFilter": "a/#"}, "#;
+        import_all(&[("policy.json", &[start, input].concat()), ("schema.json", schema)]);
+    },
+    seeds: || {
+        let validation = |strategy, version| {
+            let schemas = format!(r#"[{{"schemaId": "a", "version": "{version}"}}]"#);
+            let arguments = format!(r#"{{"strategy": "{strategy}", "schemas": {schemas}}}"#);
+            format!(
+                r#""validation": {{"validators": [{{"type": "schema", "arguments": {arguments}}}]}}"#
+            )
+        };
+        let validations = [validation("ALL_OF", "latest"), validation("ANY_OF", "1")];
+        let policies = ["Mqtt.drop", "Mqtt.disconnect", "System.log"].into_iter().flat_map(|id| {
+            let end = format!(r#""onFailure": {{"pipeline": [{{"functionId": "{id}"}}]}}}}"#);
+            validations.iter().map(move |it| format!("{it}, {end}").into_bytes())
+        });
+        policies.collect()
+    },
+    words: &[b"{", b"}", b"[", b"]", b",", b"null", b"onSuccess", b"Delivery.redirectTo"],
+    bytes_max: 1_024,
+};
+
 const TABLE_START: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
 
 fn lines(text: &str) -> Vec<Vec<u8>> {
@@ -178,9 +283,15 @@ fn lines(text: &str) -> Vec<Vec<u8>> {
 
 /// Imports a directory with only this file.
 fn import(name: &str, content: &[u8]) {
-    let read = |_: &str| Ok(content.to_vec());
-    let input = Input::new([name.to_owned()], None, &read);
-    let lines = input.text(name).unwrap_or_default().split('\n').count();
+    import_all(&[(name, content)]);
+}
+
+/// Imports a directory with these files, of which only the first has more than one line.
+fn import_all(files: &[(&str, &[u8])]) {
+    let contents = BTreeMap::from_iter(files.iter().copied());
+    let read = |name: &str| Ok(contents[name].to_vec());
+    let input = Input::new(files.iter().map(|(name, _)| (*name).to_owned()), None, &read);
+    let lines = input.text(files[0].0).unwrap_or_default().split('\n').count();
     let options = Options { name: "a", version: "0.2.0", ..Options::default() };
     let result = match operator_hivemq::is_source(&input) {
         true => operator_hivemq::import(&input, options),
