@@ -15,6 +15,7 @@ use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{Error, Location, Plan};
 
 use crate::Source;
+use crate::access::note_restricted_username;
 use crate::erlang::Term;
 use crate::erlang::binary::table_rows;
 
@@ -68,7 +69,12 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             .collect();
         let subject = row.first().and_then(banned);
         match subject.and_then(|(kind, value)| Ban::new(kind, &value, until, reason, now.as_second()).ok()) {
-            Some(ban) => plan.bans.push(ban),
+            Some(ban) => {
+                if ban.kind == BanKind::Username {
+                    note_restricted_username(&at, plan);
+                }
+                plan.bans.push(ban);
+            }
             None => plan.note_line(Wider, "Dunlin bans only exact names, addresses and networks. Ban these clients individually", &at),
         }
     }

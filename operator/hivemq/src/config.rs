@@ -98,6 +98,10 @@ pub(crate) fn add(
             Listener { name, protocol, host, port, has_proxy, certificates, limits },
             &setting,
         ));
+        if !["", "0.0.0.0", "::"].contains(&host) {
+            let text = "Brokers listen on every address of their pod";
+            plan.note(Different, text, &setting.get("bind-address"));
+        }
         note_tls(&setting.get("tls"), plan)?;
         plan.note_unused(Different, "WebSocket listeners accept every path", &setting.get("path"));
         if certificates == ClientCertificates::WithPassword {

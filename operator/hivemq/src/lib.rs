@@ -5,28 +5,17 @@
 
 mod config;
 mod data_hub;
+mod extensions;
 mod rbac;
 mod xml;
 
 use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{
     AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
-    has_suffix, may_deploy,
+    has_suffix,
 };
 
-/// Extensions that never authenticate or authorise, or that the import translates.
-const KNOWN_EXTENSIONS: [&str; 10] = [
-    "allow-all",
-    "file-rbac",
-    "prometheus",
-    "influxdb",
-    "message-log",
-    "heartbeat",
-    "discovery",
-    "kafka",
-    "bridge",
-    "sparkplug",
-];
+use extensions::{is_disabled, may_reject, unknown_extensions};
 
 /// The file whose root element has this name.
 fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
@@ -45,67 +34,10 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
     let found = input.only(all.iter().copied())?;
     // A deployment may mount either file into the extension's directory.
-    let Some(name) = found.as_ref().filter(|_| root != "hivemq") else { return Ok(found) };
-    match all.iter().find(|other| input.text(other).ok() != input.text(name).ok()) {
-        Some(other) => Err(Error::ambiguous(name, other)),
-        None => Ok(found),
+    if let Some(name) = found.as_ref().filter(|_| root != "hivemq") {
+        input.check_same(name, all.into_iter())?;
     }
-}
-
-/// The directory of the extension that a file belongs to.
-fn extension_of(name: &str) -> Option<&str> {
-    if let Some(dir) = name.strip_suffix("/hivemq-extension.xml") {
-        return Some(dir);
-    }
-    let start = name.find("extensions/")? + "extensions/".len();
-    Some(&name[..start + name[start..].find('/')?])
-}
-
-fn is_disabled(input: &Input<'_>, name: &str) -> bool {
-    extension_of(name).is_some_and(|dir| input.has(&format!("{dir}/DISABLED")))
-}
-
-fn is_known(extension: &str) -> bool {
-    extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
-}
-
-/// The extensions that a deployment file installs: directories, and archives that it copies there.
-fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
-    let is_end = |it: char| !it.is_alphanumeric() && !"-_".contains(it);
-    text.lines().filter(|line| line.contains("hivemq/extensions")).flat_map(move |line| {
-        let paths = line.split("hivemq/extensions/").skip(1);
-        let dirs = Vec::from_iter(
-            paths.filter_map(|rest| rest.split(is_end).next().filter(|it| !it.is_empty())),
-        );
-        let is_archive = |word: &&str| has_suffix(word, ".jar") || has_suffix(word, ".zip");
-        match dirs.is_empty() {
-            true => line.split_whitespace().filter(is_archive).map(file_name).collect(),
-            false => dirs,
-        }
-    })
-}
-
-/// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.
-fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
-    let names = || input.names().filter(|name| !is_disabled(input, name));
-    let may_add_one = |name: &&str| {
-        may_deploy(name) && !input.text(name).is_ok_and(|it| added_extensions(&it).all(is_known))
-    };
-    let dirs = names().filter_map(extension_of).filter(|dir| !is_known(file_name(dir)));
-    dirs.chain(names().filter(may_add_one)).collect()
-}
-
-/// Whether the allow-all extension is absent or turned off, or a deployment adds one that could reject clients.
-fn may_reject(input: &Input<'_>) -> bool {
-    let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
-    let restricts = |text: String| {
-        text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
-            || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
-    };
-    let mut installed = input.names().filter(|name| extension_of(name).is_some()).peekable();
-    installed.peek().is_some()
-        && !installed.any(|name| name.contains("allow-all") && !is_disabled(input, name))
-        || input.names().any(|name| may_deploy(name) && input.text(name).is_ok_and(restricts))
+    Ok(found)
 }
 
 /// Whether the input is HiveMQ's.
@@ -165,7 +97,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         && !may_reject(input)
         && !listeners.is_empty()
     {
-        let text = "Any client can connect and use every topic, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
+        let text = "Any client can connect and use every topic that does not start with $, because the input has no security extension. If you use one, add HiveMQ's extensions directory and import again";
         plan.report.add(Different, text);
         plan.accept_all(&listeners);
         // Default access would also allow `$` topics, which HiveMQ rejects.

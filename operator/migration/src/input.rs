@@ -76,7 +76,7 @@ pub fn may_deploy(name: &str) -> bool {
     !OTHERS.iter().any(|end| name.ends_with(end))
         && !name.contains(".log.")
         && (name.ends_with("ml")
-            || !["example", "sample", "readme", ".dist"].iter().any(|it| name.contains(it)))
+            || !name.split('.').any(|part| ["example", "sample", "readme", "dist"].contains(&part)))
 }
 
 /// Whether a name ends with this lower-case suffix, in any case.
@@ -126,6 +126,12 @@ impl<'a> Input<'a> {
         self.mounts.keys().map(String::as_str)
     }
 
+    /// Whether something is mounted at exactly this path.
+    #[must_use]
+    pub fn is_mount_point(&self, path: &str) -> bool {
+        self.mounts.contains_key(path)
+    }
+
     /// The names of all files, sorted.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.files.keys().map(String::as_str)
@@ -168,7 +174,7 @@ impl<'a> Input<'a> {
 
     /// The path at which a container sees a file of the input, if it is mounted.
     #[must_use]
-    pub fn container_path(&self, name: &str) -> Option<String> {
+    pub fn mounted_at(&self, name: &str) -> Option<String> {
         let mut paths = self.mounts.iter().filter_map(|(target, source)| {
             let rest = name.strip_prefix(source.as_deref()?)?.trim_start_matches('/');
             Some(format!("{target}/{rest}").trim_end_matches('/').to_owned())
@@ -211,6 +217,20 @@ impl<'a> Input<'a> {
         };
         let best = names().map(common).max().filter(|best| *best > 0);
         self.only(names().filter(|name| Some(common(name)) == best))
+    }
+
+    /// Checks that the `others` have the same text as `name`, so that it does not matter which is in use.
+    ///
+    /// # Errors
+    /// One of them differs.
+    pub fn check_same<'n>(
+        &self,
+        name: &str,
+        mut others: impl Iterator<Item = &'n str>,
+    ) -> Result<(), Error> {
+        let text = self.text(name).ok();
+        let other = others.find(|other| self.text(other).ok() != text);
+        other.map_or(Ok(()), |other| Err(Error::ambiguous(name, other)))
     }
 
     /// The file that is nearest to the top of the input.

@@ -8,8 +8,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use operator_migration::has_suffix;
 
-/// Deep enough for HiveMQ's extensions inside a project.
-const DEPTH_MAX: usize = 8;
 const ENTRIES_MAX: usize = 20_000;
 const TEXT_BYTES_MAX: u64 = 256 << 20;
 const ARCHIVE_BYTES_MAX: u64 = 1 << 30;
@@ -25,6 +23,11 @@ pub(super) struct SourceTree {
     pub(super) is_truncated: bool,
 }
 
+/// Enough of a directory's entries to exceed the limit. `None` is one that cannot be read.
+fn first_entries(dir: fs::ReadDir) -> Vec<Option<fs::DirEntry>> {
+    dir.take(ENTRIES_MAX + 1).map(Result::ok).collect()
+}
+
 impl SourceTree {
     pub(super) fn open(source: &Path) -> Result<Self> {
         let source =
@@ -38,16 +41,19 @@ impl SourceTree {
         tree.files.extend(tree.main.clone().map(|name| (name, Some(source.clone()))));
         let (mut dirs, mut count) = (VecDeque::from([(root.to_owned(), String::new())]), 0);
         while let Some((dir, prefix)) = dirs.pop_front() {
-            for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            for entry in fs::read_dir(dir).map_or_else(|_| vec![None], first_entries) {
+                // An unreadable entry stands for whatever the import cannot list.
+                let Some(entry) = entry else {
+                    tree.files.insert(format!("{prefix}(unreadable directory)"), None);
+                    continue;
+                };
                 count += 1;
                 if count > ENTRIES_MAX {
                     return Ok(Self { is_truncated: true, ..tree });
                 }
                 let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
                 let is_wanted = !name.starts_with('.')
-                    && (!SKIPPED.contains(&name.as_str()) || path.ends_with("var/lib"))
-                    && prefix.matches('/').count() < DEPTH_MAX;
-                // An unreadable entry stands for whatever a link to a directory hides.
+                    && (!SKIPPED.contains(&name.as_str()) || path.ends_with("var/lib"));
                 if is_wanted && path.is_symlink() && !path.is_file() {
                     tree.files.insert(format!("{prefix}{name}/(symbolic link)"), None);
                 }

@@ -7,6 +7,8 @@ use std::process::Command;
 use broker_policy::PasswordHash;
 use serde_json::{Value, json};
 
+use super::support::LocalFixture;
+
 /// It holds the sessions of the user `u`.
 const DATABASE: &[u8] =
     include_bytes!("../../../broker/shared/mosquitto/tests/databases/2.0.11.db");
@@ -198,6 +200,49 @@ fn a_linked_directory_is_reported_as_unread() {
 }
 
 #[test]
+fn a_restriction_keeps_the_cluster_closed_however_deep_its_file_lies() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("in/emqx.conf", "");
+    let is_open = |output: &str| {
+        dir.run(&format!("import in -o {output}")).unwrap();
+        String::from_utf8(dir.read(&format!("{output}/cluster.yaml")))
+            .unwrap()
+            .contains("acceptAll")
+    };
+    assert!(is_open("before"));
+    dir.write(&format!("in/{}run.sh", "a/".repeat(20)), "EMQX_AUTHENTICATION__1__BACKEND=http");
+    assert!(!is_open("after"));
+}
+
+#[test]
+fn a_directory_that_cannot_be_listed_is_reported_as_unread() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("in/emqx.conf", "");
+    // Permissions do not stop root, but a path that is too long does. Each part is short enough.
+    let half = format!("{}/", "a".repeat(200)).repeat(12);
+    dir.write(&format!("lower/{half}file"), "");
+    dir.write(&format!("in/{half}file"), "");
+    let (lower, nested) =
+        (dir.0.path().join("lower"), dir.0.path().join(format!("in/{half}lower")));
+    fs::rename(&lower, &nested).unwrap();
+    let printed = dir.run("import in");
+    fs::rename(&nested, &lower).unwrap();
+    assert!(printed.unwrap().contains("(unreadable directory)"));
+}
+
+#[test]
+fn an_input_with_too_many_or_too_large_files_is_refused() {
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("in/emqx.conf", "");
+    let file = fs::File::options().write(true).open(dir.0.path().join("in/emqx.conf")).unwrap();
+    file.set_len(257 << 20).unwrap();
+    dir.refuses("import in", "more than 256 MiB");
+    file.set_len(0).unwrap();
+    (0..20_000).for_each(|number| dir.write(&format!("in/more/{number}"), ""));
+    dir.refuses("import in", "too many files");
+}
+
+#[test]
 fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     let dir = Directory(tempfile::tempdir().unwrap());
     dir.write(
@@ -212,4 +257,39 @@ fn the_import_recognises_emqx_and_hivemq_and_takes_a_user_file() {
     assert!(dir.run("import both/emqx --users users.csv -o e").unwrap().contains("users: 1"));
     dir.run("import both/hivemq/config.xml -o h").unwrap();
     assert!(String::from_utf8(dir.read("h/cluster.yaml")).unwrap().contains("name: hivemq"));
+}
+
+#[test]
+fn a_broker_enforces_the_passwords_and_permissions_of_hivemq() {
+    let Some(mut env) = LocalFixture::with_brokers().filter(|_| test_kit::has(&["mosquitto_pub"]))
+    else {
+        return;
+    };
+    // The password `pw`.
+    let hash = "c2FsdCBvZiBhIHB1bXA=:100:vZ0aLCevNisvcPdb4z7l+7xbfNpAAQ9aLCCLKcot8yvnqsIj1Zi6V8IBmuvFApBhMXN1YlsSubXb4ACj7RH5fQ==";
+    let user = format!("<name>pump</name><password>{hash}</password><roles><id>r</id></roles>");
+    let role = "<id>r</id><permissions><permission><topic>${{username}}/#</topic></permission></permissions>";
+    let dir = Directory(tempfile::tempdir().unwrap());
+    dir.write("in/config.xml", "<hivemq/>");
+    dir.write(
+        "in/credentials.xml",
+        format!("<file-rbac><users><user>{user}</user></users><roles><role>{role}</role></roles></file-rbac>"),
+    );
+    dir.run("import in --name fleet --replicas 1").unwrap();
+    env.remove("acl.yaml");
+    for name in ["cluster.yaml", "users.yaml", "secrets.yaml", "acls.yaml"] {
+        env.write(name, &String::from_utf8(dir.read(&format!("imported/{name}"))).unwrap());
+    }
+    env.up_until_ready();
+    let cluster = env.ready_cluster();
+    let address = cluster["status"]["endpoints"][0]["address"].as_str().unwrap();
+    // MQTT 3.1.1 has no negative PUBACK, so a denial fails only if it disconnects, as in HiveMQ.
+    for (password, topic, works) in
+        [("pw", "pump/a", true), ("no", "pump/a", false), ("pw", "b/a", false)]
+    {
+        let url = format!("mqtt://pump:{password}@{address}/{topic}");
+        let output =
+            Command::new("mosquitto_pub").args(["-L", &url, "-q", "1", "-n"]).output().unwrap();
+        assert_eq!(output.status.success(), works, "{url}: {output:?}");
+    }
 }

@@ -117,6 +117,15 @@ impl Who {
         }
     }
 
+    /// Whether it tests the username.
+    pub(super) fn has_username(&self) -> bool {
+        match self {
+            Self::Username(_) | Self::UsernameMatches(_) => true,
+            Self::And(parts) | Self::Or(parts) => parts.iter().any(Self::has_username),
+            _ => false,
+        }
+    }
+
     /// The usernames that it mentions, including those in patterns such as `^name$`.
     pub(super) fn names(&self) -> Vec<&str> {
         match self {

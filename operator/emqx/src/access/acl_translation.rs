@@ -9,6 +9,7 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{AclRule, Audience, Plan, RuleTopic, expand_username};
 
 use super::acl_rule::{Rule, Topic, Who};
+use super::providers;
 
 /// Maximum length of a group name, less its prefix `$user:`.
 const NAME_CHARACTERS_MAX: usize = 250;
@@ -184,6 +185,18 @@ fn usernames(audience: &BTreeSet<Audience>, plan: &Plan<'_>) -> Vec<(Audience, S
     audience.iter().flat_map(of).collect()
 }
 
+/// Reports how a Deny differs for the users of identity providers.
+fn note_deny(rule: &Rule, plan: &mut Plan<'_>) {
+    let has_username = |topic: &Topic| !topic.is_literal && topic.text.contains("${username}");
+    if rule.who.has_username() || rule.topics.iter().flatten().any(has_username) {
+        providers::note_restricted_username(&rule.at, plan);
+    }
+    if providers::has_login_acls(plan) {
+        let text = "These Deny rules also override the acl of a token or login response, which EMQX checks first. If one only ends the file, replace it with {deny, all}. and import again";
+        plan.note_line(Different, text, &rule.at);
+    }
+}
+
 /// Adds a rule after those before it. Returns whether it denies a filter that starts with a wildcard.
 pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
     if rule.has_flags
@@ -219,6 +232,9 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
         let is_rooted = |it: &RuleTopic| matches!(it, RuleTopic::Publish(text) | RuleTopic::Subscribe(text) if text.starts_with(['+', '#']));
         denies_any_root |= !rule.allows && !audience.is_empty() && translated.iter().any(is_rooted);
         all.extend(translated);
+    }
+    if !rule.allows {
+        note_deny(rule, plan);
     }
     plan.add_rule(AclRule { allows: rule.allows, audience, topics: all });
     let (kind, text) = match (is_exact && (rule.allows || !rule.has_flags), rule.allows) {

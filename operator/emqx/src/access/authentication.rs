@@ -346,6 +346,9 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     }
     if jwt["usernameClaim"].is_null() {
         plan.report.about(Different, "A token determines the username, so it needs the claim sub. Set usernameClaim for another", setting.describe());
+    } else {
+        let text = "A client whose username differs from its token's is not rejected, but gets the token's name and permissions";
+        plan.report.about(Different, text, given.describe());
     }
     Ok(Ok(json!({"jwt": jwt})))
 }

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::acl_rule::{Rule, Who, parse_file};
 use super::acl_translation::{self, Clients};
+use super::providers::{has_login_acls, has_provider};
 use super::{http, is_acl_file};
 use crate::config::container_path;
 use crate::erlang::Term;
@@ -86,13 +87,13 @@ fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Erro
     let (input, full) = (&source.input, container_path(path, ""));
     let is_certain = source.has_mount_for(path)
         || input.main.as_ref() == Some(&name)
-        || !input.mount_points().any(|it| it == full)
-            && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
-    let own = input.text(&name)?;
-    match acl_files(input).find(|(_, text)| !is_certain && *text != own) {
-        Some((other, _)) => Err(Error::ambiguous(&name, other)),
-        None => Ok(Some(name)),
+        || !input.is_mount_point(&full) && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
+    // An unreadable file gets its own error.
+    input.text(&name)?;
+    if !is_certain {
+        input.check_same(&name, acl_files(input).map(|(other, _)| other))?;
     }
+    Ok(Some(name))
 }
 
 /// The chain when the configuration names no source.
@@ -312,8 +313,12 @@ impl Chain {
         }
         if self.has_rules && !(allows_rest && self.may_default) {
             deny_delayed(plan);
-        } else if has_provider(plan, "jwt") || has_provider(plan, "httpTemplate") {
+        } else if has_login_acls(plan) {
             let text = "A per-login ACL that allows a topic also allows delayed messages to it. To prevent that, deny $delayed/# in an MqttAcl";
+            plan.report.add(Different, text);
+        }
+        if self.has_service {
+            let text = "An HTTP authoriser cannot allow delayed messages. Allow their topics in an MqttAcl";
             plan.report.add(Different, text);
         }
         if section.get("deny_action").text_or("ignore")? == "disconnect" {
@@ -349,10 +354,6 @@ impl Chain {
         self.lose([has_users, false], setting, plan);
         Ok(())
     }
-}
-
-fn has_provider(plan: &Plan<'_>, kind: &str) -> bool {
-    plan.spec["authentication"].as_array().into_iter().flatten().any(|it| it[kind].is_object())
 }
 
 /// `superusers` is `None` without the built-in database.

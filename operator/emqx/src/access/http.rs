@@ -8,23 +8,32 @@ use operator_migration::Difference::Different;
 use operator_migration::{Error, NodeValue, Plan, Setting};
 use serde_json::{Map, Value, json};
 
+use super::providers;
 use crate::remote::{Remote, is_literal};
 
-/// EMQX's placeholders that Dunlin does not fill.
-const MISSING: [&str; 4] = ["cert_pem", "listener", "client_attrs.", "extra."];
+const ATTRIBUTES: &str = "client_attrs.";
+/// EMQX's placeholders that Dunlin does not always fill.
+const MISSING: [&str; 4] = ["cert_pem", "listener", ATTRIBUTES, "extra."];
 
 /// Adapts the placeholders of one request.
 struct Adapter {
     purpose: TemplatePurpose,
+    /// Whether clients have the same attributes as in EMQX.
+    has_attributes: bool,
     lacks_placeholder: Cell<bool>,
+    has_username: Cell<bool>,
     has_literal: Cell<bool>,
 }
 
 impl Adapter {
     fn text(&self, text: &str) -> String {
         let adapted = replace_placeholders(text, |name| {
-            Ok::<_, Infallible>(match name.trim_start_matches('.') {
-                name if name == "$" || self.purpose.has(name) => format!("${{{name}}}"),
+            let name = name.trim_start_matches('.');
+            self.has_username.set(self.has_username.get() || name == "username");
+            let is_filled =
+                self.purpose.has(name) && (self.has_attributes || !name.starts_with(ATTRIBUTES));
+            Ok::<_, Infallible>(match name {
+                name if name == "$" || is_filled => format!("${{{name}}}"),
                 "zone" => "default".to_owned(),
                 "mountpoint" => String::new(),
                 name => {
@@ -68,8 +77,14 @@ pub(super) fn template(
     plan: &mut Plan<'_>,
 ) -> Result<Option<Value>, Error> {
     let setting = remote.setting;
-    let adapter =
-        Adapter { purpose, lacks_placeholder: Cell::new(false), has_literal: Cell::new(false) };
+    let adapter = Adapter {
+        purpose,
+        has_attributes: providers::reads_attributes(plan)
+            && remote.source.mqtt("client_attrs_init").items().is_empty(),
+        lacks_placeholder: Cell::new(false),
+        has_username: Cell::new(false),
+        has_literal: Cell::new(false),
+    };
     let url = adapter.text(setting.required("url")?);
     let body = match (setting.get("body").value(), adapter.json(&setting.get("body"))?) {
         (_, body @ Value::Object(_)) => body.to_string(),
@@ -83,6 +98,9 @@ pub(super) fn template(
         url.split('/').nth(2).is_some_and(|authority| authority.contains(['@', '$']));
     if adapter.lacks_placeholder.get() || has_userinfo {
         return Ok(None);
+    }
+    if matches!(purpose, TemplatePurpose::Authorization) && adapter.has_username.get() {
+        providers::note_restricted_username(setting.describe(), plan);
     }
     let method = setting.get("method").parsed("get or post", |it| {
         [("get", "Get"), ("post", "Post")].into_iter().find(|(own, _)| *own == it)

@@ -5,11 +5,13 @@ mod acl_translation;
 mod authentication;
 mod authorization;
 mod http;
+mod providers;
 mod users;
 
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Plan};
 
+pub(crate) use providers::note_restricted_username;
 pub(crate) use users::is_user_file;
 
 use crate::Source;

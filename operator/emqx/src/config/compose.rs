@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::deployment::{Deployment, note_unread};
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
-use super::yaml::{line_of, list, scalar};
+use super::yaml::{Lines, list, scalar};
 
 const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
 
@@ -122,6 +122,7 @@ pub(super) fn read(
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
+    let lines = Lines::new(file, &text);
     let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
         Some(name) => read_env_file(&name, &input.text(&name)?, &Variables::new()),
         None => Variables::new(),
@@ -144,19 +145,18 @@ pub(super) fn read(
                 variables.extend(read_env_file(&name, &text, &outer));
                 read_files.push(name);
             }
-            None => gaps.push(line_of(file, &text, "env_file")),
+            None => gaps.push(lines.of("env_file")),
         }
     }
     for (name, value) in environment(service) {
-        let (value, at) =
-            (value.unwrap_or_else(|| format!("${name}")), line_of(file, &text, &name));
+        let (value, at) = (value.unwrap_or_else(|| format!("${name}")), lines.of(&name));
         if name.starts_with("EMQX_") && uses_default(&value, &project) {
             plan.note_line(Different, DEFAULTS, &at);
         }
         variables.insert(name, (expand(&value), at));
     }
     let copies = overrides::dockerfile(input, file, &service["build"], plan);
-    gaps.extend(copies.is_none().then(|| line_of(file, &text, "build")));
+    gaps.extend(copies.is_none().then(|| lines.of("build")));
     let (mut files, volumes) = (copies.unwrap_or_default(), volumes(service, expand));
     // A volume hides the image's files.
     files
@@ -174,12 +174,12 @@ pub(super) fn read(
         input.mount(MAIN_FILE, None);
     }
     let unread = ["extends", "volumes_from"].into_iter().filter(|key| service.get(key).is_some());
-    gaps.extend(unread.map(|key| line_of(file, &text, key)));
-    overrides::commands(input, service, |word| line_of(file, &text, word), plan);
+    gaps.extend(unread.map(|key| lines.of(key)));
+    overrides::commands(input, service, &lines, plan);
     let read = [&READ[..], &overrides::COMMANDS].concat();
-    note_unread(service, &read, &|word| line_of(file, &text, word), plan);
+    note_unread(service, &read, &lines, plan);
     if ["127.0.0.1", "::1"].iter().any(|it| service["ports"].to_string().contains(it)) {
-        plan.note_line(Different, LOOPBACK, &line_of(file, &text, "ports"));
+        plan.note_line(Different, LOOPBACK, &lines.of("ports"));
     }
     let image = scalar(&service["image"]).and_then(|image| expand(&image)).unwrap_or_default();
     Ok(Deployment { variables, image, files: read_files, gaps, ..Deployment::default() })

@@ -7,7 +7,7 @@ use operator_migration::{Error, Input, Location, Plan};
 use serde_json::Value;
 
 use super::variables::Variables;
-use super::yaml::{documents, is_yaml};
+use super::yaml::{Lines, documents, is_yaml};
 use super::{compose, overrides, resource};
 
 /// The configuration inside a resource.
@@ -33,16 +33,11 @@ pub(super) struct Deployment {
 }
 
 /// Reports an object's fields other than those that are `read`.
-pub(super) fn note_unread(
-    object: &Value,
-    read: &[&str],
-    line_of: &dyn Fn(&str) -> Location,
-    plan: &mut Plan<'_>,
-) {
+pub(super) fn note_unread(object: &Value, read: &[&str], lines: &Lines<'_>, plan: &mut Plan<'_>) {
     let text = "These deployment settings are not imported, because the operator manages the brokers' pods, volumes and Services. See the production guide";
     let keys = object.as_object().into_iter().flat_map(|fields| fields.keys());
     for key in keys.filter(|key| !read.contains(&key.as_str())) {
-        plan.report.about(Different, text, format!("{} {key}", line_of(key)));
+        plan.report.about(Different, text, format!("{} {key}", lines.of(key)));
     }
 }
 

@@ -257,7 +257,7 @@ impl Reader<'_> {
                     "there are more than {INCLUDES_MAX} includes: remove any cycle"
                 )));
             }
-            let own = self.input.container_path(&at.file);
+            let own = self.input.mounted_at(&at.file);
             let mounted =
                 own.and_then(|own| beside(&own, path)).filter(|it| self.input.is_mounted(it));
             let name =

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::completeness::RESTRICTING;
 use super::deployment::deploys_emqx;
-use super::yaml::{documents, is_yaml, line_of};
+use super::yaml::{Lines, documents, is_yaml};
 
 pub(super) const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
 /// The fields of a service or pod template that run code.
@@ -98,17 +98,17 @@ pub(super) fn dockerfile(
 pub(super) fn commands(
     input: &Input<'_>,
     container: &Value,
-    line_of: impl Fn(&str) -> Location,
+    lines: &Lines<'_>,
     plan: &mut Plan<'_>,
 ) {
     for key in COMMANDS {
         let Some(command) = container.get(key).map(Value::to_string) else { continue };
         if can_replace_settings(input, &command) {
-            plan.note_line(Wider, ADVICE, &line_of(key));
+            plan.note_line(Wider, ADVICE, &lines.of(key));
         } else {
             let text =
                 "These commands are not run, so any users or settings that they add are missing";
-            plan.note_line(Unsupported, text, &line_of(key));
+            plan.note_line(Unsupported, text, &lines.of(key));
         }
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn compose_files(input: &Input<'_>, file: &str, service: &str, plan: 
             };
             if is_partial && SETTINGS.iter().chain(&COMMANDS).any(matters) {
                 let text = input.text(name).unwrap_or_default();
-                plan.note_line(Wider, ADVICE, &line_of(name, &text, "services"));
+                plan.note_line(Wider, ADVICE, &Lines::new(name, &text).of("services"));
             }
         }
     }
@@ -148,7 +148,5 @@ pub(super) fn replicants(spec: &Value, at: &Location, plan: &mut Plan<'_>) {
 /// Rejects an input whose services have different dashboard settings, and so are not one cluster.
 pub(super) fn check_dashboards(input: &Input<'_>) -> Result<(), Error> {
     let mut all = input.names().filter(|name| file_name(name) == "cluster.hocon");
-    let Some(first) = all.next() else { return Ok(()) };
-    let other = all.find(|name| input.text(name).ok() != input.text(first).ok());
-    other.map_or(Ok(()), |other| Err(Error::ambiguous(first, other)))
+    all.next().map_or(Ok(()), |first| input.check_same(first, all))
 }

@@ -35,7 +35,7 @@ impl Source<'_> {
         let found = self.input.find(&full, |name| may_stand_for(name, &full))?;
         let is_guess = |name: &&String| {
             !self.has_mount_for(path)
-                && (self.input.mount_points().any(|it| it == full)
+                && (self.input.is_mount_point(&full)
                     || ["", "etc/"].iter().all(|dir| full != format!("{HOME}/{dir}{name}")))
         };
         let guess = found.iter().filter(is_guess).map(|name| format!("{name} for {path}"));

@@ -8,7 +8,7 @@ use super::deployment::{Deployment, InlineConfig, note_unread};
 use super::objects::Objects;
 use super::overrides;
 use super::variables::{EXPANSION_BYTES_MAX, Variables};
-use super::yaml::{line_of, list, scalar};
+use super::yaml::{Lines, list, scalar};
 
 /// The fields that limit who can reach a Service.
 const SERVICE_RESTRICTIONS: [&str; 3] =
@@ -56,15 +56,11 @@ fn expand(mut text: &str, variables: &Variables, room: &mut usize) -> Option<Str
 }
 
 /// The container's variables, and the sources of variables that are not in the input.
-fn environment(
-    objects: &Objects,
-    core: &Value,
-    line_of: impl Fn(&str) -> Location,
-) -> (Variables, Vec<Location>) {
+fn environment(objects: &Objects, core: &Value, lines: &Lines<'_>) -> (Variables, Vec<Location>) {
     let (mut variables, mut gaps, mut room) = (Variables::new(), Vec::new(), EXPANSION_BYTES_MAX);
     for source in list(&core["envFrom"]) {
         let data = objects.entries(["secretRef", "configMapRef"].map(|it| &source[it]["name"]));
-        let (at, prefix) = (line_of("envFrom"), source["prefix"].as_str().unwrap_or_default());
+        let (at, prefix) = (lines.of("envFrom"), source["prefix"].as_str().unwrap_or_default());
         if data.is_none() {
             gaps.push(at.clone());
         }
@@ -84,28 +80,28 @@ fn environment(
                 .text([&secret["name"], &map["name"]], secret.get("key").unwrap_or(&map["key"])),
         };
         let name = scalar(&variable["name"]).unwrap_or_default();
-        variables.insert(name.clone(), (value, line_of(&name)));
+        variables.insert(name.clone(), (value, lines.of(&name)));
     }
     (variables, gaps)
 }
 
 /// The listeners' Service, which stays internal if what limits its reach would be lost.
-fn service(template: &Value, plan: &mut Plan<'_>, line_of: impl Fn(&str) -> Location) -> Value {
+fn service(template: &Value, plan: &mut Plan<'_>, lines: &Lines<'_>) -> Value {
     let spec = &template["spec"];
     let is_exposed = template["enabled"] != false
         && SERVICE_RESTRICTIONS
             .into_iter()
             .filter(|key| list(&spec[key]).next().is_some())
-            .all(|key| plan.keeps_without(key, "the Service's type is", line_of(key)));
+            .all(|key| plan.keeps_without(key, "the Service's type is", lines.of(key)));
     if list(&spec["ports"]).any(|it| it.get("targetPort").is_some_and(|to| *to != it["port"])) {
         let text = "A Service uses its listener's port. Change the listener's port to the one that clients use";
-        plan.note_line(Different, text, &line_of("targetPort"));
+        plan.note_line(Different, text, &lines.of("targetPort"));
     }
     let kind = is_exposed.then(|| &spec["type"]);
     json!({"type": kind, "annotations": template["metadata"]["annotations"]})
 }
 
-fn note_unread_fields(spec: &Value, line_of: &dyn Fn(&str) -> Location, plan: &mut Plan<'_>) {
+fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
     let templates = ["coreTemplate", "replicantTemplate", "listenersServiceTemplate"];
     let own = ["image", "config", "bootstrapConfig", "bootstrapAPIKeys"];
     let pod = ["replicas", "env", "envFrom", "extraVolumes", "extraVolumeMounts"];
@@ -122,7 +118,7 @@ fn note_unread_fields(spec: &Value, line_of: &dyn Fn(&str) -> Location, plan: &m
         ("/listenersServiceTemplate/spec", &[&["type"], &SERVICE_RESTRICTIONS[..]].concat()),
     ];
     for (pointer, read) in objects {
-        note_unread(spec.pointer(pointer).unwrap_or(&Value::Null), read, line_of, plan);
+        note_unread(spec.pointer(pointer).unwrap_or(&Value::Null), read, lines, plan);
     }
 }
 
@@ -145,11 +141,11 @@ pub(super) fn read(
 ) -> Result<Deployment, Error> {
     let spec = &resource["spec"];
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let objects = Objects::read(input, file, spec)?;
-    let (mut variables, gaps) = environment(&objects, core, |word| line_of(file, &text, word));
+    let (lines, objects) = (Lines::new(file, &text), Objects::read(input, file, spec)?);
+    let (mut variables, gaps) = environment(&objects, core, &lines);
     mount_volumes(input, &objects, file, core);
-    overrides::commands(input, core, |word| line_of(file, &text, word), plan);
-    overrides::replicants(spec, &line_of(file, &text, "replicantTemplate"), plan);
+    overrides::commands(input, core, &lines, plan);
+    overrides::replicants(spec, &lines.of("replicantTemplate"), plan);
     let mut keys = String::new();
     for entry in list(&spec["bootstrapAPIKeys"]) {
         let [key, secret] = ["key", "secret"].map(|part| {
@@ -162,7 +158,7 @@ pub(super) fn read(
             None => plan.note_line(
                 Unsupported,
                 "These API keys are omitted. Add their Secrets to the input",
-                &line_of(file, &text, "bootstrapAPIKeys"),
+                &lines.of("bootstrapAPIKeys"),
             ),
         }
     }
@@ -170,7 +166,7 @@ pub(super) fn read(
         let name = format!("{file}/bootstrapAPIKeys");
         variables.insert(
             "EMQX_API_KEY__BOOTSTRAP_FILE".to_owned(),
-            (Some(name.clone()), line_of(file, &text, "bootstrapAPIKeys")),
+            (Some(name.clone()), lines.of("bootstrapAPIKeys")),
         );
         input.add(name, keys.to_vec());
     }
@@ -181,12 +177,12 @@ pub(super) fn read(
         plan.note_line(
             Translated,
             "The number of brokers, which is 1, or 3 to 15",
-            &line_of(file, &text, "replicas"),
+            &lines.of("replicas"),
         );
     }
     let config = inline_config(file, &text, resource);
-    let service = service(&spec["listenersServiceTemplate"], plan, |it| line_of(file, &text, it));
-    note_unread_fields(spec, &|word| line_of(file, &text, word), plan);
+    let service = service(&spec["listenersServiceTemplate"], plan, &lines);
+    note_unread_fields(spec, &lines, plan);
     let image = scalar(&spec["image"]).unwrap_or_default();
     Ok(Deployment { variables, config, image, service, files: objects.files, gaps })
 }

@@ -1,5 +1,7 @@
 //! Reads the YAML files of a deployment.
 
+use std::collections::BTreeMap;
+
 use operator_migration::{Error, Input, Location, has_suffix};
 use serde_json::Value;
 
@@ -20,12 +22,28 @@ pub(super) fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Err
         .collect())
 }
 
-/// The first line that has this word, since the YAML parser returns no positions.
-pub(super) fn line_of(file: &str, text: &str, word: &str) -> Location {
-    let has_it =
-        |line: &str| line.split(|it: char| !it.is_alphanumeric() && it != '_').any(|it| it == word);
-    let line = text.lines().position(|line| !line.trim_start().starts_with('#') && has_it(line));
-    Location::of(file).plus(line.map_or(0, |index| index + 1))
+/// The first line of each word in a file, since the YAML parser returns no positions.
+pub(super) struct Lines<'a> {
+    file: Location,
+    first: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> Lines<'a> {
+    pub(super) fn new(file: &str, text: &'a str) -> Self {
+        let mut first = BTreeMap::new();
+        let lines = (1..).zip(text.lines());
+        for (number, line) in lines.filter(|(_, line)| !line.trim_start().starts_with('#')) {
+            for word in line.split(|it: char| !it.is_alphanumeric() && it != '_') {
+                first.entry(word).or_insert(number);
+            }
+        }
+        Self { file: Location::of(file), first }
+    }
+
+    /// The word's first line, or else the file as a whole.
+    pub(super) fn of(&self, word: &str) -> Location {
+        self.file.plus(self.first.get(word).copied().unwrap_or(0))
+    }
 }
 
 pub(super) fn scalar(value: &Value) -> Option<String> {

@@ -310,3 +310,63 @@ fn the_import_stops_unless_emqx_applies_the_same_redis_acl_hashes() {
         );
     }
 }
+
+const JWT: &str = "{mechanism = jwt, secret = s}";
+
+fn with_service(authenticator: &str, placeholder: &str) -> String {
+    format!(
+        "authentication = [{authenticator}]\n\
+         authorization.sources = [{{type = http, url = \"http://acl/\", body.a = \"${{{placeholder}}}\"}}]\n"
+    )
+}
+
+#[test]
+fn an_authoriser_is_never_asked_with_attributes_that_only_emqx_would_fill() {
+    let http = "{mechanism = password_based, backend = http, url = \"http://login/\"}";
+    let init = "mqtt.client_attrs_init = [{expression = username, set_as_attr = tenant}]";
+    for (authenticator, more, is_kept) in [(http, "", true), (http, init, false), (JWT, "", false)]
+    {
+        let conf = with_service(authenticator, "client_attrs.tenant") + more;
+        let there = imported(&[("emqx.conf", &conf)]);
+        let spec = spec(&there);
+        assert_eq!(spec["authentication"][0]["authorization"].is_object(), is_kept, "{conf}");
+        assert_eq!(spec["policy"]["defaultAccess"]["publish"] == "Allow", is_kept, "{conf}");
+        let warns = there.report.list(Different, 99).contains("cannot allow delayed messages");
+        assert_eq!(warns, is_kept, "{conf}");
+    }
+}
+
+#[test]
+fn a_restriction_by_username_stops_the_import_unless_tokens_have_that_name() {
+    let bound = "{mechanism = jwt, secret = s, verify_claims.name = \"${username}\"}";
+    for (authenticator, stops) in [(JWT, true), (bound, false)] {
+        let plain = format!("authentication = [{authenticator}]");
+        for (conf, acl, restricts) in [
+            (&plain, r#"{deny, {user, "viewer"}, publish, ["a"]}."#, true),
+            (&plain, r#"{deny, all, publish, ["a/${username}"]}."#, true),
+            (&with_service(authenticator, "username"), "", true),
+            (&with_service(authenticator, "clientid"), "", false),
+            (&plain, r#"{deny, all, publish, ["a"]}. {allow, {user, "a"}, all, ["b"]}."#, false),
+        ] {
+            let error = try_import(&[("emqx.conf", &**conf), ("acl.conf", acl)], false).err();
+            let has_stopped =
+                error.map(|it| it.to_string().contains("restrict clients by username"));
+            assert_eq!(has_stopped, (stops && restricts).then_some(true), "{conf} {acl}");
+        }
+    }
+}
+
+#[test]
+fn the_report_warns_where_a_token_has_less_effect_than_in_emqx() {
+    let conf =
+        "authentication = [{mechanism = jwt, secret = s, verify_claims.sub = \"${username}\"}]";
+    let there = imported(&[("emqx.conf", conf), ("acl.conf", "{deny, all, all, [\"#\"]}.")]);
+    assert_says(&there, Different, &["override the acl of a token", "differs from its token's"]);
+}
+
+#[test]
+fn a_query_that_selects_every_column_is_said_to_grant_no_superuser_access() {
+    let conf = r#"authentication = [{mechanism = password_based, backend = postgresql, server = db,
+        database = d, username = u, query = "SELECT * FROM users WHERE name = ${username}"}]"#;
+    assert_says(&imported(&[("emqx.conf", conf)]), Different, &["grant no superuser access"]);
+}

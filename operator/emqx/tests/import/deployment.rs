@@ -145,6 +145,8 @@ fn a_restriction_is_found_however_the_broker_is_started() {
     assert!(may_publish(&[&open[..], &[("README.md", DENY), (".env.example", DENY)]].concat()));
     for more in [
         &[("run.sh", DENY)][..],
+        &[("emqx.distributed.sh", DENY)],
+        &[("run-example.sh", DENY)],
         &[("emqx.service", DENY)],
         &[(".env.production", DENY)],
         &[("emqx.service.d/override.conf", DENY)],
@@ -263,4 +265,32 @@ fn only_an_assignment_in_an_unread_file_contradicts_a_variable() {
     assert!(with("erlang.log.1", DENY).is_ok());
     assert!(with("values.yaml", "EMQX_AUTHORIZATION__NO_MATCH: deny").is_err());
     assert!(with("prod", "EMQX_AUTHORIZATION__NO_MATCH=deny # never allow").is_err());
+}
+
+#[test]
+fn a_byte_order_mark_and_crlf_change_nothing_in_any_format() {
+    let variables = "EMQX_AUTHENTICATION__1__BACKEND=built_in_database\nEMQX_AUTHENTICATION__1__BOOTSTRAP_FILE=users.json\n";
+    let service = "services:\n  emqx:\n    image: emqx:5.8\n    build: .\n    env_file: prod.env\n";
+    let dockerfile =
+        "FROM emqx\nCOPY emqx.conf /opt/emqx/etc\nCOPY strict /opt/emqx/etc/acl.conf\n";
+    let users = "[\n{\"user_id\": \"ann\", \"password_hash\": \"5e884898da28047151d0e56f8dc6292773603d0d6aabbdd62a11ef721d1542d8\", \"salt\": \"\"}\n]\n";
+    let acl = "{deny, all, publish, [\"a\"]}. % first\n{allow, all}.\n";
+    let resource = "kind: EMQX\nspec:\n  config:\n    data: |\n      mqtt.max_inflight = 7\n      mqtt.max_mqueue_len = 200\n";
+    let project = [
+        ("compose.yaml", service),
+        ("prod.env", variables),
+        ("Dockerfile", dockerfile),
+        ("emqx.conf", "mqtt.max_inflight = 7\n"),
+        ("strict", acl),
+        ("users.json", users),
+    ];
+    for (files, user_count) in [(&project[..], 1), (&[("emqx.yaml", resource)], 0)] {
+        let windows = |text: &str| format!("\u{FEFF}{}", text.replace('\n', "\r\n"));
+        let saved = Vec::from_iter(files.iter().map(|(name, text)| (*name, windows(text))));
+        let (plain, saved) = (imported(files), try_import(&saved, false).unwrap());
+        assert_eq!(spec(&plain)["sessions"]["inflightMax"], 7);
+        assert_eq!(plain.manifests.users.len(), user_count);
+        assert_eq!(public_text(&saved), public_text(&plain));
+        assert_eq!(saved.manifests.secrets, plain.manifests.secrets);
+    }
 }

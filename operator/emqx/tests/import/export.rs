@@ -171,6 +171,17 @@ fn a_ban_by_pattern_stops_the_import() {
 }
 
 #[test]
+fn a_ban_by_username_stops_the_import_if_tokens_replace_the_name() {
+    let ban = table(r#"{emqx_banned, {username, "thief"}, "admin", "", 1, infinity}."#);
+    let files = [
+        (NAME, archive(&[("emqx_banned", ban)])),
+        ("emqx.conf", "authentication = [{mechanism = jwt, secret = s}]".into()),
+    ];
+    let error = error(&files);
+    assert!(error.contains("emqx_banned:1") && error.contains("by username"), "{error}");
+}
+
+#[test]
 fn an_api_key_can_only_publish_over_http() {
     let conf = "api_key.bootstrap_file = keys\nauthorization.no_match = deny";
     let there = imported(&[
@@ -230,4 +241,31 @@ fn retained_messages_can_be_left_for_a_bridge_to_copy() {
             without_retained
         );
     }
+}
+
+#[test]
+fn links_and_parent_directories_in_an_archive_replace_no_file() {
+    let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
+    for (path, kind, content) in [
+        ("export/META.hocon", tar::EntryType::Regular, ""),
+        ("export/cluster.hocon", tar::EntryType::Symlink, ""),
+        ("../emqx.conf", tar::EntryType::Regular, "mqtt.max_inflight = 8"),
+        ("/emqx.conf", tar::EntryType::Regular, "mqtt.max_inflight = 8"),
+    ] {
+        let mut header = tar::Header::new_gnu();
+        // The builder's own methods reject such paths.
+        header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+        header.set_link_name("../../other.conf").unwrap();
+        header.set_entry_type(kind);
+        header.set_size(content.len() as u64);
+        header.set_cksum();
+        builder.append(&header, content.as_bytes()).unwrap();
+    }
+    let files = [
+        (NAME, builder.into_inner().unwrap().finish().unwrap()),
+        ("emqx.conf", b"mqtt.max_inflight = 7".to_vec()),
+        ("other.conf", b"mqtt.max_mqueue_len = 123".to_vec()),
+    ];
+    let sessions = spec(&try_import(&files, false).unwrap())["sessions"].take();
+    assert_eq!([&sessions["inflightMax"], &sessions["queuedMessagesMax"]], [7, 1_000]);
 }

@@ -169,3 +169,58 @@ fn an_obsolete_tls_version_and_an_optional_certificate_are_reported() {
     assert_says(&there, Unsupported, "tls.protocols.protocol");
     assert_says(&there, Different, "client-authentication-mode");
 }
+
+/// Real settings, each with two values.
+const SETTINGS: &str = "
+    listeners.tcp-listener.port 1884 1885
+    listeners.tcp-listener.bind-address 0.0.0.0 127.0.0.1
+    listeners.tcp-listener.name a b
+    listeners.tcp-listener.proxy-protocol true false
+    mqtt.session-expiry.max-interval 100 200
+    mqtt.message-expiry.max-interval 100 200
+    mqtt.receive-maximum.server-receive-maximum 10 20
+    mqtt.packets.max-packet-size 1024 2048
+    mqtt.keep-alive.max-keep-alive 100 200
+    mqtt.keep-alive.allow-unlimited true false
+    mqtt.topic-alias.enabled true false
+    mqtt.topic-alias.max-per-client 5 10
+    mqtt.subscription-identifier.enabled true false
+    mqtt.wildcard-subscriptions.enabled true false
+    mqtt.shared-subscriptions.enabled true false
+    mqtt.retained-messages.enabled true false
+    mqtt.quality-of-service.max-qos 1 2
+    mqtt.queued-messages.max-queue-size 100 200
+    mqtt.queued-messages.strategy discard discard-oldest
+    restrictions.max-client-id-length 100 200
+    restrictions.max-topic-length 100 200
+    restrictions.max-connections 100 200
+    restrictions.no-connect-idle-timeout 5000 9000
+    restrictions.incoming-bandwidth-throttling 1000 2000
+    security.allow-empty-client-id.enabled true false
+    security.payload-format-validation.enabled true false
+    security.utf8-validation.enabled true false
+    security.allow-request-problem-information.enabled true false
+    persistence.mode file in-memory
+";
+
+#[test]
+fn every_setting_is_listed_and_no_translated_one_is_ignored() {
+    let mut wrong = Vec::new();
+    for line in SETTINGS.trim().lines() {
+        let words = Vec::from_iter(line.split_whitespace());
+        let item = format!("`config.xml:1 {}`", words[0]);
+        let [one, other] = [words[1], words[2]].map(|value| {
+            let elements = words[0].rsplit('.').chain(["hivemq"]);
+            let xml = elements.fold(value.to_owned(), |inner, it| format!("<{it}>{inner}</{it}>"));
+            let there = try_import(&[("config.xml", &xml)], true).unwrap();
+            if !there.report.render(usize::MAX).contains(&item) {
+                wrong.push(format!("{item} = {value} is not listed"));
+            }
+            there.report.list(Translated, usize::MAX).contains(&item).then(|| spec(&there))
+        });
+        if one.is_some() && one == other {
+            wrong.push(format!("{item} has no effect"));
+        }
+    }
+    assert_eq!(wrong, [""; 0]);
+}

@@ -32,6 +32,13 @@ fn specs(policy: &str) -> Vec<Value> {
 }
 
 #[test]
+fn a_byte_order_mark_and_crlf_change_no_schema() {
+    let text = policy("ANY_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
+    let saved = specs(&format!("\u{FEFF}{}", text.replace(',', ",\r\n")));
+    assert_eq!((saved.len(), saved), (1, specs(&text)));
+}
+
+#[test]
 fn a_strategy_becomes_versions_or_several_schemas() {
     for (strategy, expected) in
         [("ANY_OF", &[&["number", "string"][..]][..]), ("ALL_OF", &[&["number"], &["string"]])]

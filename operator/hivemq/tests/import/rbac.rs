@@ -89,6 +89,15 @@ fn hashed_and_plain_passwords_keep_working() {
 }
 
 #[test]
+fn a_byte_order_mark_and_crlf_change_no_user_or_permission() {
+    let text = credentials(HASH, &[vec![0]], &[vec![("a/#", "PUBLISH", "")]]);
+    let saved = format!("\u{FEFF}{}", text.replace('\n', "\r\n"));
+    let [plain, saved] = [text, saved].map(|it| policy(&imported(&[("credentials.xml", &it)])));
+    assert!(saved.authorizer(Some("a"), "c").allows(Action::Publish, "a/b"));
+    assert_eq!(saved.revision(), plain.revision());
+}
+
+#[test]
 fn a_permission_with_a_condition_is_omitted_unless_the_user_accepts_it() {
     let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", CONDITIONS[2])]]);
     for accepts_wider in [false, true] {
