@@ -33,16 +33,10 @@ const OPERATIONAL: [&str; 7] = [
 
 /// Each listener's element name, protocol and settings.
 fn listeners<'a>(config: &Setting<'a>) -> Vec<(&'static str, &'static str, Setting<'a>)> {
-    let mut all = Vec::new();
+    // HiveMQ Edge has another name for the section.
+    let (section, mut all) = (config.get("listeners").or(config.get("mqtt-listeners")), Vec::new());
     for (kind, protocol) in TYPES {
-        all.extend(
-            config
-                .get("listeners")
-                .get(kind)
-                .items()
-                .into_iter()
-                .map(|setting| (kind, protocol, setting)),
-        );
+        all.extend(section.get(kind).items().into_iter().map(|setting| (kind, protocol, setting)));
     }
     if all.is_empty() {
         all.push(("tcp-listener", "mqtt", config.get("listeners.tcp-listener")));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{
-    Error, Input, Location, Plan, beside, file_name, has_suffix, object_name,
+    Error, Input, Location, Plan, beside, file_name, has_suffix, may_deploy, object_name,
 };
 use serde_json::{Value, json};
 
@@ -93,6 +93,7 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
             }
         }
     }
+    note_embedded_policies(input, plan);
     if !policies.is_empty() {
         let text = "If several MqttSchemas reject a message, the strictest action applies. An empty retained message is not validated";
         plan.report.add(Different, text);
@@ -110,6 +111,36 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     Ok(())
 }
 
+/// Reports the manifests and scripts that contain a policy, possibly with escaped quotes.
+fn note_embedded_policies(input: &Input<'_>, plan: &mut Plan<'_>) {
+    for name in input.names().filter(|name| may_deploy(name) && !has_suffix(name, ".json")) {
+        if input.text(name).is_ok_and(|text| is_policy(&text.replace('\\', ""))) {
+            let advice = "The policies in these files were not read. Replace the files with the REST API's JSON responses";
+            plan.report.about(Wider, advice, name);
+        }
+    }
+}
+
+/// The JSON Schema in the file `ID.json`, or else in the file `fallback`.
+fn schema_file(
+    input: &Input<'_>,
+    id: &str,
+    fallback: Option<String>,
+) -> Result<Option<String>, String> {
+    // A policy often has the name of its schema, and would accept any JSON if it were read as one.
+    let read = |name: &str| {
+        input.text(name).ok().filter(|it| !is_policy(it) && !it.contains("\"schemaDefinition\""))
+    };
+    let own = format!("{id}.json");
+    let mut texts = input.names().filter(|name| file_name(name) == own).filter_map(read);
+    match texts.next() {
+        Some(first) if texts.any(|other| other != first) => {
+            Err(format!("several files are named {own:?}: remove all but one"))
+        }
+        first => Ok(first.or_else(|| read(&fallback?))),
+    }
+}
+
 /// Finds a schema by its ID, or else as the file `ID.json` or the `schema.json` beside its policy.
 fn resolve(
     input: &Input<'_>,
@@ -125,12 +156,8 @@ fn resolve(
             wanted.map_or(versions.values().next_back(), |it| versions.get(&it)).cloned()
         }
         None => {
-            let named = input
-                .names()
-                .find(|name| file_name(name) == format!("{id}.json"))
-                .map(str::to_owned);
-            let name = named.or_else(|| beside(&policy.file, "schema.json").filter(|_| is_only));
-            name.and_then(|name| input.text(&name).ok()).map(|text| json!({"jsonSchema": text}))
+            let fallback = beside(&policy.file, "schema.json").filter(|_| is_only);
+            schema_file(input, id, fallback)?.map(|text| json!({"jsonSchema": text}))
         }
     };
     found.ok_or_else(|| format!("add the schema {id:?} to the input, as the REST API returns it"))
@@ -151,11 +178,19 @@ fn on_failure(policy: &Value, at: &Location, plan: &mut Plan<'_>) -> Result<Valu
             _ if OBSERVING.contains(&function) => {
                 let text = "Steps that log, count or add a property are omitted. Use the MqttSchema's status, its metrics or the event schema_validation_failed";
                 plan.note_line(Different, text, at);
+                // The versions that call this function `log` drop an invalid message by default.
+                if has_failed && function == "log" {
+                    action = action.or(Some(json!({"action": "Refuse"})));
+                }
             }
             "Mqtt.drop" if has_failed => action = action.or(Some(json!({"action": "Refuse"}))),
             "Mqtt.drop" => {}
             "Mqtt.disconnect" if has_failed => action = Some(json!({"action": "Disconnect"})),
             "Delivery.redirectTo" | "to" if has_failed => {
+                if step["arguments"]["applyPolicies"] != true {
+                    let text = "A redirected message is rejected if it fails an MqttSchema of its new topic, as with applyPolicies. Redirect to topics that no policy covers";
+                    plan.note_line(Different, text, at);
+                }
                 action = Some(json!({"action": "Divert", "topic": topic}))
             }
             _ if has_failed => {

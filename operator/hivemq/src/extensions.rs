@@ -33,20 +33,35 @@ fn is_known(extension: &str) -> bool {
     extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
 }
 
-/// The extensions that a deployment file installs: directories, and archives that it copies there.
-fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
-    let is_end = |it: char| !it.is_alphanumeric() && !"-_".contains(it);
-    text.lines().filter(|line| line.contains("hivemq/extensions")).flat_map(move |line| {
-        let paths = line.split("hivemq/extensions/").skip(1);
-        let dirs = Vec::from_iter(
-            paths.filter_map(|rest| rest.split(is_end).next().filter(|it| !it.is_empty())),
-        );
+/// Whether a character can be part of an extension's ID.
+fn is_in_id(next: char) -> bool {
+    next.is_alphanumeric() || "-_".contains(next)
+}
+
+/// For each line with a path to HiveMQ's extensions, the directories or archives that it puts there.
+fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    let has_path = |line: &&str| {
+        line.contains("/extensions")
+            && line.to_ascii_lowercase().contains("hivemq")
+            && !line.contains("hivemq.com/")
+    };
+    text.lines().filter(has_path).map(|line| {
+        let paths = line.split("/extensions/").skip(1);
+        let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
+        let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
         let is_archive = |word: &&str| has_suffix(word, ".jar") || has_suffix(word, ".zip");
         match dirs.is_empty() {
             true => line.split_whitespace().filter(is_archive).map(file_name).collect(),
             false => dirs,
         }
     })
+}
+
+/// The extensions that a deployment file installs, or names by their ID.
+fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
+    let is_id =
+        |word: &&str| word.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"));
+    installations(text).flatten().chain(text.split(|it| !is_in_id(it)).filter(is_id))
 }
 
 /// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.
@@ -59,15 +74,22 @@ pub(crate) fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
     dirs.chain(names().filter(may_add_one)).collect()
 }
 
-/// Whether the allow-all extension is absent or turned off, or a deployment adds one that could reject clients.
+/// Whether the allow-all extension is absent or turned off, or a deployment adds or configures
+/// extensions that could reject clients.
 pub(crate) fn may_reject(input: &Input<'_>) -> bool {
+    let installed = Vec::from_iter(input.names().filter(|name| extension_of(name).is_some()));
     let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
     let restricts = |text: String| {
         text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
+            || ["<file-rbac", "<enterprise-security-extension"].iter().any(|it| text.contains(it))
             || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
+            // The operators' resources and charts have a list of extensions.
+            || text.contains("hivemq") && text.lines().any(|line| line.trim() == "extensions:")
+            // The whole directory comes from elsewhere.
+            || installed.is_empty() && installations(&text).any(|names| names.is_empty())
     };
-    let mut installed = input.names().filter(|name| extension_of(name).is_some()).peekable();
-    installed.peek().is_some()
-        && !installed.any(|name| name.contains("allow-all") && !is_disabled(input, name))
-        || input.names().any(|name| may_deploy(name) && input.text(name).is_ok_and(restricts))
+    let mut files = input.names().filter(|name| may_deploy(name) && !is_disabled(input, name));
+    !installed.is_empty()
+        && !installed.iter().any(|name| name.contains("allow-all") && !is_disabled(input, name))
+        || files.any(|name| input.text(name).is_ok_and(restricts))
 }

@@ -9,13 +9,36 @@ mod extensions;
 mod rbac;
 mod xml;
 
-use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{
     AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
-    has_suffix,
+    has_suffix, may_deploy,
 };
 
 use extensions::{is_disabled, may_reject, unknown_extensions};
+
+/// Whether a file is one of HiveMQ's own examples or archived versions, or a user's example.
+fn is_example(name: &str) -> bool {
+    name.contains("examples/") || name.contains("-archive/") || file_name(name).contains("example")
+}
+
+fn is_template(name: &str) -> bool {
+    file_name(name).contains("template")
+}
+
+/// Reports templates and deployment files that contain a `config.xml`, since HiveMQ may run with theirs.
+fn note_unread_configs(input: &Input<'_>, plan: &mut Plan<'_>) {
+    let is_unread = |name: &&str| {
+        may_deploy(name) && !is_example(name) && (is_template(name) || !has_suffix(name, ".xml"))
+    };
+    for name in input.names().filter(is_unread) {
+        let text = input.text(name).unwrap_or_default();
+        if text.contains("</hivemq>") {
+            let advice = "These files contain listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove them";
+            plan.report.about(Wider, advice, name);
+        }
+    }
+}
 
 /// The file whose root element has this name.
 fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
@@ -24,11 +47,7 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     if let Some(main) = input.main.as_deref().filter(has_root) {
         return Ok(Some(main.to_owned()));
     }
-    let is_copy = |name: &str| {
-        name.contains("examples/")
-            || name.contains("-archive/")
-            || ["template", "example"].iter().any(|it| file_name(name).contains(it))
-    };
+    let is_copy = |name: &str| is_example(name) || is_template(name);
     let is_in_use =
         |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
     let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
@@ -67,6 +86,10 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         None => Ok(Node::map(Location::of("(default)"))),
     };
     let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
+    // A named file excludes its alternatives.
+    if files[0].is_none() || files[0] != input.main {
+        note_unread_configs(input, &mut plan);
+    }
     let mut unknown = unknown_extensions(input);
     let security = find(input, "enterprise-security-extension")?;
     unknown.extend(security.as_deref());

@@ -180,6 +180,14 @@ impl<'a> Setting<'a> {
         }
     }
 
+    /// Whether a value at or below it contains this text.
+    #[must_use]
+    pub fn mentions(&self, part: &str) -> bool {
+        let has_it =
+            |leaf: &Self| matches!(leaf.value(), Some(NodeValue::Text(it)) if it.contains(part));
+        self.leaves().iter().any(|(leaf, _)| has_it(leaf))
+    }
+
     /// Its text, or a default.
     ///
     /// # Errors

@@ -21,7 +21,6 @@ struct Adapter {
     /// Whether clients have the same attributes as in EMQX.
     has_attributes: bool,
     lacks_placeholder: Cell<bool>,
-    has_username: Cell<bool>,
     has_literal: Cell<bool>,
 }
 
@@ -29,7 +28,6 @@ impl Adapter {
     fn text(&self, text: &str) -> String {
         let adapted = replace_placeholders(text, |name| {
             let name = name.trim_start_matches('.');
-            self.has_username.set(self.has_username.get() || name == "username");
             let is_filled =
                 self.purpose.has(name) && (self.has_attributes || !name.starts_with(ATTRIBUTES));
             Ok::<_, Infallible>(match name {
@@ -82,7 +80,6 @@ pub(super) fn template(
         has_attributes: providers::reads_attributes(plan)
             && remote.source.mqtt("client_attrs_init").items().is_empty(),
         lacks_placeholder: Cell::new(false),
-        has_username: Cell::new(false),
         has_literal: Cell::new(false),
     };
     let url = adapter.text(setting.required("url")?);
@@ -99,7 +96,17 @@ pub(super) fn template(
     if adapter.lacks_placeholder.get() || has_userinfo {
         return Ok(None);
     }
-    if matches!(purpose, TemplatePurpose::Authorization) && adapter.has_username.get() {
+    if plan.has_optional_certificates
+        && ["cert_common_name}", "cert_subject}"].iter().any(|it| setting.mentions(it))
+        && !plan.keeps_without(
+            "decisions about optional client certificates",
+            "these services are",
+            setting.describe(),
+        )
+    {
+        return Ok(None);
+    }
+    if matches!(purpose, TemplatePurpose::Authorization) && setting.mentions("username}") {
         providers::note_restricted_username(setting.describe(), plan);
     }
     let method = setting.get("method").parsed("get or post", |it| {

@@ -98,7 +98,9 @@ fn service(template: &Value, plan: &mut Plan<'_>, lines: &Lines<'_>) -> Value {
         plan.note_line(Different, text, &lines.of("targetPort"));
     }
     let kind = is_exposed.then(|| &spec["type"]);
-    json!({"type": kind, "annotations": template["metadata"]["annotations"]})
+    // Bans and services rely on the client's address, which only `Local` preserves.
+    let policy = is_exposed.then(|| &spec["externalTrafficPolicy"]);
+    json!({"type": kind, "externalTrafficPolicy": policy, "annotations": template["metadata"]["annotations"]})
 }
 
 fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
@@ -115,7 +117,10 @@ fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
         ("/replicantTemplate/spec", &pod),
         ("/listenersServiceTemplate", &["enabled", "metadata", "spec"]),
         ("/listenersServiceTemplate/metadata", &["annotations"]),
-        ("/listenersServiceTemplate/spec", &[&["type"], &SERVICE_RESTRICTIONS[..]].concat()),
+        (
+            "/listenersServiceTemplate/spec",
+            &[&["type", "externalTrafficPolicy"], &SERVICE_RESTRICTIONS[..]].concat(),
+        ),
     ];
     for (pointer, read) in objects {
         note_unread(spec.pointer(pointer).unwrap_or(&Value::Null), read, lines, plan);

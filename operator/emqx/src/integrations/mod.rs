@@ -11,6 +11,7 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
 use serde_json::{Value, json};
 
+use crate::access::note_restricted_username;
 use crate::{Source, is_enabled};
 
 /// An action or source, with its connection. Before EMQX 5.4, a *bridge* has both.
@@ -164,6 +165,11 @@ impl Integrations<'_, '_> {
             Ok(query) => query,
             Err(error) => return Ok(Err(format!("Correct the SQL: {error}"))),
         };
+        if rule.mentions("client_attrs") {
+            return Ok(Err(
+                "Rules have no client attributes: use the topic, username or payload".to_owned()
+            ));
+        }
         let mut actions = Vec::new();
         for action in &listed {
             let translated = match action.value() {
@@ -191,6 +197,11 @@ impl Integrations<'_, '_> {
         }
         if actions.is_empty() {
             return Ok(Err("None of their actions is supported".to_owned()));
+        }
+        let lower = sql.to_ascii_lowercase();
+        let mut conditions = ["where", "incase"].into_iter().filter_map(|it| lower.split_once(it));
+        if conditions.any(|(_, rest)| rest.contains("username")) {
+            note_restricted_username(rule.describe(), self.plan);
         }
         self.plan.add_object(
             "MqttRule",

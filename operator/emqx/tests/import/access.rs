@@ -370,3 +370,29 @@ fn a_query_that_selects_every_column_is_said_to_grant_no_superuser_access() {
         database = d, username = u, query = "SELECT * FROM users WHERE name = ${username}"}]"#;
     assert_says(&imported(&[("emqx.conf", conf)]), Different, &["grant no superuser access"]);
 }
+
+#[test]
+fn a_service_that_decides_by_an_optional_certificate_is_omitted_unless_the_user_accepts_it() {
+    let conf = r#"listeners.ssl.default.ssl_options.verify = verify_peer
+        authentication = [{mechanism = password_based, backend = http, url = "http://a/", body.cn = "${cert_common_name}"}]"#;
+    for accepts_wider in [false, true] {
+        let spec = spec(&try_import(&[("emqx.conf", conf)], accepts_wider).unwrap());
+        assert_eq!(spec["authentication"][0].is_object(), accepts_wider);
+    }
+}
+
+#[test]
+fn no_rule_is_imported_whose_condition_would_see_other_values() {
+    let conf = |sql: &str| {
+        let sql = sql.replace("FROM t", r#"FROM \"t\""#);
+        let actions = "[{function = republish, args.topic = u}]";
+        format!(
+            "authentication = [{JWT}]\nrule_engine.rules.r {{sql = \"{sql}\", actions = {actions}}}"
+        )
+    };
+    let count = |sql| imported(&[("emqx.conf", &conf(sql))]).manifests.integrations.len();
+    assert_eq!(count("SELECT username, payload FROM t"), 1);
+    assert_eq!(count("SELECT * FROM t WHERE client_attrs.tier = 'paid'"), 0);
+    let error = error(&[("emqx.conf", conf("SELECT * FROM t WHERE username != 'viewer'"))]);
+    assert!(error.contains("by username"), "{error}");
+}

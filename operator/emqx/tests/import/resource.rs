@@ -115,3 +115,11 @@ fn the_dashboard_overrides_a_v2_resource_and_conflicts_with_an_older_one() {
         assert_eq!(there.report.render(9).contains("are overridden"), inflight == 7);
     }
 }
+
+#[test]
+fn a_service_keeps_preserving_client_addresses() {
+    let service = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local"});
+    let files = with_spec(&json!({"listenersServiceTemplate": {"spec": service}}));
+    let spec = spec(&try_import(&files, false).unwrap());
+    assert_eq!(spec["listeners"][0]["service"]["externalTrafficPolicy"], "Local");
+}

@@ -85,10 +85,30 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("- name: HIVEMQ_ALLOW_ALL_CLIENTS\n  value: 'false'", false),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-prometheus-extension", true),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-file-rbac-extension:ro", false),
+        ("- /srv/a:/opt/hivemq/extensions", false),
+        ("COPY auth /opt/hivemq-ce-2021.3/extensions/auth", false),
+        ("cp -r auth ${HIVEMQ_HOME}/extensions/", false),
+        ("enable: hivemq-enterprise-security-extension", false),
+        ("apiVersion: hivemq.com/v1\nspec:\n  extensions:\n  - id: auth", false),
+        ("data: {credentials.xml: <file-rbac/>}", false),
+        ("# See https://www.hivemq.com/extensions/", true),
     ] {
         let spec = spec(&imported(&[("config.xml", CONFIG), ("deploy.yaml", yaml)]));
         assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{yaml}");
     }
+}
+
+#[test]
+fn no_plaintext_listener_is_assumed_in_place_of_listeners_that_were_not_read() {
+    let listener = "<tls-tcp-listener><port>8883</port></tls-tcp-listener>";
+    let config = format!("<hivemq><listeners>{listener}</listeners></hivemq>");
+    for name in ["configmap.yaml", "config-template.xml", "config.xml.template"] {
+        let error = error(&[("credentials.xml", "<file-rbac/>"), (name, &config)]);
+        assert!(error.contains(name) && error.contains("were not read"), "{error}");
+    }
+    let edge = imported(&[("config.xml", &config.replace("listeners", "mqtt-listeners"))]);
+    let listeners = &edge.manifests.cluster.spec.listeners;
+    assert_eq!(Vec::from_iter(listeners.iter().map(|it| it.port)), [8883]);
 }
 
 #[test]

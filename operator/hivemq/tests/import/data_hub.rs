@@ -65,6 +65,7 @@ fn the_failure_pipeline_becomes_the_schemas_action() {
         ("Mqtt.drop", "Refuse"),
         ("fn:script:1", "Refuse"),
         ("System.log", "Flag"),
+        ("log", "Refuse"),
         ("Mqtt.disconnect", "Disconnect"),
         ("Delivery.redirectTo", "Divert"),
     ] {
@@ -100,5 +101,36 @@ fn no_policy_is_lost_to_its_name_or_to_a_missing_page() {
     for (policies, schemas) in [(&paged(&policies), &schemas), (&policies, &paged(&schemas))] {
         let partial = error(&[("policies.json", policies), ("schemas.json", schemas)]);
         assert!(partial.contains("more pages"), "{partial}");
+    }
+}
+
+#[test]
+fn a_policy_is_never_read_as_the_schema_of_the_same_name() {
+    let policy = policy("ALL_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
+    let schema = r#"{"required": ["celsius"]}"#;
+    let mut files =
+        vec![("policies/a.json", &*policy), ("schemas/a.json", schema), ("b.json", schema)];
+    let all = imported(&files).manifests.integrations;
+    assert!(all.len() == 2 && all.iter().all(|it| it.to_json().to_string().contains("celsius")));
+    files.push(("old/a.json", "{}"));
+    assert!(error(&files).contains("remove all but one"));
+}
+
+#[test]
+fn a_policy_inside_a_manifest_or_script_stops_the_import() {
+    let policy = policy("ALL_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
+    for text in [format!("data:\n  p: |\n    {policy}"), format!("curl -d {policy:?}")] {
+        let error = error(&[("config.xml", "<hivemq/>"), ("deploy", &text)]);
+        assert!(error.contains("policies in these files were not read"), "{error}");
+    }
+}
+
+#[test]
+fn a_redirect_that_skips_policies_is_reported() {
+    for applies in [false, true] {
+        let arguments = json!({"topic": "invalid", "applyPolicies": applies});
+        let step = json!({"functionId": "Delivery.redirectTo", "arguments": arguments});
+        let files = [("p.json", &*policy("ANY_OF", "System.log", &step)), ("s.json", &schemas())];
+        assert_eq!(imported(&files).report.render(9).contains("as with applyPolicies"), !applies);
     }
 }

@@ -54,6 +54,7 @@ impl Plan<'_> {
     /// Reports the setting with which a listener accepts a client certificate without requiring one.
     pub fn note_optional_certificate(&mut self, setting: &Setting<'_>) {
         let text = "These listeners no longer request a client certificate. If authentication uses its fields, add --ca-key and set clientCertificates: optional";
+        self.has_optional_certificates = true;
         self.note(Different, text, setting);
     }
 

@@ -72,6 +72,8 @@ pub struct Plan<'a> {
     pub client_ca: Option<String>,
     /// Whether a user is missing, so that its name or client ID is free for others.
     pub has_omitted_users: bool,
+    /// Whether a listener of the source accepts client certificates that Dunlin does not request.
+    pub has_optional_certificates: bool,
     users: BTreeMap<String, User>,
     acls: acls::Levels,
     /// Sinks, bridges, rules and schemas, with where they come from.
@@ -91,6 +93,7 @@ impl<'a> Plan<'a> {
             bans: Vec::new(),
             client_ca: None,
             has_omitted_users: false,
+            has_optional_certificates: false,
             users: BTreeMap::new(),
             acls: acls::Levels::default(),
             objects: Vec::new(),
