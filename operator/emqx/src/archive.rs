@@ -18,6 +18,12 @@ pub(crate) fn is_export(name: &str) -> bool {
     is_archive(name) && file_name(name).starts_with("emqx-export")
 }
 
+/// Rejects an input with a second export, which may have newer users, bans and retained messages.
+pub(crate) fn check_only(input: &Input<'_>, name: &str) -> Result<(), Error> {
+    let other = input.names().find(|other| is_export(other) && file_name(other) != file_name(name));
+    other.map_or(Ok(()), |other| Err(Error::ambiguous(name, other)))
+}
+
 /// Adds the archive's regular files to the input, and returns the name of their directory.
 pub(crate) fn unpack(input: &mut Input<'_>, name: &str) -> Result<String, Error> {
     let (bytes, at) = (input.bytes(name)?, Location::of(name));

@@ -39,6 +39,16 @@ impl Source<'_> {
     }
 }
 
+/// EMQX takes a WebSocket client's address from `X-Forwarded-For`, whoever sends it.
+fn note_forwarded_address(source: &Source<'_>, ban: &Location, plan: &mut Plan<'_>) {
+    let listeners =
+        ["ws", "wss"].map(|kind| source.config.root().get("listeners").get(kind).members());
+    let is_explicit =
+        listeners.iter().flatten().any(|(_, it)| it.get("websocket.proxy_address_header").is_set());
+    let text = "These bans miss WebSocket clients behind a proxy until you set the listener's proxy.forwardedHeader";
+    plan.note_line(if is_explicit { Wider } else { Different }, text, ban);
+}
+
 pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     if source.tables.is_none() {
         let text = "The input has no export, so retained messages, bans and all that was added in the dashboard are missing. Add the archive of `emqx ctl data export`";
@@ -70,8 +80,10 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         let subject = row.first().and_then(banned);
         match subject.and_then(|(kind, value)| Ban::new(kind, &value, until, reason, now.as_second()).ok()) {
             Some(ban) => {
-                if ban.kind == BanKind::Username {
-                    note_restricted_username(&at, plan);
+                match ban.kind {
+                    BanKind::Username => note_restricted_username(&at, plan),
+                    BanKind::Address => note_forwarded_address(source, &at, plan),
+                    BanKind::ClientId => {}
                 }
                 plan.bans.push(ban);
             }

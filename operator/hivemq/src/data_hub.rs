@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{
-    Error, Input, Location, Plan, beside, file_name, has_suffix, may_deploy, object_name,
+    Error, Input, Location, Plan, beside, file_name, has_suffix, object_name,
 };
 use serde_json::{Value, json};
 
@@ -113,11 +113,12 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
 
 /// Reports the manifests and scripts that contain a policy, possibly with escaped quotes.
 fn note_embedded_policies(input: &Input<'_>, plan: &mut Plan<'_>) {
-    for name in input.names().filter(|name| may_deploy(name) && !has_suffix(name, ".json")) {
-        if input.text(name).is_ok_and(|text| is_policy(&text.replace('\\', ""))) {
-            let advice = "The policies in these files were not read. Replace the files with the REST API's JSON responses";
-            plan.report.about(Wider, advice, name);
-        }
+    let is_read =
+        |name: &str| has_suffix(name, ".json") && input.text(name).is_ok_and(|it| is_policy(&it));
+    let files = input.deployment_files(|text| is_policy(&text.replace('\\', "")));
+    for name in files.filter(|name| !is_read(name)) {
+        let advice = "The policies in these files were not read. Replace the files with the REST API's JSON responses";
+        plan.report.about(Wider, advice, name);
     }
 }
 

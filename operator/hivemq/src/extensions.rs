@@ -3,7 +3,7 @@
 use operator_migration::{Input, file_name, has_suffix, may_deploy};
 
 /// Extensions that never authenticate or authorise, or that the import translates.
-const KNOWN_EXTENSIONS: [&str; 10] = [
+const KNOWN_EXTENSIONS: [&str; 15] = [
     "allow-all",
     "file-rbac",
     "prometheus",
@@ -14,6 +14,11 @@ const KNOWN_EXTENSIONS: [&str; 10] = [
     "kafka",
     "bridge",
     "sparkplug",
+    "postgresql-extension",
+    "mysql-extension",
+    "mongodb-extension",
+    "snowflake-extension",
+    "distributed-tracing-extension",
 ];
 
 /// The directory of the extension that a file belongs to.
@@ -38,6 +43,27 @@ fn is_in_id(next: char) -> bool {
     next.is_alphanumeric() || "-_".contains(next)
 }
 
+/// The lines that are not comments.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter(|line| !line.trim_start().starts_with('#'))
+}
+
+/// Whether a deployment file turns the allow-all extension off, or removes it.
+fn disables_allow_all(text: &str) -> bool {
+    const VARIABLE: &str = "HIVEMQ_ALLOW_ALL_CLIENTS";
+    let is_off = |rest: &str| {
+        let mut lines = rest.lines();
+        // Kubernetes has the value on the next line.
+        let (own, next) = (lines.next(), lines.next().filter(|line| line.contains("value:")));
+        !own.into_iter().chain(next).any(|line| line.contains("true"))
+    };
+    let removes = |line: &str| {
+        line.contains("allow-all") && ["rm ", "DISABLED"].iter().any(|it| line.contains(it))
+    };
+    // The image's own entrypoint removes the extension, but only if the variable says so.
+    text.split(VARIABLE).skip(1).any(is_off) || !text.contains(VARIABLE) && code(text).any(removes)
+}
+
 /// For each line with a path to HiveMQ's extensions, the directories or archives that it puts there.
 fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let has_path = |line: &&str| {
@@ -45,7 +71,7 @@ fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
             && line.to_ascii_lowercase().contains("hivemq")
             && !line.contains("hivemq.com/")
     };
-    text.lines().filter(has_path).map(|line| {
+    code(text).filter(has_path).map(|line| {
         let paths = line.split("/extensions/").skip(1);
         let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
         let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
@@ -61,7 +87,9 @@ fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
 fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
     let is_id =
         |word: &&str| word.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"));
-    installations(text).flatten().chain(text.split(|it| !is_in_id(it)).filter(is_id))
+    installations(text)
+        .flatten()
+        .chain(code(text).flat_map(|line| line.split(|it| !is_in_id(it))).filter(is_id))
 }
 
 /// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.
@@ -78,13 +106,12 @@ pub(crate) fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
 /// extensions that could reject clients.
 pub(crate) fn may_reject(input: &Input<'_>) -> bool {
     let installed = Vec::from_iter(input.names().filter(|name| extension_of(name).is_some()));
-    let is_off = |rest: &str| rest.lines().take(2).any(|line| line.contains("false"));
     let restricts = |text: String| {
-        text.split("HIVEMQ_ALLOW_ALL_CLIENTS").skip(1).any(is_off)
+        disables_allow_all(&text)
             || ["<file-rbac", "<enterprise-security-extension"].iter().any(|it| text.contains(it))
             || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
             // The operators' resources and charts have a list of extensions.
-            || text.contains("hivemq") && text.lines().any(|line| line.trim() == "extensions:")
+            || ["hivemq.com/v", "hivemq4"].iter().any(|it| text.contains(it)) && text.lines().any(|line| line.trim() == "extensions:")
             // The whole directory comes from elsewhere.
             || installed.is_empty() && installations(&text).any(|names| names.is_empty())
     };

@@ -12,7 +12,7 @@ mod xml;
 use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{
     AclRule, Audience, Error, Imported, Input, Location, Node, Options, Plan, RuleTopic, file_name,
-    has_suffix, may_deploy,
+    has_suffix,
 };
 
 use extensions::{is_disabled, may_reject, unknown_extensions};
@@ -26,17 +26,18 @@ fn is_template(name: &str) -> bool {
     file_name(name).contains("template")
 }
 
-/// Reports templates and deployment files that contain a `config.xml`, since HiveMQ may run with theirs.
-fn note_unread_configs(input: &Input<'_>, plan: &mut Plan<'_>) {
-    let is_unread = |name: &&str| {
-        may_deploy(name) && !is_example(name) && (is_template(name) || !has_suffix(name, ".xml"))
+/// Reports templates and deployment files that contain a `config.xml`, since HiveMQ may run with
+/// theirs. If the input has none, it also reports those that install one.
+fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>) {
+    let has_one = |text: &str| {
+        ["</hivemq>", "\\u003c/hivemq"].iter().any(|end| text.contains(end))
+            || !has_config && text.contains("conf/config.xml")
     };
-    for name in input.names().filter(is_unread) {
-        let text = input.text(name).unwrap_or_default();
-        if text.contains("</hivemq>") {
-            let advice = "These files contain listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove them";
-            plan.report.about(Wider, advice, name);
-        }
+    let is_unread =
+        |name: &&str| !is_example(name) && (is_template(name) || !has_suffix(name, ".xml"));
+    for name in input.deployment_files(has_one).filter(is_unread) {
+        let advice = "These files contain or install listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove other copies";
+        plan.report.about(Wider, advice, name);
     }
 }
 
@@ -52,8 +53,8 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
         |name: &&str| has_suffix(name, ".xml") && !is_copy(name) && !is_disabled(input, name);
     let all = Vec::from_iter(input.names().filter(is_in_use).filter(has_root));
     let found = input.only(all.iter().copied())?;
-    // A deployment may mount either file into the extension's directory.
-    if let Some(name) = found.as_ref().filter(|_| root != "hivemq") {
+    // A deployment may mount any of them.
+    if let Some(name) = &found {
         input.check_same(name, all.into_iter())?;
     }
     Ok(found)
@@ -88,7 +89,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
     // A named file excludes its alternatives.
     if files[0].is_none() || files[0] != input.main {
-        note_unread_configs(input, &mut plan);
+        note_unread_configs(input, files[0].is_some(), &mut plan);
     }
     let mut unknown = unknown_extensions(input);
     let security = find(input, "enterprise-security-extension")?;

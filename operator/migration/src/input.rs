@@ -66,12 +66,14 @@ pub fn file_name(path: &str) -> &str {
     path.rsplit(['/', '\\']).next().unwrap_or(path)
 }
 
-/// Whether a file could start a broker or set its variables. Only documents, examples, logs and
-/// archives cannot.
+/// Whether a file could start a broker or set its variables. Only documents, examples, logs,
+/// backups, ignore files and archives cannot.
 #[must_use]
 pub fn may_deploy(name: &str) -> bool {
-    const OTHERS: [&str; 10] =
-        [".md", ".adoc", ".rst", ".html", ".pdf", ".log", ".gz", ".tgz", ".zip", ".jar"];
+    const OTHERS: [&str; 14] = [
+        ".md", ".adoc", ".rst", ".html", ".pdf", ".log", ".gz", ".tgz", ".zip", ".jar", ".bak",
+        ".orig", "~", "ignore",
+    ];
     let name = file_name(name).to_ascii_lowercase();
     !OTHERS.iter().any(|end| name.ends_with(end))
         && !name.contains(".log.")
@@ -217,6 +219,12 @@ impl<'a> Input<'a> {
         };
         let best = names().map(common).max().filter(|best| *best > 0);
         self.only(names().filter(|name| Some(common(name)) == best))
+    }
+
+    /// The files that [`may_deploy`], and whose text satisfies `has`.
+    pub fn deployment_files(&self, has: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
+        self.names()
+            .filter(move |name| may_deploy(name) && self.text(name).is_ok_and(|it| has(&it)))
     }
 
     /// Checks that the `others` have the same text as `name`, so that it does not matter which is in use.

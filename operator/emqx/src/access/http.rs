@@ -99,7 +99,7 @@ pub(super) fn template(
     if plan.has_optional_certificates
         && ["cert_common_name}", "cert_subject}"].iter().any(|it| setting.mentions(it))
         && !plan.keeps_without(
-            "decisions about optional client certificates",
+            "decisions about optional or proxied client certificates",
             "these services are",
             setting.describe(),
         )

@@ -19,6 +19,9 @@ pub(super) const RESTRICTING: [&str; 6] = [
     "EMQX_EXHOOK__",
 ];
 
+/// What a script can use to change the access settings of a running node.
+const RUNTIME_CHANGES: [&str; 3] = ["api/v5/auth", "ctl conf load", "ctl data import"];
+
 /// The files that may override settings, but that the input lacks.
 pub(super) fn gaps(
     input: &Input<'_>,
@@ -39,7 +42,7 @@ pub(super) fn gaps(
     gaps
 }
 
-/// Reports the restricting variables in files that the import has not parsed. Returns those that are
+/// Reports the restricting variables and sections in files that the import has not parsed. Returns those that are
 /// gaps. One that replaces an access setting with another value stops the import.
 pub(super) fn unread_variables(
     source: &Source<'_>,
@@ -56,11 +59,14 @@ pub(super) fn unread_variables(
             gaps.push(name.to_owned());
             continue;
         };
-        // Without the dashboard's file, what a script has added through the API is unknown.
-        if !has_dashboard && text.contains("api/v5/auth") {
-            gaps.push(format!("{name} /api/v5"));
-        }
+        // Without the dashboard's file, what a script has added is unknown.
+        let change = RUNTIME_CHANGES.iter().find(|it| !has_dashboard && text.contains(*it));
+        gaps.extend(change.map(|it| format!("{name} {it}")));
         let is_read = read.iter().any(|it| it == name);
+        let is_copy = || read.iter().any(|it| input.text(it).is_ok_and(|own| own == text));
+        if has_access_section(&text) && !is_read && !is_copy() {
+            gaps.push(name.to_owned());
+        }
         for (number, word, value) in restricting(&text) {
             let own = variables.get(word).map(|(value, _)| value.as_deref());
             let setting =
@@ -83,6 +89,19 @@ pub(super) fn unread_variables(
         }
     }
     gaps
+}
+
+/// Whether a text, such as a template or a ConfigMap, has EMQX's section `authentication` or
+/// `authorization`.
+fn has_access_section(text: &str) -> bool {
+    let is_section = |line: &str| {
+        let rest = ["authentication", "authorization"]
+            .iter()
+            .find_map(|it| line.trim_start().strip_prefix(it));
+        rest.is_some_and(|rest| rest.trim_start().starts_with(['.', '{', '[', '=', ':']))
+    };
+    ["mechanism", "no_match", "sources"].iter().any(|it| text.contains(it))
+        && text.lines().any(is_section)
 }
 
 /// The restricting variables that a text names: each line number, name and assigned value.

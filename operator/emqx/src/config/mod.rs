@@ -136,6 +136,9 @@ pub(crate) fn load<'a>(
     let mut layers =
         if is_alone { vec![None; LAYERS.len()] } else { find_layers(&input, main.as_ref())? };
     let archive = choose(&input, Kind::Archive, &archive::is_export)?;
+    if let Some(name) = archive.as_ref().filter(|_| !is_alone) {
+        archive::check_only(&input, name)?;
+    }
     let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
     let has_node = deployment.is_some() || layers[2].is_some();
     let deployment = deployment.unwrap_or_default();

@@ -79,6 +79,21 @@ fn selects(query: &Query, text: &str) -> bool {
     Template::parse(text).is_ok_and(|template| query.check(&template).is_ok())
 }
 
+/// Whether a condition may use the client's username, itself or through an alias.
+fn tests_username(sql: &str) -> bool {
+    let sql = sql.to_ascii_lowercase();
+    let words = Vec::from_iter(
+        sql.split(|it: char| !it.is_alphanumeric() && !"._".contains(it))
+            .filter(|it| !it.is_empty()),
+    );
+    let is_username = |word: &&str| ["username", "from_username"].contains(word);
+    let start = words.iter().position(|word| ["where", "incase"].contains(word));
+    let (columns, conditions) = words.split_at(start.unwrap_or(words.len()));
+    let is_tested =
+        |part: &[&str]| is_username(&part[0]) && part[1] == "as" && conditions.contains(&part[2]);
+    conditions.iter().any(is_username) || columns.windows(3).any(is_tested)
+}
+
 /// The defaults of an action's payload, QoS and RETAIN flag. An empty payload means the whole row.
 type Defaults = [&'static str; 3];
 const REPUBLISH: Defaults = ["${payload}", "${qos}", "${retain}"];
@@ -198,9 +213,7 @@ impl Integrations<'_, '_> {
         if actions.is_empty() {
             return Ok(Err("None of their actions is supported".to_owned()));
         }
-        let lower = sql.to_ascii_lowercase();
-        let mut conditions = ["where", "incase"].into_iter().filter_map(|it| lower.split_once(it));
-        if conditions.any(|(_, rest)| rest.contains("username")) {
+        if tests_username(sql) {
             note_restricted_username(rule.describe(), self.plan);
         }
         self.plan.add_object(

@@ -373,11 +373,15 @@ fn a_query_that_selects_every_column_is_said_to_grant_no_superuser_access() {
 
 #[test]
 fn a_service_that_decides_by_an_optional_certificate_is_omitted_unless_the_user_accepts_it() {
-    let conf = r#"listeners.ssl.default.ssl_options.verify = verify_peer
-        authentication = [{mechanism = password_based, backend = http, url = "http://a/", body.cn = "${cert_common_name}"}]"#;
-    for accepts_wider in [false, true] {
-        let spec = spec(&try_import(&[("emqx.conf", conf)], accepts_wider).unwrap());
-        assert_eq!(spec["authentication"][0].is_object(), accepts_wider);
+    let conf = r#"authentication = [{mechanism = password_based, backend = http, url = "http://a/", body.cn = "${cert_common_name}"}]"#;
+    for listener in
+        ["ssl.default.ssl_options.verify = verify_peer", "tcp.default.proxy_protocol = true"]
+    {
+        let files = [("emqx.conf", format!("{conf}\nlisteners.{listener}"))];
+        for accepts_wider in [false, true] {
+            let spec = spec(&try_import(&files, accepts_wider).unwrap());
+            assert_eq!(spec["authentication"][0].is_object(), accepts_wider, "{listener}");
+        }
     }
 }
 
@@ -393,6 +397,12 @@ fn no_rule_is_imported_whose_condition_would_see_other_values() {
     let count = |sql| imported(&[("emqx.conf", &conf(sql))]).manifests.integrations.len();
     assert_eq!(count("SELECT username, payload FROM t"), 1);
     assert_eq!(count("SELECT * FROM t WHERE client_attrs.tier = 'paid'"), 0);
-    let error = error(&[("emqx.conf", conf("SELECT * FROM t WHERE username != 'viewer'"))]);
-    assert!(error.contains("by username"), "{error}");
+    assert_eq!(count("SELECT * FROM t WHERE payload.username = 'a'"), 1);
+    for sql in [
+        "SELECT * FROM t WHERE username != 'a'",
+        "SELECT username AS u, payload FROM t WHERE u != 'a'",
+    ] {
+        let error = error(&[("emqx.conf", conf(sql))]);
+        assert!(error.contains("by username"), "{error}");
+    }
 }

@@ -188,6 +188,8 @@ fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
         let compose = format!(
             "{{services: {{a: {{image: emqx, {service}}}}}, configs: {{main: {{file: closed.conf}}}}}}"
         );
+        // An unread file with these sections would close the cluster by itself.
+        let closed = if service.starts_with("configs") { closed } else { "" };
         let spec = spec(&imported(&[("compose.yaml", &compose), ("closed.conf", closed)]));
         let is_open = [
             spec["authentication"][0]["acceptAll"] == true,

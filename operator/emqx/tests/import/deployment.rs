@@ -147,6 +147,8 @@ fn a_restriction_is_found_however_the_broker_is_started() {
         &[("run.sh", DENY)][..],
         &[("emqx.distributed.sh", DENY)],
         &[("run-example.sh", DENY)],
+        &[("emqx.conf.j2", strict)],
+        &[("init.sh", "emqx ctl conf load /srv/auth")],
         &[("emqx.service", DENY)],
         &[(".env.production", DENY)],
         &[("emqx.service.d/override.conf", DENY)],

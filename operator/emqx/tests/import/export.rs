@@ -182,6 +182,25 @@ fn a_ban_by_username_stops_the_import_if_tokens_replace_the_name() {
 }
 
 #[test]
+fn a_ban_by_address_stops_the_import_if_a_proxy_supplies_the_address() {
+    let ban = table(r#"{emqx_banned, {peerhost, {192, 0, 2, 1}}, "admin", "", 1, infinity}."#);
+    let conf = "listeners.ws.default.websocket.proxy_address_header = x-real-ip";
+    let files = [(NAME, archive(&[("emqx_banned", ban)])), ("emqx.conf", conf.into())];
+    assert!(error(&files).contains("proxy.forwardedHeader"));
+    assert_says(
+        &try_import(&files[..1], false).unwrap(),
+        Difference::Different,
+        &["proxy.forwardedHeader"],
+    );
+}
+
+#[test]
+fn a_second_export_is_an_error_wherever_it_lies() {
+    let newer = "data/backup/emqx-export-2.tar.gz";
+    assert!(error(&[(NAME, archive(&[])), (newer, archive(&[]))]).contains(newer));
+}
+
+#[test]
 fn an_api_key_can_only_publish_over_http() {
     let conf = "api_key.bootstrap_file = keys\nauthorization.no_match = deny";
     let there = imported(&[

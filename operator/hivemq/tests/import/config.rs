@@ -91,6 +91,12 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("enable: hivemq-enterprise-security-extension", false),
         ("apiVersion: hivemq.com/v1\nspec:\n  extensions:\n  - id: auth", false),
         ("data: {credentials.xml: <file-rbac/>}", false),
+        ("HIVEMQ_ALLOW_ALL_CLIENTS: 0\nOTHER: true", false),
+        ("- name: HIVEMQ_ALLOW_ALL_CLIENTS\n  value: 'true'", true),
+        ("RUN touch extensions/hivemq-allow-all-extension/DISABLED", false),
+        ("RUN rm -rf extensions/hivemq-allow-all-extension", false),
+        ("# - /srv/a:/opt/hivemq/extensions/own", true),
+        ("extensions:\n  health_check: {target: hivemq}", true),
         ("# See https://www.hivemq.com/extensions/", true),
     ] {
         let spec = spec(&imported(&[("config.xml", CONFIG), ("deploy.yaml", yaml)]));
@@ -106,6 +112,11 @@ fn no_plaintext_listener_is_assumed_in_place_of_listeners_that_were_not_read() {
         let error = error(&[("credentials.xml", "<file-rbac/>"), (name, &config)]);
         assert!(error.contains(name) && error.contains("were not read"), "{error}");
     }
+    let mount = ("compose.yaml", "- /etc/hivemq/config.xml:/opt/hivemq/conf/config.xml");
+    assert!(error(&[("credentials.xml", "<file-rbac/>"), mount]).contains("were not read"));
+    let two = error(&[("config.xml", "<hivemq/>"), ("prod/config.xml", &config)]);
+    assert!(two.contains("prod/config.xml"), "{two}");
+    imported(&[("config.xml", &config), ("config.xml.bak", CONFIG), mount]);
     let edge = imported(&[("config.xml", &config.replace("listeners", "mqtt-listeners"))]);
     let listeners = &edge.manifests.cluster.spec.listeners;
     assert_eq!(Vec::from_iter(listeners.iter().map(|it| it.port)), [8883]);

@@ -119,8 +119,13 @@ fn a_policy_is_never_read_as_the_schema_of_the_same_name() {
 #[test]
 fn a_policy_inside_a_manifest_or_script_stops_the_import() {
     let policy = policy("ALL_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
-    for text in [format!("data:\n  p: |\n    {policy}"), format!("curl -d {policy:?}")] {
-        let error = error(&[("config.xml", "<hivemq/>"), ("deploy", &text)]);
+    for text in [
+        format!("data:\n  p: |\n    {policy}"),
+        format!("curl -d {policy:?}"),
+        json!({"raw": policy}).to_string(),
+    ] {
+        let name = if text.starts_with('{') { "requests.json" } else { "deploy" };
+        let error = error(&[("config.xml", "<hivemq/>"), (name, &text)]);
         assert!(error.contains("policies in these files were not read"), "{error}");
     }
 }

@@ -112,6 +112,7 @@ impl Plan<'_> {
             self.report.about(Different, text, setting.describe());
         }
         if has_proxy {
+            self.has_optional_certificates = true;
             let text = "These listeners trust every peer's PROXY header, as before. Narrow proxy.trusted to your load balancer";
             self.report.about(Different, text, setting.describe());
         }

@@ -72,7 +72,8 @@ pub struct Plan<'a> {
     pub client_ca: Option<String>,
     /// Whether a user is missing, so that its name or client ID is free for others.
     pub has_omitted_users: bool,
-    /// Whether a listener of the source accepts client certificates that Dunlin does not request.
+    /// Whether the source may see client certificates that Dunlin does not: optional ones, or those
+    /// in a PROXY header.
     pub has_optional_certificates: bool,
     users: BTreeMap<String, User>,
     acls: acls::Levels,
