@@ -10,6 +10,7 @@ mod plan;
 mod report;
 mod settings;
 pub mod tls;
+pub mod yaml;
 
 pub use backup::write_backup;
 pub use error::Error;
@@ -21,4 +22,4 @@ pub use plan::{
     Plan, QOS0_ADVICE, RuleTopic, User, expand_username,
 };
 pub use report::{Difference, Report};
-pub use settings::{DEPTH_MAX, Node, NodeValue, Setting};
+pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting};

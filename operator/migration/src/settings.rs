@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use broker_config::replace_placeholders;
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 use indexmap::IndexMap;
 
@@ -9,6 +10,8 @@ use crate::{Error, Location};
 
 /// Maximum nesting of a configuration.
 pub const DEPTH_MAX: usize = 48;
+/// Limits all substitutions in a file together, since each line can double a value.
+pub const EXPANSION_BYTES_MAX: usize = 16 << 20;
 
 /// A value with its origin.
 #[derive(Debug, Clone)]
@@ -57,6 +60,31 @@ impl Node {
     #[must_use]
     pub const fn root(&self) -> Setting<'_> {
         Setting { node: Some(self), path: String::new() }
+    }
+
+    /// Resolves each value for whose every `${NAME}` `find` has a text.
+    pub fn substitute(&mut self, find: &dyn Fn(&str) -> Option<String>) {
+        self.substitute_within(&mut { EXPANSION_BYTES_MAX }, find);
+    }
+
+    fn substitute_within(&mut self, room: &mut usize, find: &dyn Fn(&str) -> Option<String>) {
+        match &mut self.value {
+            NodeValue::Unresolved(text) if !text.is_empty() => {
+                let resolved = replace_placeholders(text, |name| {
+                    let value = find(name).ok_or(())?;
+                    *room = room.checked_sub(value.len()).ok_or(())?;
+                    Ok::<_, ()>(value)
+                });
+                resolved.into_iter().for_each(|text| self.value = NodeValue::Text(text));
+            }
+            NodeValue::List(items) => {
+                items.iter_mut().for_each(|item| item.substitute_within(room, find));
+            }
+            NodeValue::Map(members) => {
+                members.values_mut().for_each(|member| member.substitute_within(room, find));
+            }
+            _ => {}
+        }
     }
 }
 

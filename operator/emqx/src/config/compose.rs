@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use operator_migration::Difference::Different;
-use operator_migration::{Error, Input, Location, Plan, beside, file_name};
+use operator_migration::yaml::{Lines, environment, list, scalar};
+use operator_migration::{EXPANSION_BYTES_MAX, Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
 use super::deployment::{Deployment, note_unread};
 use super::overrides;
-use super::variables::{EXPANSION_BYTES_MAX, Variables, interpolate, read_env_file, uses_default};
-use super::yaml::{Lines, list, scalar};
+use super::variables::{Variables, interpolate, read_env_file, uses_default};
 
 const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
 
@@ -63,22 +63,6 @@ pub(super) fn variant((_, service): (&String, &Value)) -> BTreeSet<String> {
     all.chain(volumes)
         .chain(others.flat_map(|key| list(&service[key]).filter_map(scalar)))
         .collect()
-}
-
-/// A service's own variables. One without a value comes from the project.
-fn environment(service: &Value) -> Vec<(String, Option<String>)> {
-    match &service["environment"] {
-        Value::Object(pairs) => {
-            pairs.iter().map(|(name, value)| (name.clone(), scalar(value))).collect()
-        }
-        lines => list(lines)
-            .filter_map(scalar)
-            .map(|line| match line.split_once('=') {
-                Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
-                None => (line, None),
-            })
-            .collect(),
-    }
 }
 
 /// The sources and targets of a service's `volumes`.

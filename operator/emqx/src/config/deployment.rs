@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use operator_migration::Difference::Different;
+use operator_migration::yaml::{Lines, documents, is_yaml};
 use operator_migration::{Error, Input, Location, Plan};
 use serde_json::Value;
 
 use super::variables::Variables;
-use super::yaml::{Lines, documents, is_yaml};
 use super::{compose, overrides, resource};
 
 /// The configuration inside a resource.

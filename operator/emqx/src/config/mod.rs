@@ -10,10 +10,9 @@ mod overrides;
 mod paths;
 mod resource;
 mod variables;
-mod yaml;
 
-use broker_config::replace_placeholders;
 use operator_migration::Difference::{Different, Note, Unsupported};
+use operator_migration::yaml::is_yaml;
 use operator_migration::{
     Error, Input, Location, Node, NodeValue, Plan, Setting, beside, file_name, has_suffix,
 };
@@ -23,8 +22,7 @@ use crate::{Source, access, archive};
 use deployment::{Deployment, InlineConfig, deploys_emqx};
 pub(crate) use paths::container_path;
 use paths::may_stand_for;
-use variables::{EXPANSION_BYTES_MAX, Variables, read_env_file};
-use yaml::is_yaml;
+use variables::{Variables, read_env_file};
 
 const HOME: &str = "/opt/emqx";
 /// The configuration files. A later one overrides the earlier ones.
@@ -288,25 +286,7 @@ fn resolve(config: &mut Node, variables: &Variables) {
         Some(NodeValue::Text(text)) => Some(text.clone()),
         _ => variables.get(name)?.0.clone(),
     };
-    substitute(config, &mut { EXPANSION_BYTES_MAX }, &find);
-}
-
-fn substitute(node: &mut Node, room: &mut usize, find: &dyn Fn(&str) -> Option<String>) {
-    match &mut node.value {
-        NodeValue::Unresolved(text) if !text.is_empty() => {
-            let resolved = replace_placeholders(text, |name| {
-                let value = find(name.trim_start_matches('?')).ok_or(())?;
-                *room = room.checked_sub(value.len()).ok_or(())?;
-                Ok::<_, ()>(value)
-            });
-            resolved.into_iter().for_each(|text| node.value = NodeValue::Text(text));
-        }
-        NodeValue::List(items) => items.iter_mut().for_each(|item| substitute(item, room, find)),
-        NodeValue::Map(members) => {
-            members.values_mut().for_each(|member| substitute(member, room, find))
-        }
-        _ => {}
-    }
+    config.substitute(&|name| find(name.trim_start_matches('?')));
 }
 
 impl Source<'_> {

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
+use operator_migration::yaml::{documents, is_yaml, scalar};
 use operator_migration::{Error, Input, Location};
 use serde_json::Value;
-
-use super::yaml::{documents, is_yaml, scalar};
 
 type Entries = BTreeMap<String, Vec<u8>>;
 

@@ -2,12 +2,12 @@
 //! narrower can be assumed about those, so each stops the import unless the user accepts it.
 
 use operator_migration::Difference::{Unsupported, Wider};
+use operator_migration::yaml::{Lines, documents, is_yaml};
 use operator_migration::{Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
 use super::completeness::RESTRICTING;
 use super::deployment::deploys_emqx;
-use super::yaml::{Lines, documents, is_yaml};
 
 pub(super) const ADVICE: &str = "These can replace the access settings that the import has read. Put their result into the files or variables, and remove them";
 /// The fields of a service or pod template that run code.

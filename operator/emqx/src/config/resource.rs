@@ -1,14 +1,14 @@
 //! Reads an `EMQX` resource, with its Secrets and ConfigMaps.
 
 use operator_migration::Difference::{Different, Translated, Unsupported};
-use operator_migration::{Error, Input, Location, Plan};
+use operator_migration::yaml::{Lines, list, scalar};
+use operator_migration::{EXPANSION_BYTES_MAX, Error, Input, Location, Plan};
 use serde_json::{Value, json};
 
 use super::deployment::{Deployment, InlineConfig, note_unread};
 use super::objects::Objects;
 use super::overrides;
-use super::variables::{EXPANSION_BYTES_MAX, Variables};
-use super::yaml::{Lines, list, scalar};
+use super::variables::Variables;
 
 /// The fields that limit who can reach a Service.
 const SERVICE_RESTRICTIONS: [&str; 3] =

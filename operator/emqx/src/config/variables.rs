@@ -3,12 +3,9 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
+use operator_migration::{DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue};
 
 use super::hocon::{merge, nested, parse_value};
-
-/// Limits all substitutions in a file together, since each line can double a value.
-pub(super) const EXPANSION_BYTES_MAX: usize = 16 << 20;
 
 /// The prefixes of values that SOPS or a Vault integration replaces before EMQX starts.
 const SECRET_REFERENCES: [&str; 3] = ["ENC[", "<path:", "vault:"];
