@@ -7,6 +7,7 @@ mod config;
 mod data_hub;
 mod extensions;
 mod rbac;
+mod variables;
 mod xml;
 
 use operator_migration::Difference::{Different, Unsupported, Wider};
@@ -86,7 +87,11 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         Some(name) => xml::parse(name, &input.text(name)?),
         None => Ok(Node::map(Location::of("(default)"))),
     };
-    let (config, credentials, extension) = (read(&files[0])?, read(&files[1])?, read(&files[2])?);
+    let (mut config, credentials, extension) =
+        (read(&files[0])?, read(&files[1])?, read(&files[2])?);
+    if let Some(name) = &files[0] {
+        variables::resolve(&mut config, &input.text(name)?, input, &mut plan);
+    }
     // A named file excludes its alternatives.
     if files[0].is_none() || files[0] != input.main {
         note_unread_configs(input, files[0].is_some(), &mut plan);

@@ -204,7 +204,7 @@ impl<'a> Setting<'a> {
             }
             NodeValue::Text(text) => Ok(Some(text)),
             NodeValue::Unresolved(_) => Err(self.error(
-                "depends on a variable whose value is not in the input: replace it with the value",
+                "depends on a variable whose value the input does not determine: replace it with the value",
             )),
             _ => Err(self.error("must be a single value")),
         }

@@ -123,6 +123,35 @@ fn no_plaintext_listener_is_assumed_in_place_of_listeners_that_were_not_read() {
 }
 
 #[test]
+fn a_variable_is_resolved_only_if_all_deployment_files_agree_on_its_value() {
+    let pod = |entry| format!("spec:\n  containers:\n  - env: [{{name: PORT, {entry}}}]");
+    let (literal, secret) = (pod("value: '1999'"), pod("valueFrom: {secretKeyRef: {key: p}}"));
+    let compose = |entry| format!("services: {{hivemq: {{environment: {entry}}}}}");
+    for (files, is_resolved) in [
+        (vec![("pod.yaml", &literal)], true),
+        (vec![("pod.yaml", &literal), ("compose.yml", &compose("[PORT=1999]"))], true),
+        (vec![("pod.yaml", &literal), ("compose.yml", &compose("{PORT: 1998}"))], false),
+        (vec![("pod.yaml", &literal), ("prod.yaml", &secret)], false),
+        (vec![("pod.yaml", &literal), ("run.sh", &"PORT=1998 hivemq".to_owned())], false),
+        (vec![("compose.yml", &compose("[PORT]"))], false),
+        (vec![("compose.yml", &compose("[PORT=$OTHER]"))], false),
+    ] {
+        for reference in ["${PORT}", "${ENV:PORT}"] {
+            let config = CONFIG.replace("1884", reference);
+            let all = files.iter().map(|(name, text)| (*name, text.as_str()));
+            let all = Vec::from_iter(all.chain([("config.xml", config.as_str())]));
+            if is_resolved {
+                let there = imported(&all);
+                assert_eq!(spec(&there)["listeners"][0]["port"], 1_999);
+                assert_says(&there, Different, "pod.yaml:3 PORT");
+            } else {
+                assert!(error(&all).contains("port depends on a variable"), "{files:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn entities_nesting_and_mistakes_are_refused_with_what_to_change() {
     for (text, expected) in [
         ("<!DOCTYPE a [<!ENTITY e SYSTEM 'other.xml'>]><hivemq>&e;</hivemq>", "remove the DOCTYPE"),
