@@ -8,8 +8,7 @@ use crate::Source;
 use crate::units::{bytes, millis};
 
 /// Settings that forbid something, and the value that does not.
-const RESTRICTIONS: [(&str, &str); 6] = [
-    ("max_clientid_len", "65535"),
+const RESTRICTIONS: [(&str, &str); 5] = [
     ("max_qos_allowed", "2"),
     ("retain_available", "true"),
     ("wildcard_subscription", "true"),
@@ -42,6 +41,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
         bytes(&mqtt("max_packet_size"))?.unwrap_or(1 << 20),
         &mqtt("max_packet_size"),
     );
+    plan.limit_client_ids(&mqtt("max_clientid_len"))?;
     let queued =
         mqtt("max_mqueue_len").number()?.map_or(1_000, |it| if it == 0 { u64::MAX } else { it });
     let durable =

@@ -14,8 +14,7 @@ const TYPES: [(&str, &str); 4] = [
     ("tls-websocket-listener", "wss"),
 ];
 /// Settings that forbid something, and the value that does not.
-const RESTRICTIONS: [(&str, &str); 7] = [
-    ("restrictions.max-client-id-length", "65535"),
+const RESTRICTIONS: [(&str, &str); 6] = [
     ("restrictions.max-topic-length", "65535"),
     ("security.allow-empty-client-id.enabled", "true"),
     ("mqtt.quality-of-service.max-qos", "2"),
@@ -134,6 +133,7 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let mqtt = config.get("mqtt");
     let packet = mqtt.get("packets.max-packet-size");
     plan.limit_packets(packet.number()?.unwrap_or(256 << 20), &packet);
+    plan.limit_client_ids(&config.get("restrictions.max-client-id-length"))?;
     plan.limit_queues(50, mqtt.get("queued-messages.max-queue-size").number()?.unwrap_or(1_000));
     let strategy = mqtt.get("queued-messages.strategy");
     if strategy.text_or("discard")? != "discard" {

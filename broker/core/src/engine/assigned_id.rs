@@ -23,7 +23,11 @@ impl Engine {
             let id = match (self.config.mqtt.profile, prefix.as_deref()) {
                 (Profile::Dunlin, prefix) => {
                     let prefix = prefix.unwrap_or("dunlin-");
-                    format!("{prefix}{:016x}{:x}", self.draw(0), self.assigned_ids)
+                    let mut id = format!("{prefix}{:016x}{:x}", self.draw(0), self.assigned_ids);
+                    // A client may reconnect with this ID. The random part alone keeps it unique.
+                    let max = usize::from(self.config.mqtt.client_id_bytes_max);
+                    id.truncate(max.saturating_sub(required.len()).max(prefix.len() + 16));
+                    id
                 }
                 // Use Mosquitto's format, which users recognise and some naming rules rely on.
                 (Profile::Mosquitto, prefix) => {

@@ -106,6 +106,9 @@ impl Engine {
             false if self.callers.contains_key(&id) => ClientId::http(),
             false => ClientId::new(connect.client_id),
         };
+        if connect.client_id.len() > self.config.mqtt.client_id_bytes_max.into() {
+            return Err(Fault::IdLength);
+        }
         let prefix = self.listeners().options_of(slot_of(id)).required_client_id_prefix.as_deref();
         if prefix.is_some_and(|it| !client_id.is_http() && !client_id.as_str().starts_with(it)) {
             return Err(Fault::IdPrefix);

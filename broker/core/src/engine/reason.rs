@@ -25,6 +25,8 @@ pub(super) enum Fault {
     Code(ReasonCode),
     /// The Client Identifier lacks the listener's prefix.
     IdPrefix,
+    /// The Client Identifier exceeds `mqtt.client_id_bytes_max`.
+    IdLength,
     /// An administrator ends the connection.
     Administrator,
     /// The client is being rebalanced to another broker.
@@ -122,6 +124,7 @@ impl Fault {
             Self::Code(reason_code) => *reason_code,
             Self::Stream(_) => ReasonCode::ImplementationSpecificError,
             Self::IdPrefix => ReasonCode::NotAuthorized,
+            Self::IdLength => ReasonCode::ClientIdentifierNotValid,
             // Drains use the same code, so clients already reconnect after it.
             Self::Moved => ReasonCode::ServerShuttingDown,
             // DISCONNECT has no code for a ban.
@@ -142,6 +145,10 @@ impl Fault {
             Self::State(text) | Self::Stream(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
+            Self::IdLength => {
+                let max = config.mqtt.client_id_bytes_max;
+                Some(format!("the client ID is longer than {max} bytes").into())
+            }
             Self::Revoked => Some("the client's certificate is revoked".into()),
             Self::Banned { kind, until, .. } => Some(banned(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),

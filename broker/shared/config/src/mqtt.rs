@@ -21,6 +21,8 @@ const RESPONSE_INFORMATION_BYTES_MAX: usize = 1024;
 const TOPIC_LEVELS_MAX: u16 = 201;
 const TOPIC_LEVELS_DEFAULT: u16 = 128;
 const TOPIC_ALIAS_MAXIMUM_OUTBOUND: u16 = 32;
+/// Every server must accept client IDs of this length. [MQTT-3.1.3-5]
+const CLIENT_ID_BYTES_MIN: u16 = 23;
 
 /// `[mqtt]`: packet and connection limits, and protocol options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -50,6 +52,9 @@ pub struct Mqtt {
     /// 201, as in Mosquitto; default: 128.
     #[serde(skip_serializing_if = "is_u16::<TOPIC_LEVELS_DEFAULT>")]
     pub topic_levels_max: u16,
+    /// Maximum length of the client ID in a CONNECT, in bytes. At least 23; default: 65,535.
+    #[serde(skip_serializing_if = "is_u16::<{ u16::MAX }>")]
+    pub client_id_bytes_max: u16,
     /// Timeout from accept to CONNACK, including the TLS handshake, in seconds.
     pub connect_timeout_seconds: u16,
     /// Output buffer limit per client, in bytes; above it, QoS 0 messages are dropped.
@@ -84,6 +89,7 @@ impl Default for Mqtt {
             keep_alive_max_seconds: 3_600,
             message_expiry_max_seconds: 0,
             topic_levels_max: TOPIC_LEVELS_DEFAULT,
+            client_id_bytes_max: u16::MAX,
             connect_timeout_seconds: 10,
             output_bytes_max: 4 * 1024 * 1024,
             shared_subscription_strategy: SharedSubscriptionStrategy::default(),
@@ -106,6 +112,7 @@ impl Mqtt {
         let min = if self.is_strict() { PACKET_BYTES_MIN } else { MOSQUITTO_PACKET_BYTES_MIN };
         range("mqtt.packet_bytes_max", packet, min, PACKET_BYTES_MAX)?;
         range("mqtt.topic_levels_max", self.topic_levels_max, 1, TOPIC_LEVELS_MAX)?;
+        range("mqtt.client_id_bytes_max", self.client_id_bytes_max, CLIENT_ID_BYTES_MIN, u16::MAX)?;
         range("mqtt.receive_maximum", self.receive_maximum, 1, u16::MAX)?;
         range("mqtt.connect_timeout_seconds", self.connect_timeout_seconds, 1, 600)?;
         holds_packet("mqtt.output_bytes_max", self.output_bytes_max.into(), self)?;

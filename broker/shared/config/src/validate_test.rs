@@ -382,6 +382,7 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
         refused(|raw| raw.limits.memory_bytes_max = 1 << 20),
         refused(|raw| raw.mqtt.topic_levels_max = 0),
         refused(|raw| raw.mqtt.topic_levels_max = 202),
+        refused(|raw| raw.mqtt.client_id_bytes_max = 22),
         refused(|raw| raw.sessions.subscriptions_max = 0),
     ];
     for error in errors {

@@ -121,7 +121,8 @@ fn emqx_settings_wait_for_level_9_and_no_later_provider_decides_instead() {
         {name: first, http: {url: 'https://a/'}},
         {name: web, httpTemplate: {url: 'https://a/${clientid}'}},
         {name: later, http: {url: 'https://b/'}}],
-        brokerConfig: {cluster: {feature_level_max: 8}, mqtt: {on_denial: disconnect, emqx_compatibility: true}}}";
+        brokerConfig: {cluster: {feature_level_max: 8},
+          mqtt: {on_denial: disconnect, emqx_compatibility: true, client_id_bytes_max: 64}}}";
     for (level, providers) in [(8, 1), (9, 3)] {
         let mut cluster = validated(spec);
         let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
@@ -129,8 +130,9 @@ fn emqx_settings_wait_for_level_9_and_no_later_provider_decides_instead() {
         let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;
         assert_eq!(Config::parse(&text).unwrap().authentication.len(), providers);
         assert_eq!(
-            ["on_denial", "emqx_compatibility"].map(|key| text.contains(key)),
-            [level == 9; 2]
+            ["on_denial", "emqx_compatibility", "client_id_bytes_max"]
+                .map(|key| text.contains(key)),
+            [level == 9; 3]
         );
     }
 }

@@ -76,7 +76,8 @@ impl ValidatedCluster {
 
     /// Defers the first such provider with all later ones, which could accept clients that it rejects.
     fn hold_back_emqx(&mut self, history: &History) -> Option<Problem> {
-        const KEYS: [(&str, &str); 3] = [
+        const KEYS: [(&str, &str); 4] = [
+            ("mqtt", "client_id_bytes_max"),
             ("mqtt", "on_denial"),
             ("mqtt", "emqx_compatibility"),
             ("sessions", "mqtt3_expiry_seconds"),

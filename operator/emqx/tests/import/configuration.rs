@@ -155,7 +155,7 @@ fn the_import_stops_where_it_cannot_allow_less() {
         "mqtt.retain_available = false",
         "exhook.servers = [{name = a}]",
         "mqtt.use_username_as_clientid = true",
-        "mqtt.max_clientid_len = 23",
+        "mqtt.max_clientid_len = 22",
         r#"authentication {backend = redis, server = r, cmd = "HMGET mqtt_user:${username} salt"}"#,
     ] {
         let files = [("emqx.conf", format!("\n{setting}"))];

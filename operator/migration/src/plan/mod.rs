@@ -25,6 +25,8 @@ use crate::{Error, Location, Manifests, Report, Setting, object_name};
 
 /// The largest packet that brokers pass to each other.
 const PACKET_BYTES_MAX: u64 = 7 << 20;
+/// The lowest `mqtt.client_id_bytes_max`.
+const CLIENT_ID_BYTES_MIN: u64 = 23;
 
 /// What the report says if the source queues QoS 0 messages.
 pub const QOS0_ADVICE: &str = "QoS 0 messages are not queued for an offline session. Publish and subscribe at QoS 1 where that matters";
@@ -250,6 +252,25 @@ impl<'a> Plan<'a> {
         let bytes = bytes.clamp(1_024, PACKET_BYTES_MAX);
         self.set("brokerConfig.mqtt.packet_bytes_max", bytes);
         self.set("brokerConfig.mqtt.output_bytes_max", (bytes > 4 << 20).then_some(bytes));
+    }
+
+    /// Sets the limit on the length of client IDs.
+    ///
+    /// # Errors
+    /// The setting is not a number.
+    pub fn limit_client_ids(&mut self, setting: &Setting<'_>) -> Result<(), Error> {
+        let Some(bytes) = setting.number()?.filter(|it| *it < u16::MAX.into()) else {
+            return Ok(());
+        };
+        if bytes < CLIENT_ID_BYTES_MIN {
+            self.note(
+                Wider,
+                "Client IDs of 23 bytes are always accepted, as MQTT requires",
+                setting,
+            );
+        }
+        self.set("brokerConfig.mqtt.client_id_bytes_max", bytes.max(CLIENT_ID_BYTES_MIN));
+        Ok(())
     }
 
     /// Sets the in-flight window and the queue limit, which includes the window in Dunlin.

@@ -153,6 +153,24 @@ fn topics_and_filters_have_as_many_levels_as_the_configuration_says() {
 }
 
 #[test]
+fn a_client_id_above_the_limit_is_rejected_and_an_assigned_one_fits() {
+    let config = EngineConfig::default().with(|it| it.mqtt.client_id_bytes_max = 23);
+    let mut rig = Rig::with(config, open_policy());
+    let mut connack = |version, client_id: &str| {
+        let id = rig.open();
+        rig.send(id, &Packet::Connect(Connect { version, ..connect(client_id) }));
+        rig.received(id).remove(0)
+    };
+    let assigned = connack(V5, "");
+    let assigned = assigned.split(' ').find_map(|it| it.strip_prefix("id=")).unwrap();
+    for version in [V311, V5] {
+        let ids = [assigned, &"a".repeat(23), &"a".repeat(24), &"ä".repeat(12)];
+        let codes = ids.map(|id| connack(version, id)[8..12].to_owned());
+        assert_eq!(codes, ["0x00", "0x00", "0x85", "0x85"], "{version:?}");
+    }
+}
+
+#[test]
 fn who_comes_when_the_driver_is_at_a_limit_is_told_why_in_connack() {
     let mut rig = Rig::new();
     for (version, expected) in [(V5, &[0u8, 0x97][..]), (V311, &[0, 3])] {

@@ -48,6 +48,7 @@ impl Translator<'_> {
                 _ => 0,
             },
             topic_levels_max: TOPIC_LEVELS_MAX,
+            client_id_bytes_max: defaults.client_id_bytes_max,
             connect_timeout_seconds: defaults.connect_timeout_seconds,
             output_bytes_max: defaults.output_bytes_max,
             shared_subscription_strategy: defaults.shared_subscription_strategy,
