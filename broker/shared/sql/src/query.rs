@@ -1,5 +1,6 @@
 //! Compiled statements, and their evaluation into rows.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -28,6 +29,8 @@ pub(crate) struct Statement {
     pub(crate) filters: Vec<String>,
     pub(crate) events: Vec<Event>,
     pub(crate) condition: Option<Expression>,
+    /// The position of the condition in the SQL. Without one, the empty range after `FROM`'s list.
+    pub(crate) condition_span: Range<usize>,
     /// How many columns to evaluate before the condition, which uses their aliases.
     pub(crate) needed: usize,
     /// The distinct constant schema names; `None` if no schema function is called.
@@ -105,6 +108,23 @@ impl Query {
     /// The distinct constant schema names, if a `schema_` function or `spb_decode` is called.
     pub fn schemas(&self) -> Option<&[String]> {
         self.0.schemas.as_deref()
+    }
+
+    /// Whether an alias hides this field from `WHERE`.
+    pub fn has_alias(&self, field: &str) -> bool {
+        let hides = |it: &Column| matches!(it, Column::One { name, aliased: true, .. } if name.root() == Some(field));
+        self.0.columns.iter().any(hides)
+    }
+
+    /// Adds a condition to `sql`, the text of this query. It is evaluated before the query's own.
+    pub fn with_condition(&self, sql: &str, condition: &str) -> Option<String> {
+        let (before, rest) = sql.split_at_checked(self.0.condition_span.start)?;
+        Some(match rest.split_at_checked(self.0.condition_span.len())? {
+            ("", after) => format!("{before} WHERE {condition}{after}"),
+            (own, after) => {
+                format!("{} {condition} AND ({own}){after}", before.trim_end_matches(' '))
+            }
+        })
     }
 
     /// Whether `FROM` covers the topic of a message or an event.

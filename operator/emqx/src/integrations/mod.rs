@@ -2,7 +2,7 @@
 
 mod actions;
 mod bridges;
-mod dead_letters;
+mod guards;
 
 use std::collections::BTreeSet;
 
@@ -79,16 +79,11 @@ fn selects(query: &Query, text: &str) -> bool {
     Template::parse(text).is_ok_and(|template| query.check(&template).is_ok())
 }
 
-/// The keywords and field paths of an SQL statement.
-fn words(sql: &str) -> Vec<&str> {
-    let words = sql.split(|it: char| !it.is_alphanumeric() && !"._".contains(it));
-    words.filter(|it| !it.is_empty()).collect()
-}
-
 /// Whether a condition may use the client's username, itself or through an alias.
 fn tests_username(sql: &str) -> bool {
     let sql = sql.to_ascii_lowercase();
-    let words = words(&sql);
+    let words = sql.split(|it: char| !it.is_alphanumeric() && !"._".contains(it));
+    let words = Vec::from_iter(words.filter(|it| !it.is_empty()));
     let is_username = |word: &&str| ["username", "from_username"].contains(word);
     let start = words.iter().position(|word| ["where", "incase"].contains(word));
     let (columns, conditions) = words.split_at(start.unwrap_or(words.len()));
@@ -208,11 +203,9 @@ impl Integrations<'_, '_> {
         if let Some(advice) = tests_other_client_id(sql, &self.source.config.root()) {
             return Ok(Err(advice.to_owned()));
         }
-        let Some(guarded) = dead_letters::exclude(sql, &query) else {
-            return Ok(Err(
-                "They would forward dead letters: rename the alias topic, and remove comments"
-                    .to_owned(),
-            ));
+        let guarded = match guards::add(sql, &query) {
+            Ok(guarded) => guarded,
+            Err(advice) => return Ok(Err(advice)),
         };
         let mut actions = Vec::new();
         for action in &listed {
@@ -283,7 +276,7 @@ impl Integrations<'_, '_> {
         {
             let sql = format!("SELECT * FROM \"{topic}\"");
             let query = Query::parse(&sql).ok().filter(|_| !topic.contains('"'));
-            let sql = query.as_ref().and_then(|query| dead_letters::exclude(&sql, query));
+            let sql = query.as_ref().and_then(|query| guards::add(&sql, query).ok());
             match query.map(|query| self.action(id, &query)).transpose()?.flatten() {
                 Some(action) => self.plan.add_object(
                     "MqttRule",

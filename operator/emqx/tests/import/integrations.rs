@@ -176,25 +176,24 @@ fn a_rule_whose_loop_guard_names_the_rule_of_a_source_is_omitted() {
 
 #[test]
 fn a_rule_that_could_read_dead_letters_skips_them_or_is_omitted() {
-    let guard = "WHERE NOT (coalesce(topic, 'none') =~ 'dead-letter/+')";
+    let guard = "NOT (coalesce(topic, 'none') =~ 'dead-letter/+')";
     for (sql, expected) in [
-        ("SELECT * FROM \"a/#\"", Some("SELECT * FROM \"a/#\"".to_owned())),
+        ("SELECT * FROM 'a/#'", Some("SELECT * FROM 'a/#'")),
+        ("SELECT * FROM '#' -- where 1", Some("SELECT * FROM '#' WHERE GUARD -- where 1")),
         (
-            "SELECT * FROM \"#\" -- where 1",
-            Some(format!("SELECT * FROM \"#\" -- where 1\n{guard}")),
+            "SELECT 'where' AS w FROM '+/+' where(qos = 1) OR w = 'where';",
+            Some("SELECT 'where' AS w FROM '+/+' where GUARD AND ((qos = 1) OR w = 'where');"),
         ),
         (
-            "SELECT 'where' AS w FROM \"+/+\" where qos = 1 OR w = 'where'",
-            Some(format!(
-                "SELECT 'where' AS w FROM \"+/+\" {guard} AND ( qos = 1 OR w = 'where'\n)"
-            )),
+            "SELECT * FROM '#' -- ä\nWHERE qos = 1 -- one",
+            Some("SELECT * FROM '#' -- ä\nWHERE GUARD AND (qos = 1) -- one"),
         ),
-        (
-            "SELECT * FROM \"#\" -- all\nWHERE qos = 1",
-            Some(format!("SELECT * FROM \"#\" -- all\n{guard} AND ( qos = 1\n)")),
-        ),
-        ("SELECT payload.a AS topic FROM \"#\"", None),
+        ("SELECT payload.a AS topic FROM '#'", None),
+        ("SELECT payload.a AS -- new\ntopic.a FROM '#'", None),
     ] {
-        assert_eq!(specs(&with_rule(sql, "\"mqtt:m\"", ""))["MqttRule r"]["sql"], json!(expected));
+        let there = with_rule(sql, "\"mqtt:m\"", "");
+        let expected = expected.map(|it| it.replace("GUARD", guard));
+        assert_eq!(specs(&there)["MqttRule r"]["sql"], json!(expected));
+        assert_eq!(there.report.render(9).contains("rename that alias"), expected.is_none());
     }
 }

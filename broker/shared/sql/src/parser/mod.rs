@@ -132,7 +132,10 @@ impl<'a> Parser<'a> {
         }
         self.sources(&mut statement)?;
         (self.alias_read, self.is_in_where) = (None, true);
+        let start = self.peek(1).at;
         statement.condition = self.clause("WHERE")?;
+        let end = self.end_of(self.next);
+        statement.condition_span = statement.condition.as_ref().map_or(end..end, |_| start..end);
         let mut aliased = (1..)
             .zip(&statement.columns)
             .filter(|(_, column)| matches!(column, Column::One { aliased: true, .. }));
