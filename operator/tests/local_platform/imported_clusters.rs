@@ -188,6 +188,28 @@ fn a_wildcard_rule_forwards_no_dead_letter_of_another_rule() {
 }
 
 #[test]
+fn a_rule_on_dropped_messages_gets_those_without_subscribers_but_no_denied_one() {
+    let conf = r##"rule_engine.rules {
+        audit.sql = """SELECT * FROM "open/#" WHERE qos = 2"""
+        audit.actions = [{function = republish, args.topic = audit}]
+        keep.sql = """SELECT * FROM "$events/message_dropped" """
+        keep.actions = [{function = republish, args.topic = "plant/kept"}]
+    }"##;
+    let acl = r#"{deny, all, publish, ["closed"]}. {allow, all}."#;
+    let Some((env, broker)) = Broker::imported(&[("emqx.conf", conf), ("acl.conf", acl)]) else {
+        return;
+    };
+    broker.consume(0);
+    broker.client("mosquitto_pub", "", "closed", &["-m", "denied"]);
+    broker.client("mosquitto_pub", "", "open/a", &["-m", "undelivered"]);
+    assert_eq!(broker.consume(1), ["undelivered"]);
+    env.until("the rule has processed both events, and matched one", || {
+        let status = &env.object("mqr", "keep")["status"];
+        status["waiting"] == 0 && status["matched"] == 1
+    });
+}
+
+#[test]
 fn a_source_with_a_queue_subscription_receives_its_messages() {
     let Some((_remote_env, remote)) = Broker::imported(&[("emqx.conf", "")]) else { return };
     for version in ["v4", "v5"] {

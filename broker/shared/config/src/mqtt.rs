@@ -73,7 +73,8 @@ pub struct Mqtt {
     #[serde(skip_serializing_if = "is_default")]
     pub on_denial: OnDenial,
     /// Whether to publish EMQX's `$SYS/brokers/NODE/clients/ID/connected` and `disconnected` topics,
-    /// serve `POST /api/v5/publish` on HTTP listeners, and select all fields in `FOREACH` without `DO`.
+    /// serve `POST /api/v5/publish` on HTTP listeners, select all fields in `FOREACH` without `DO`, and
+    /// emit `no_subscribers` events for messages that only rules, bridges or streams read.
     #[serde(skip_serializing_if = "is_default")]
     pub emqx_compatibility: bool,
 }

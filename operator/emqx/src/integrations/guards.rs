@@ -11,12 +11,18 @@ struct Guard {
     fields: &'static [&'static str],
 }
 
-const GUARDS: [Guard; 1] = [
+const GUARDS: [Guard; 2] = [
     // A dead letter contains a message of any topic. An event may have no topic.
     Guard {
         topic: "dead-letter/name",
         condition: "NOT (coalesce(topic, 'none') =~ 'dead-letter/+')",
         fields: &["topic"],
+    },
+    // Dunlin also has this event for messages that an ACL, a schema or a quota rejects.
+    Guard {
+        topic: "$events/message_dropped",
+        condition: "(event != 'message.dropped' OR reason = 'no_subscribers')",
+        fields: &["event", "reason"],
     },
 ];
 

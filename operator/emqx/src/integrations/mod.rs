@@ -7,7 +7,7 @@ mod guards;
 use std::collections::BTreeSet;
 
 use broker_config::replace_placeholders;
-use broker_sql::{Query, Template};
+use broker_sql::{Event, Query, Template};
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
 use serde_json::{Value, json};
@@ -226,6 +226,10 @@ impl Integrations<'_, '_> {
         }
         if actions.is_empty() {
             return Ok(Err("None of their actions is supported".to_owned()));
+        }
+        if [Event::Dropped, Event::DeliveryDropped].iter().any(|it| query.events().contains(it)) {
+            let text = "These rules get no event for a dropped will, delayed message or output of a rule, or when a shared subscription is full. To keep undelivered messages, use a stream";
+            self.plan.report.about(Different, text, rule.describe());
         }
         if tests_username(sql) {
             self.plan.username_restrictions.push(rule.describe());

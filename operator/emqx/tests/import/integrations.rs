@@ -2,7 +2,7 @@
 
 use broker_policy::Action;
 use broker_policy::external_user::ExternalUser;
-use operator_migration::Difference::Unsupported;
+use operator_migration::Difference::{Different, Unsupported};
 use serde_json::{Value, json};
 
 use crate::*;
@@ -196,4 +196,18 @@ fn a_rule_that_could_read_dead_letters_skips_them_or_is_omitted() {
         assert_eq!(specs(&there)["MqttRule r"]["sql"], json!(expected));
         assert_eq!(there.report.render(9).contains("rename that alias"), expected.is_none());
     }
+}
+
+#[test]
+fn every_rule_that_reads_dropped_messages_skips_the_rejected_ones() {
+    for source in
+        ["$events/message_dropped", "$events/message/dropped", "$events/#", "#', '$events/+"]
+    {
+        let there = with_rule(&format!("SELECT * FROM '{source}'"), "\"mqtt:m\"", "");
+        let sql = specs(&there)["MqttRule r"]["sql"].to_string();
+        assert!(sql.contains("OR reason = 'no_subscribers')"), "{sql}");
+        assert_says(&there, Different, &["no event for a dropped will"]);
+    }
+    let there = with_rule("SELECT 1 AS reason FROM '$events/message_dropped'", "\"mqtt:m\"", "");
+    assert_says(&there, Unsupported, &["the field reason"]);
 }

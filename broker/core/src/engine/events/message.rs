@@ -53,6 +53,18 @@ impl Engine {
             let kind = RefusalKind::NoSubscribers;
             self.deliveries().note_refusal(slot, kind, Some(publish.topic), |_| String::new());
         }
+        self.emit_message_dropped(now, slot, publish, reason_code);
+    }
+
+    /// Like [`Self::emit_dropped`], without recording a rejection for the client.
+    #[inline]
+    pub(in crate::engine) fn emit_message_dropped(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        publish: &Publish<'_>,
+        reason_code: ReasonCode,
+    ) {
         if let Some(stamp) = self.outputs().event_stamp(now, Event::MessageDropped, slot)
             && self.durable.has_room_for_events()
             // A command may hold a password.

@@ -154,8 +154,7 @@ impl Engine {
         }
         outgoing.for_state =
             unknown.unwrap_or_else(|| DurableRecipients::of_shards(route.durable.shards));
-        let is_wanted =
-            self.follow_route(now, &mut outgoing, publisher, Scope::All, &route) || is_fed;
+        let has_subscribers = self.follow_route(now, &mut outgoing, publisher, Scope::All, &route);
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
         let is_retained = publish.retain;
         let published =
@@ -163,7 +162,7 @@ impl Engine {
         let is_disk_checked = self.begin_disk_check(now, publish);
         let Proposed { mut proposal, is_full } =
             self.proposals().propose_publish(now, publish, published, &mut outgoing.for_state);
-        let reason_code = match is_wanted || !is_known {
+        let reason_code = match has_subscribers || is_fed || !is_known {
             _ if is_full => ReasonCode::QuotaExceeded,
             true => ReasonCode::Success,
             false => ReasonCode::NoMatchingSubscribers,
@@ -180,6 +179,11 @@ impl Engine {
         }
         if is_disk_checked {
             self.end_disk_check(proposal, publish.payload.len());
+        }
+        // In EMQX, a rule is not a subscriber.
+        if is_fed && self.config.mqtt.emqx_compatibility && !has_subscribers && is_known && !is_full
+        {
+            self.emit_message_dropped(now, session, publish, ReasonCode::NoMatchingSubscribers);
         }
         Outcome { reason_code, proposal, is_awaited }
     }

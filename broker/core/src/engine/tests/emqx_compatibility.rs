@@ -4,13 +4,14 @@ use broker_config::OnDenial;
 use broker_policy::AclType;
 use serde_json::{Value, json};
 
-use super::events::{declare, declare_all, events, lines};
+use super::events::{declare, declare_all, events, feed, lines};
 use super::rig::*;
 use super::two_engines::{carry, subscribe_at};
 use crate::codec::packet::*;
 use crate::codec::{ReasonCode, UserProperties};
 use crate::engine::*;
 use crate::state::Operation;
+use crate::state::feeds::FeedOperation;
 
 const CLIENTS: &str = "$SYS/brokers/+/clients/+/+";
 
@@ -104,6 +105,26 @@ fn a_client_cannot_forge_a_client_topic() {
     let topic = "$SYS/brokers/dunlin/clients/pump/disconnected";
     rig.send(forger, &Packet::Publish(publish(topic, AtMostOnce, 0, "{}")));
     assert_eq!(rig.received(backend), [""; 0]);
+}
+
+#[test]
+fn with_the_switch_a_message_that_only_a_rule_reads_has_no_subscribers() {
+    for (is_on, expected) in [(false, &["free"][..]), (true, &["free", "read/only"])] {
+        let config = EngineConfig::default().with(|it| it.mqtt.emqx_compatibility = is_on);
+        let mut rig = Rig::durable_with(config);
+        let feeds = [("rule", "$events/message_dropped"), ("other", "read/#")];
+        let feeds = feeds.map(|(name, filter)| feed(name, &[filter])).into();
+        rig.commit(&Operation::Feed(FeedOperation::Declare { serial: 1, feeds }));
+        let (live, durable) = (rig.client("live"), rig.connect(returning("durable")));
+        rig.subscribe(live, "read/live", AtMostOnce);
+        rig.subscribe(durable, "read/durable", AtLeastOnce);
+        let publisher = rig.client("p");
+        for topic in ["free", "read/only", "read/live", "read/durable"] {
+            rig.send(publisher, &Packet::Publish(publish(topic, AtLeastOnce, 1, "x")));
+        }
+        assert_eq!(lines(&rig, &["topic"]), expected);
+        assert_eq!(rig.store().feeds().lag("other").unwrap().messages, 3);
+    }
 }
 
 #[test]

@@ -14,14 +14,18 @@ pub(super) fn declare(rig: &mut Rig, serial: u64, filter: &str) {
     declare_all(rig, serial, &[filter]);
 }
 
-pub(super) fn declare_all(rig: &mut Rig, serial: u64, filters: &[&str]) {
-    let feeds = vec![FeedSpec {
-        name: "rule".into(),
+pub(super) fn feed(name: &str, filters: &[&str]) -> FeedSpec {
+    FeedSpec {
+        name: name.into(),
         filters: filters.iter().map(|it| (*it).into()).collect(),
         messages_max: 100,
         bytes_max: 1 << 30,
         ..FeedSpec::default()
-    }];
+    }
+}
+
+pub(super) fn declare_all(rig: &mut Rig, serial: u64, filters: &[&str]) {
+    let feeds = vec![feed("rule", filters)];
     rig.commit(&Operation::Feed(FeedOperation::Declare { serial, feeds }));
 }
 
