@@ -68,6 +68,13 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     plan.set("sessions.expiryMax", format!("{longest}s"));
     let subscriptions = limit(&mqtt("max_subscriptions"), 1_000_000, plan)?;
     plan.set("brokerConfig.sessions.subscriptions_max", subscriptions.unwrap_or(1_000_000));
+    for (key, _) in root.get("zones.default.mqtt").members() {
+        plan.note_unused(
+            Different,
+            "The default zone overrides these settings",
+            &root.get("mqtt").member(key),
+        );
+    }
     add_protocol(source, plan)?;
     add_retained(root, plan)?;
     add_features(root, plan)

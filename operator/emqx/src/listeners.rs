@@ -90,11 +90,7 @@ pub(crate) fn add(
         note_differences(source, &setting, certificates, plan)?;
     }
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
-    plan.note_unused(
-        Unsupported,
-        "Dunlin has no MQTT over QUIC. Move these clients to TLS",
-        &root.get("listeners.quic"),
-    );
+    note_quic(&root.get("listeners.quic"), plan);
     for listener in plan.spec["listeners"].as_array_mut().into_iter().flatten() {
         listener["service"] = service.clone();
     }
@@ -105,6 +101,17 @@ pub(crate) fn add(
         plan.report.add(Different, text);
     }
     Ok(listeners)
+}
+
+fn note_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
+    for (_, listener) in
+        section.members().iter().filter(|(_, it)| is_enabled(it).is_ok_and(|is| !is))
+    {
+        plan.note(Translated, "Disabled, and therefore omitted", listener);
+    }
+    if section.is_set() {
+        plan.note(Unsupported, "Dunlin has no MQTT over QUIC. Move these clients to TLS", section);
+    }
 }
 
 fn note_differences(

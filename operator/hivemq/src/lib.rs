@@ -134,7 +134,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
             [RuleTopic::Publish, RuleTopic::Subscribe].map(|action| action("#".to_owned()));
         let audience = [Audience::Users, Audience::External].into();
         plan.add_rule(AclRule { allows: true, audience, topics: topics.into() });
-    } else {
+    } else if !listeners.is_empty() {
         plan.report.add(Unsupported, "No client can connect yet. Add the allow-all extension or file RBAC's credentials.xml to the input, or create MqttUsers");
     }
     data_hub::add(input, &mut plan)?;

@@ -21,6 +21,7 @@ struct Adapter {
     /// Whether clients have the same attributes as in EMQX.
     has_attributes: bool,
     lacks_placeholder: Cell<bool>,
+    has_unknown_placeholder: Cell<bool>,
     has_literal: Cell<bool>,
 }
 
@@ -39,12 +40,21 @@ impl Adapter {
                         self.lacks_placeholder.get()
                             || MISSING.iter().any(|it| name.starts_with(it)),
                     );
-                    // EMQX sends an unknown placeholder as it is.
+                    self.has_unknown_placeholder.set(true);
                     format!("${{$}}{{{name}}}")
                 }
             })
         });
         adapted.unwrap_or_default()
+    }
+
+    fn note_differences(&self, service: &Setting<'_>, plan: &mut Plan<'_>) {
+        let text = "If one of these services fails, Dunlin rejects or disconnects the client instead of asking the next source";
+        plan.report.about(Different, text, service.describe());
+        if self.has_unknown_placeholder.get() {
+            let text = "These services receive an unknown ${…} as it is, as from EMQX. If a script replaces it before EMQX starts, write its value and import again";
+            plan.report.about(Different, text, service.describe());
+        }
     }
 
     fn json(&self, setting: &Setting<'_>) -> Result<Value, Error> {
@@ -85,6 +95,7 @@ pub(super) fn template(
         has_attributes: providers::reads_attributes(plan)
             && remote.source.mqtt("client_attrs_init").items().is_empty(),
         lacks_placeholder: Cell::new(false),
+        has_unknown_placeholder: Cell::new(false),
         has_literal: Cell::new(false),
     };
     let url = adapter.text(setting.required("url")?);
@@ -140,7 +151,6 @@ pub(super) fn template(
         }
         false => template["body"] = body.into(),
     }
-    let text = "If one of these services fails, Dunlin rejects or disconnects the client instead of asking the next source";
-    plan.report.about(Different, text, setting.describe());
+    adapter.note_differences(setting, plan);
     Ok(Some(template))
 }

@@ -35,7 +35,7 @@ pub(crate) fn add(
         Some((setting, true))
             if plan.spec["authentication"].is_null() && !plan.options.accepts_wider =>
         {
-            plan.note(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. To allow any, add --accept-wider", &setting);
+            plan.note(Different, "Dunlin does not replace client IDs, so each user must send its username as its client ID. Set clientIDs on each MqttUser that you add. To allow any, add --accept-wider", &setting);
         }
         Some((setting, _)) => plan.note(
             Wider,

@@ -250,7 +250,12 @@ pub(super) fn add(
     plan.has_omitted_users |= lacks_users || by_client_id;
     if lacks_users {
         let text = "The input lacks users of the built-in database. Add its bootstrap file, or the archive of `emqx ctl data export`";
-        plan.report.about(Unsupported, text, file.or(authenticator.clone()).describe());
+        match lacks_file && file.is_set() {
+            true => plan.note(Unsupported, text, &file),
+            false => {
+                plan.report.about(Unsupported, text, file.or(authenticator.clone()).describe())
+            }
+        }
     }
     let mut superusers = Vec::new();
     for (fields, at) in rows {

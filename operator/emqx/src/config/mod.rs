@@ -32,6 +32,7 @@ const OVERRIDES: [&str; 2] =
     ["data/configs/cluster-override.conf", "data/configs/local-override.conf"];
 const CONFLICTS: &str = "These settings of the dashboard are overridden by emqx.conf or a variable, as after a restart of EMQX. If they are the ones in effect, remove the override and import again";
 const GAPS: &str = "These files or variables were not read, and may override any setting, so no default that allows access is assumed. Add them to the imported deployment, or remove them";
+const UNMOUNTED: &str = "These files were read although the deployment does not mount them. If EMQX runs without them, remove them and import again";
 const INCLUDES_MAX: usize = 64;
 /// Keys of EMQX 4's configuration file.
 const VERSION_4_KEYS: [&str; 4] = ["listener.tcp.", "zone.external.", "acl_nomatch", "acl_file"];
@@ -138,6 +139,12 @@ pub(crate) fn load<'a>(
         archive::check_only(&input, name)?;
     }
     let exported = archive.map(|name| archive::unpack(&mut input, &name)).transpose()?;
+    if let Some(name) = layers[2]
+        .as_ref()
+        .filter(|_| deployed.is_some() && !input.is_mounted(&format!("{HOME}/{}", LAYERS[2])))
+    {
+        plan.report.about(Different, UNMOUNTED, name);
+    }
     let has_node = deployment.is_some() || layers[2].is_some();
     let deployment = deployment.unwrap_or_default();
     let in_export =

@@ -108,6 +108,10 @@ impl Integrations<'_, '_> {
         if !query.is_empty() {
             path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
         }
+        if path.contains("${") {
+            let text = "Values in the paths of these actions are percent-encoded, so a topic is one segment, such as a%2Fb. Check that the service decodes it";
+            self.plan.report.about(Different, text, own.describe());
+        }
         let mut headers = Map::new();
         for (key, value) in
             [connector, parameters].into_iter().flat_map(|it| it.get("headers").members())

@@ -92,6 +92,16 @@ fn tests_username(sql: &str) -> bool {
     conditions.iter().any(is_username) || columns.windows(3).any(is_tested)
 }
 
+/// Whether a topic template can match the rule's own filters, judged by one topic of each.
+fn reads_own_output(query: &Query, template: &str) -> bool {
+    query.filters().iter().any(|filter| {
+        let value =
+            |name| if name == "topic" { filter.replace(['+', '#'], "x") } else { "x".into() };
+        replace_placeholders(template, |name| Ok::<_, ()>(value(name)))
+            .is_ok_and(|it| query.reads(&it))
+    })
+}
+
 fn reads_source(rule: &Setting<'_>) -> bool {
     rule.get("sql").mentions("$bridges/")
 }
@@ -255,8 +265,7 @@ impl Integrations<'_, '_> {
     ) -> Result<Value, Error> {
         let message = publication(&action.get("args"), query, REPUBLISH)?;
         let topic = message["topic"].as_str().unwrap_or_default();
-        if replace_placeholders(topic, |_| Ok::<_, ()>("x".into())).is_ok_and(|it| query.reads(&it))
-        {
+        if reads_own_output(query, topic) {
             let text = "These rules can match their own output, which EMQX skips and Dunlin republishes up to 8 times. Narrow FROM or WHERE";
             self.plan.report.about(Different, text, rule.describe());
         }

@@ -145,6 +145,12 @@ fn a_second_rule_on_a_source_and_a_rule_that_reads_its_own_output_are_reported()
         there.report.render(9).contains("their own output")
     });
     assert_eq!(loops, [true, false]);
+    let copy = r#"{function = republish, args.topic = "${topic}/copy"}"#;
+    let loops = ["in/#", "in/+"].map(|filter| {
+        let there = with_rule(&format!("SELECT * FROM '{filter}'"), copy, "");
+        there.report.render(9).contains("their own output")
+    });
+    assert_eq!(loops, [true, false]);
 }
 
 #[test]

@@ -169,3 +169,40 @@ fn defaults_that_are_not_carried_over_are_different() {
     ];
     assert_says(&imported(&[("emqx.conf", "")]), Different, &defaults);
 }
+
+#[test]
+fn what_a_reader_would_not_expect_is_different() {
+    let service = r#"authentication {backend = http, url = "http://a", headers.key = "${KEY}"}"#;
+    let webhook = r#"bridges.http.h {url = "http://a/${topic}", local_topic = t}"#;
+    let deny = r#"{deny, {user, "Pump_1"}, publish, ["a"]}."#;
+    let compose = "services: {emqx: {image: emqx}}";
+    for (file, expected) in [
+        (("emqx.conf", service), "receive an unknown ${…} as it is"),
+        (("emqx.conf", webhook), "percent-encoded"),
+        (
+            ("emqx.conf", "mqtt.upgrade_qos = true, zones.default.mqtt.upgrade_qos = false"),
+            "zone overrides",
+        ),
+        (("acl.conf", deny), "`Pump_1 (pump-1-"),
+        (("compose.yaml", compose), "does not mount them"),
+    ] {
+        assert_says(&imported(&[("emqx.conf", ""), file]), Different, &[expected]);
+        assert!(!imported(&[("emqx.conf", "")]).report.render(9).contains(expected));
+    }
+}
+
+#[test]
+fn a_disabled_quic_listener_and_a_missing_bootstrap_file_are_listed_once() {
+    let conf = format!(
+        "listeners.quic {{a.enable = false, b.enable = true}}, authentication = {BUILT_IN}"
+    );
+    let report = imported(&[("emqx.conf", &conf)]).report;
+    for (item, expected) in [
+        ("quic.a.enable", Translated),
+        ("quic.b.enable", Unsupported),
+        ("bootstrap_file", Unsupported),
+    ] {
+        assert!(report.list(expected, 99).contains(item), "{item}");
+        assert_eq!(report.render(99).matches(item).count(), 1, "{item}");
+    }
+}

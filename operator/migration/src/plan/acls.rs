@@ -114,6 +114,22 @@ impl Plan<'_> {
         self.report.add(Difference::Different, text);
     }
 
+    /// An MqttAcl names an MqttUser by its object name, which a later one must therefore have.
+    pub(super) fn note_missing_users(&mut self) {
+        for who in self.acls.rules.keys().flat_map(|(.., audience)| audience) {
+            if let Audience::User(name) = who
+                && !self.users.contains_key(name)
+            {
+                let text = "MqttAcls refer to these users, who are not imported. Their rules, including Deny rules, apply only if you give each MqttUser the name in brackets";
+                self.report.about(
+                    Difference::Different,
+                    text,
+                    format!("{name} ({})", object_name(name)),
+                );
+            }
+        }
+    }
+
     pub(super) fn acl_manifests(&self) -> Result<Vec<MqttAcl>, Error> {
         let mut manifests = Vec::new();
         for ((level, allows, audience), topics) in &self.acls.rules {

@@ -63,6 +63,7 @@ impl Plan<'_> {
             return Err(Error::refused("MqttAcl", name, &facts.problems));
         }
         self.check_wider()?;
+        self.note_missing_users();
         let text = "A persistent session belongs to its username and identity provider. A client that returns with another, such as a username with a timestamp, loses its queued messages";
         self.report.add(Different, text);
         let Manifests { users, acls, integrations, .. } = &manifests;
