@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use test_kit::{DEADLINE, Process};
 use test_servers::Web;
 
+use super::emqx_archive::{archive, table};
 use super::migration::Directory;
 use super::support::LocalFixture;
 
@@ -19,7 +20,7 @@ struct Broker(String);
 
 impl Broker {
     /// Imports these files, and starts the result.
-    fn imported(files: &[(&str, &str)]) -> Option<(LocalFixture, Self)> {
+    fn imported(files: &[(&str, impl AsRef<[u8]>)]) -> Option<(LocalFixture, Self)> {
         let mut env = LocalFixture::with_brokers().filter(|_| test_kit::has(&["mosquitto_pub"]))?;
         let dir = Directory::new();
         files.iter().for_each(|(name, text)| dir.write(&format!("in/{name}"), text));
@@ -29,7 +30,16 @@ impl Broker {
             let file = file.unwrap();
             std::fs::copy(file.path(), env.manifest(file.file_name().to_str().unwrap())).unwrap();
         }
-        env.up_until_ready();
+        env.up();
+        if let Ok(backup) = env.manifest("state.backup").canonicalize() {
+            let status = || env.run("get", &["mqc", "fleet", "-o", "json"]).stdout;
+            env.until("the cluster awaits its backup", || {
+                String::from_utf8_lossy(&status()).contains("BackupAwaited")
+            });
+            let output = env.ctl("restore fleet -f").arg(backup).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+        env.is_ready_within("120s");
         let address = &env.ready_cluster()["status"]["endpoints"][0]["address"];
         let broker = Self(address.as_str().unwrap().to_owned());
         Some((env, broker))
@@ -99,6 +109,35 @@ fn a_broker_enforces_the_passwords_and_permissions_of_hivemq() {
     assert!(broker.may_publish("pump:pw", "pump/a"));
     assert!(!broker.may_publish("pump:no", "pump/a"));
     assert!(!broker.may_publish("pump:pw", "b/a"));
+}
+
+#[test]
+fn a_broker_has_the_users_rules_bans_and_retained_messages_of_an_export() {
+    // The password `pw`.
+    let hash = "547fed14f6abc170c29ed099d4ec8a943cb984781a59ea0f76880af605f32c7e";
+    let users = ["ann", "thief"].map(|name| {
+        format!(r#"{{emqx_authn_mnesia, {{'mqtt:global', "{name}"}}, "{hash}", "4f1c", false}}."#)
+    });
+    let tables = [
+        ("emqx_authn_mnesia", &*users.concat()),
+        ("emqx_acl", r#"{emqx_acl, 0, [{allow, all, "open"}]}."#),
+        ("emqx_banned", r#"{emqx_banned, {username, "thief"}, "admin", "", 1, infinity}."#),
+        ("emqx_retainer_message", r#"{emqx_retainer_message, [], {message, "id", 1, "c", [map], [map], "open", "kept", 1, []}, 0}."#),
+    ].map(|(name, rows)| (name, table(rows)));
+    let conf = "authorization.deny_action = disconnect, mqtt.max_clientid_len = 23";
+    let files = [("emqx-export-1.tar.gz", archive(&tables)), ("emqx.conf", conf.into())];
+    let Some((_env, broker)) = Broker::imported(&files) else { return };
+    let retained = broker.client("mosquitto_sub", "ann:pw", "open", &["-C", "1", "-W", "60"]);
+    assert_eq!(retained.stdout, b"kept\n");
+    let attempts = [("ann:pw", "open"), ("ann:no", "open"), ("ann:pw", "a"), ("thief:pw", "open")];
+    assert_eq!(
+        attempts.map(|(login, topic)| broker.may_publish(login, topic)),
+        [true, false, false, false]
+    );
+    let connects = [23, 24].map(|length| {
+        broker.client("mosquitto_pub", "ann:pw", "open", &["-n", "-i", &"c".repeat(length)])
+    });
+    assert_eq!(connects.map(|it| it.status.success()), [true, false]);
 }
 
 #[test]

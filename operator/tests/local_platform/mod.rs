@@ -6,6 +6,8 @@ pub(crate) mod support;
 mod aws_iot;
 mod capacity;
 mod ctl_failures;
+#[path = "../../emqx/tests/import/archive.rs"]
+mod emqx_archive;
 mod enrolment;
 mod expiry;
 mod extensions;

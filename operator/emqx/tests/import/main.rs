@@ -3,6 +3,7 @@
 
 mod access;
 mod acl_model;
+mod archive;
 mod bad_input;
 mod configuration;
 mod deployment;
