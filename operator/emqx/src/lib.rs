@@ -94,6 +94,11 @@ fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {
     setting.get("enable").or(setting.get("enabled")).flag(true)
 }
 
+/// Whether these TLS options verify the other side's certificate.
+fn verifies_peer(tls: &Setting<'_>) -> Result<bool, Error> {
+    Ok(tls.get("verify").one_of(&["verify_none", "verify_peer"])? == "verify_peer")
+}
+
 /// Reports the code and validations that can reject a client or a message.
 fn note_hooks(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let hooks = [

@@ -9,7 +9,7 @@ use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
 use crate::units::parse_millis;
-use crate::{Source, is_enabled};
+use crate::{Source, is_enabled, verifies_peer};
 
 /// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
 const TYPES: [(&str, &str, u16); 4] =
@@ -56,7 +56,8 @@ pub(crate) fn add(
         })?;
         let (host, port) = address.unwrap_or((String::new(), port));
         let name = if name == "default" { kind.to_owned() } else { format!("{kind}-{name}") };
-        let authenticates = setting.get("enable_authn").text_or("true")?;
+        let authenticates =
+            setting.get("enable_authn").one_of(&["true", "false", "quick_deny_anonymous"])?;
         let certificates = if kind == "ssl" || kind == "wss" {
             client_certificates(source, &setting, authenticates != "false")?
         } else {
@@ -132,7 +133,7 @@ fn note_differences(
     plan.note_unused(Different, text, &listener.get("websocket.mqtt_path"));
     plan.note_tls_versions(&listener.get("ssl_options.versions"));
     let verify = listener.get("ssl_options.verify");
-    if certificates == ClientCertificates::Ignored && verify.text()? == Some("verify_peer") {
+    if certificates == ClientCertificates::Ignored && verifies_peer(&listener.get("ssl_options"))? {
         plan.note_optional_certificate(&verify);
     }
     Ok(())
@@ -167,7 +168,7 @@ fn client_certificates(
     authenticates: bool,
 ) -> Result<ClientCertificates, Error> {
     let tls = listener.get("ssl_options");
-    let verifies = tls.get("verify").text_or("verify_none")? == "verify_peer";
+    let verifies = verifies_peer(&tls)?;
     let is_required = tls.get("fail_if_no_peer_cert").flag(false)? && verifies;
     Ok(match username_field(source)? {
         Some(_) if verifies => ClientCertificates::Login,

@@ -4,7 +4,7 @@ use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{Error, Plan, Setting};
 use serde_json::{Value, json};
 
-use crate::Source;
+use crate::{Source, verifies_peer};
 
 /// Settings that only tune a connection.
 const TUNING: [&str; 12] = [
@@ -44,7 +44,7 @@ impl Remote<'_> {
         let ssl = self.setting.get("ssl");
         let mut tls = json!({"mode": "Disable"});
         if ssl.get("enable").flag(false)? || is_required {
-            let verifies = ssl.get("verify").text_or("verify_none")? == "verify_peer";
+            let verifies = verifies_peer(&ssl)?;
             tls["mode"] = json!(if verifies { "VerifyFull" } else { "Require" });
             let text = "Dunlin sends and verifies the host name of the address. Connect by a name that the certificate has";
             plan.note_unused(Different, text, &ssl.get("server_name_indication"));

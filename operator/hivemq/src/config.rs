@@ -58,7 +58,7 @@ pub(crate) fn add(
         let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
         let default_name = format!("{kind}-{port}");
         let name = setting.get("name").text_or(&default_name)?;
-        let certificates = match setting.get("tls.client-authentication-mode").text_or("NONE")? {
+        let certificates = match client_authentication(&setting.get("tls"))? {
             "REQUIRED" => ClientCertificates::WithPassword,
             _ => ClientCertificates::Ignored,
         };
@@ -108,6 +108,10 @@ pub(crate) fn add(
     Ok(names)
 }
 
+fn client_authentication(tls: &Setting<'_>) -> Result<&'static str, Error> {
+    tls.get("client-authentication-mode").one_of(&["NONE", "OPTIONAL", "REQUIRED"])
+}
+
 fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
     plan.note_unused(Unsupported, text, &tls.get("keystore"));
@@ -115,7 +119,7 @@ fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     plan.note_unused(Unsupported, text, &tls.get("truststore"));
     plan.note_tls_versions(&tls.get("protocols.protocol"));
     let mode = tls.get("client-authentication-mode");
-    if mode.text()? == Some("OPTIONAL") {
+    if client_authentication(tls)? == "OPTIONAL" {
         plan.note_optional_certificate(&mode);
     }
     Ok(())

@@ -29,7 +29,7 @@ pub(crate) fn add(
     extension: &Setting<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
-    let is_plain = extension.get("password-type").text_or("HASHED")?.eq_ignore_ascii_case("PLAIN");
+    let is_plain = extension.get("password-type").one_of(&["HASHED", "PLAIN"])? == "PLAIN";
     plan.note_unused(
         Different,
         "Edit the MqttUsers instead: the change applies at once",

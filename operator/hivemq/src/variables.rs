@@ -39,6 +39,10 @@ pub(crate) fn resolve(config: &mut Node, text: &str, input: &Input<'_>, plan: &m
             documents(input, file).iter().flatten().for_each(|it| collect(it, &mut own));
         }
         let lines = Lines::new(file, &text);
+        // A system property, as in `-DNAME=VALUE`, overrides the environment.
+        for name in words(&text).filter_map(|word| names.get(word.strip_prefix('D')?)) {
+            all.entry((*name).to_owned()).or_default().insert(None);
+        }
         for name in BTreeSet::from_iter(words(&text).filter_map(|word| names.get(word))) {
             let values = own.remove(*name).unwrap_or_else(|| [None].into());
             all.entry((*name).to_owned()).or_default().extend(values);

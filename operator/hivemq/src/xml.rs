@@ -79,21 +79,22 @@ fn node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) ->
     let text: String =
         element.children().filter(roxmltree::Node::is_text).filter_map(|it| it.text()).collect();
     let text = text.trim();
-    let value = if !children.is_empty() {
-        let one = |mut all: Vec<Node>| match all.len() {
-            1 => all.remove(0),
-            _ => Node::new(NodeValue::List(all), locate(element.range().start)),
-        };
-        NodeValue::Map(children.into_iter().map(|(name, all)| (name, one(all))).collect())
-    } else if text
-        .split("${")
-        .skip(1)
-        .any(|rest| rest.starts_with(|first: char| first.is_ascii_uppercase()))
-    {
-        // HiveMQ replaces `${NAME}` with an environment variable.
-        NodeValue::Unresolved(text.to_owned())
-    } else {
-        NodeValue::Text(text.to_owned())
+    // HiveMQ replaces every `${…}` in config.xml before it parses it. In other files, a script may.
+    let is_config = element.document().root_element().has_tag_name("hivemq");
+    let is_name =
+        |rest: &str| is_config || rest.starts_with(|first: char| first.is_ascii_uppercase());
+    let value = match (text.split("${").skip(1).any(is_name), children.is_empty()) {
+        (true, true) => NodeValue::Unresolved(text.to_owned()),
+        // The variable may hold further elements.
+        (true, false) => NodeValue::Unresolved(String::new()),
+        (false, true) => NodeValue::Text(text.to_owned()),
+        (false, false) => {
+            let one = |mut all: Vec<Node>| match all.len() {
+                1 => all.remove(0),
+                _ => Node::new(NodeValue::List(all), locate(element.range().start)),
+            };
+            NodeValue::Map(children.into_iter().map(|(name, all)| (name, one(all))).collect())
+        }
     };
     Node::new(value, locate(element.range().start))
 }

@@ -22,4 +22,4 @@ pub use plan::{
     Plan, QOS0_ADVICE, RuleTopic, User, expand_username,
 };
 pub use report::{Difference, Report};
-pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting};
+pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting, is_variable};

@@ -43,6 +43,12 @@ pub(crate) enum Usage {
     Reported,
 }
 
+/// Whether a text is only a `${NAME}`, which a script probably replaces before the broker starts.
+#[must_use]
+pub fn is_variable(text: &[u8]) -> bool {
+    text.starts_with(b"${") && text.ends_with(b"}")
+}
+
 impl Node {
     /// A value that nothing has read yet.
     #[must_use]
@@ -247,6 +253,15 @@ impl<'a> Setting<'a> {
         self.text()?
             .map(|text| parse(&text.trim().to_ascii_lowercase()).ok_or_else(invalid))
             .transpose()
+    }
+
+    /// The one of `words` that it is, in any case. The first is the default.
+    ///
+    /// # Errors
+    /// As [`Self::parsed`].
+    pub fn one_of(&self, words: &[&'static str]) -> Result<&'static str, Error> {
+        let find = |text: &str| words.iter().copied().find(|it| it.eq_ignore_ascii_case(text));
+        Ok(self.parsed(&words.join(" or "), find)?.unwrap_or(words[0]))
     }
 
     /// Its value as a boolean, or a default.

@@ -3,7 +3,7 @@
 use broker_config::TemplatePurpose;
 use data_encoding::BASE64;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{Error, Password, Plan, Setting};
+use operator_migration::{Error, Password, Plan, Setting, is_variable};
 use serde_json::{Value, json};
 
 use super::http;
@@ -297,7 +297,7 @@ fn claims<'a>(given: &Setting<'a>) -> Result<Vec<(&'a str, &'a str)>, Error> {
 
 fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     let setting = remote.setting;
-    let from = if setting.get("from").text_or("password")? == "username" {
+    let from = if setting.get("from").one_of(&["password", "username"])? == "username" {
         "Username"
     } else {
         "Password"
@@ -361,11 +361,14 @@ fn add_keys(
             return Ok(Err("Remove the login from the JWKS URL"));
         }
         (jwt["jwksURL"], jwt["tls"]) = (json!(url), remote.tls(url.starts_with("https:"), plan)?);
-    } else if setting.get("algorithm").text_or("hmac-based")? == "hmac-based" {
+    } else if setting.get("algorithm").one_of(&["hmac-based", "public-key"])? == "hmac-based" {
         let secret = remote
             .source
             .secret(&setting.get("secret"))?
             .ok_or_else(|| setting.error("needs secret"))?;
+        if is_variable(&secret) {
+            return Ok(Err("The secret is a variable: replace it with its value"));
+        }
         let secret = match setting.get("secret_base64_encoded").flag(false)? {
             true => {
                 BASE64.decode(&secret).map_err(|_| setting.get("secret").error("must be Base64"))?

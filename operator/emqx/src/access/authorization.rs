@@ -329,7 +329,7 @@ impl Chain {
             let text = "An HTTP authoriser cannot allow delayed messages. Allow their topics in an MqttAcl";
             plan.report.add(Different, text);
         }
-        if section.get("deny_action").text_or("ignore")? == "disconnect" {
+        if section.get("deny_action").one_of(&["ignore", "disconnect"])? == "disconnect" {
             plan.set("brokerConfig.mqtt.on_denial", "disconnect");
         }
         Ok(())

@@ -31,7 +31,10 @@ pub(super) enum Scheme {
 impl Scheme {
     pub(super) fn of(authenticator: &Setting<'_>) -> Result<Self, Error> {
         let algorithm = authenticator.get("password_hash_algorithm");
-        let position = algorithm.get("salt_position").text_or("prefix")?.replace("disable", "none");
+        let position = algorithm
+            .get("salt_position")
+            .one_of(&["prefix", "suffix", "disable"])?
+            .replace("disable", "none");
         // Neither is needed for verification.
         ["salt_rounds", "dk_length"]
             .iter()
@@ -226,7 +229,8 @@ pub(super) fn add(
     let (scheme, file) = (Scheme::of(authenticator)?, authenticator.get("bootstrap_file"));
     // The columns show whether a password is hashed.
     authenticator.get("bootstrap_type").text()?;
-    let by_client_id = authenticator.get("user_id_type").text_or("username")? == "clientid";
+    let by_client_id =
+        authenticator.get("user_id_type").one_of(&["username", "clientid"])? == "clientid";
     if by_client_id {
         let text = "Users are identified by username, so each device must send its client ID as its username";
         plan.note(Different, text, &authenticator.get("user_id_type"));

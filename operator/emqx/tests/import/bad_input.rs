@@ -71,3 +71,38 @@ fn two_files_that_could_both_be_meant_are_an_error() {
     let error = error(&[("a/emqx.conf", ""), ("b/emqx.conf", "")]);
     assert!(error.contains("a/emqx.conf") && error.contains("b/emqx.conf"), "{error}");
 }
+
+#[test]
+fn a_template_variable_is_never_taken_for_the_permissive_default() {
+    for setting in [
+        "listeners.ssl.default.ssl_options.verify",
+        "listeners.ssl.default.ssl_options.fail_if_no_peer_cert",
+        "listeners.tcp.default.enable_authn",
+        "authorization.no_match",
+        "authorization.deny_action",
+        "authentication.user_id_type",
+        "authentication.password_hash_algorithm.salt_position",
+        "mqtt.max_clientid_len",
+        "mqtt.use_username_as_clientid",
+    ] {
+        for value in ["${VALUE}", "{{ value }}"] {
+            let conf = format!("authentication = {BUILT_IN}\n{setting} = \"{value}\"");
+            let error = error(&[("emqx.conf", conf)]);
+            assert!(error.contains(&format!("emqx.conf:2: {setting} must be")), "{error}");
+        }
+    }
+}
+
+#[test]
+fn a_template_variable_is_never_taken_for_a_credential() {
+    let jwt = r#"authentication {mechanism = jwt, secret = "${SECRET}"}"#;
+    let built_in = format!("authentication = {BUILT_IN}, api_key.bootstrap_file = keys");
+    for files in [
+        &[("emqx.conf", jwt)][..],
+        &[("emqx.conf", &built_in), ("users.csv", "user_id,password\na,${A}"), ("keys", "b:${B}")],
+    ] {
+        let there = imported(files);
+        assert!(there.manifests.users.is_empty() && spec(&there)["authentication"].is_null());
+        assert_says(&there, Difference::Unsupported, &["is a variable"]);
+    }
+}

@@ -133,6 +133,7 @@ fn a_variable_is_resolved_only_if_all_deployment_files_agree_on_its_value() {
         (vec![("pod.yaml", &literal), ("compose.yml", &compose("{PORT: 1998}"))], false),
         (vec![("pod.yaml", &literal), ("prod.yaml", &secret)], false),
         (vec![("pod.yaml", &literal), ("run.sh", &"PORT=1998 hivemq".to_owned())], false),
+        (vec![("compose.yml", &compose("[PORT=1999, JAVA_OPTS=-DPORT=1998]"))], false),
         (vec![("compose.yml", &compose("[PORT]"))], false),
         (vec![("compose.yml", &compose("[PORT=$OTHER]"))], false),
     ] {
@@ -148,6 +149,16 @@ fn a_variable_is_resolved_only_if_all_deployment_files_agree_on_its_value() {
                 assert!(error(&all).contains("port depends on a variable"), "{files:?}");
             }
         }
+    }
+}
+
+#[test]
+fn an_unknown_value_never_turns_off_client_certificates() {
+    let mode = |it| format!("<client-authentication-mode>{it}</client-authentication-mode>");
+    let variables = ["${MODE}", "${mode}", "${hivemq.mode}", "{{ mode }}", "REQUIRE"].map(mode);
+    for inner in variables.into_iter().chain(["${ELEMENT}".to_owned()]) {
+        let config = CONFIG.replace("</tls>", &format!("{inner}</tls>"));
+        assert!(error(&[("config.xml", &config)]).contains("config.xml:6"), "{inner}");
     }
 }
 

@@ -9,7 +9,7 @@ use operator_core::policy::{check_client_id, check_username};
 
 use super::Plan;
 use crate::Difference::{Different, Translated, Unsupported};
-use crate::{Location, object_name};
+use crate::{Location, is_variable, object_name};
 
 /// Passwords in one Secret. `kubectl apply` copies it into an annotation, which holds 256 KiB.
 const PASSWORDS_PER_SECRET: usize = 250;
@@ -60,6 +60,9 @@ impl Plan<'_> {
                 (Err(reason), _) => Err(reason.clone()),
                 (Ok(Password::Plain(password)), _) if password.is_empty() => {
                     Err("the password is empty".to_owned())
+                }
+                (Ok(Password::Plain(password)), _) if is_variable(password) => {
+                    Err("the password is a variable: replace it with its value".to_owned())
                 }
                 (_, Some(id)) if id.contains('*') => {
                     Err("* would be a wildcard in the client ID".to_owned())
