@@ -358,6 +358,9 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
 /// Turns API keys into users that can only use the HTTP listener, and returns their names.
 pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
+    // MqttUsers can log in on every listener.
+    let needs_certificates = !plan.users().is_empty()
+        && plan.listeners().iter().all(|it| !it["clientCertificates"].is_null());
     for (key, password, at) in api_keys(source, plan)? {
         if plan.add_user(
             &key,
@@ -375,6 +378,12 @@ pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<V
             plan.note(Unsupported, text, &bind);
             return Ok(names);
         };
+        let restriction = "client certificates for MQTT users of the publish API";
+        if needs_certificates
+            && !plan.keeps_without(restriction, "its listener is", bind.describe())
+        {
+            return Ok(names);
+        }
         let certificates = ClientCertificates::Ignored;
         plan.add_listener(
             Listener {

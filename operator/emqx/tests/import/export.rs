@@ -284,3 +284,24 @@ fn a_bootstrap_file_brings_back_no_credential_that_the_export_lacks() {
     assert_says(&there, Difference::Unsupported, &["emqx_authn_mnesia:1"]);
     assert!(!there.report.render(9).contains("--users"));
 }
+
+#[test]
+fn the_publish_api_lets_no_user_skip_a_required_certificate() {
+    for (tcp, accepts_wider, has_api) in
+        [(true, false, true), (false, false, false), (false, true, true)]
+    {
+        let conf = format!(
+            "authentication = {BUILT_IN}, api_key.bootstrap_file = keys
+            listeners {{tcp.default.enable = {tcp}, ws.default.enable = false, wss.default.enable = false}}
+            listeners.ssl.default.ssl_options {{verify = verify_peer, fail_if_no_peer_cert = true}}"
+        );
+        let files =
+            [("emqx.conf", &*conf), ("users.csv", "user_id,password\na,pw"), ("keys", "b:pw")];
+        let there = try_import(&files, accepts_wider).unwrap();
+        assert_eq!(
+            there.manifests.cluster.spec.listeners.iter().any(|it| it.port == 18_083),
+            has_api
+        );
+        assert_eq!(there.report.render(9).contains("MQTT users of the publish API"), !tcp);
+    }
+}
