@@ -34,9 +34,7 @@ impl Integrations<'_, '_> {
                     let text = "These actions forward messages without their MQTT 5 properties. To keep those, add the topics to the MqttBridge instead";
                     self.plan.report.about(Different, text, endpoint.own.describe());
                 }
-                if self.added.insert(name.clone()) {
-                    self.add_bridge(name, &endpoint, Value::Null)?;
-                }
+                self.add_bridge(name, &endpoint, Value::Null)?;
                 return Ok(Some(json!({"bridge": action})));
             }
             "pgsql" | "timescale" | "matrix" | "mysql" => json!({"statement": text("sql")?}),
@@ -51,18 +49,16 @@ impl Integrations<'_, '_> {
             _ => return Ok(None),
         };
         action["name"] = json!(name);
-        if self.added.insert(name.clone()) {
-            let remote = Remote { source: self.source, setting: &endpoint.connector, name };
-            let sink = match *kind {
-                "mysql" => json!({"mysql": remote.sql(self.plan)?}),
-                "redis" => {
-                    json!({"redis": remote.redis(&remote.setting.get("parameters").or(remote.setting.clone()), self.plan)?})
-                }
-                "kafka_producer" => json!({"kafka": self.kafka(&remote)?}),
-                _ => json!({"postgresql": remote.sql(self.plan)?}),
-            };
-            self.plan.add_object("MqttSink", name, sink, endpoint.connector.describe());
-        }
+        let remote = Remote { source: self.source, setting: &endpoint.connector, name };
+        let sink = match *kind {
+            "mysql" => json!({"mysql": remote.sql(self.plan)?}),
+            "redis" => {
+                json!({"redis": remote.redis(&remote.setting.get("parameters").or(remote.setting.clone()), self.plan)?})
+            }
+            "kafka_producer" => json!({"kafka": self.kafka(&remote)?}),
+            _ => json!({"postgresql": remote.sql(self.plan)?}),
+        };
+        self.plan.add_object("MqttSink", name, sink, endpoint.connector.describe());
         self.plan.note_unused(
             Different,
             "Dunlin tunes its own connections, retries and queues",
@@ -123,14 +119,12 @@ impl Integrations<'_, '_> {
             headers.into_iter().partition(|(key, value)| {
                 key == "content-type" || value.as_str().is_some_and(|it| it.contains("${"))
             });
-        if self.added.insert(name.clone()) {
-            let remote = Remote { source: self.source, setting: connector, name: &name };
-            let constant = constant.iter().filter_map(|(key, value)| {
-                remote.header(key, value.as_str()?.to_owned(), self.plan)
-            });
-            let sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
-            self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
-        }
+        let remote = Remote { source: self.source, setting: connector, name: &name };
+        let constant = constant
+            .iter()
+            .filter_map(|(key, value)| remote.header(key, value.as_str()?.to_owned(), self.plan));
+        let sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
+        self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
         let text = "The path, query, body and templated headers of these actions are in their MqttRules. Move any token to a Secret in the MqttSink's headers";
         self.plan.report.about(Different, text, own.describe());
         self.plan.note_unused(

@@ -97,7 +97,7 @@ impl Integrations<'_, '_> {
         };
         let name = object_name(&format!("{id}-in").replace(':', "-"));
         if is_enabled(&endpoint.own)? && is_enabled(&endpoint.connector)? {
-            if !self.added.insert(name.clone()) {
+            if !self.bridged.insert(name.clone()) {
                 let advice =
                     "Their source already has a bridge. Write an MqttRule on its local topic";
                 return Ok(Err(advice.to_owned()));

@@ -27,8 +27,8 @@ struct Endpoint<'a> {
 struct Integrations<'a, 'p> {
     source: &'a Source<'a>,
     plan: &'a mut Plan<'p>,
-    /// The sinks and bridges that have been added.
-    added: BTreeSet<String>,
+    /// The sources that already have a bridge.
+    bridged: BTreeSet<String>,
 }
 
 /// Finds `TYPE:NAME` in the section `actions` or `sources`, or among the bridges.
@@ -149,7 +149,7 @@ fn publication(
 
 pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let root = source.config.root();
-    let mut integrations = Integrations { source, plan, added: BTreeSet::new() };
+    let mut integrations = Integrations { source, plan, bridged: BTreeSet::new() };
     for (id, rule) in root.get("rule_engine.rules").members() {
         if !is_enabled(&rule)? {
             integrations.plan.note(Translated, "Disabled, and therefore omitted", &rule);
@@ -188,6 +188,31 @@ fn note_renamed_rules(rules: &Setting<'_>, plan: &mut Plan<'_>) {
             );
             plan.report.about(Different, &text, rule.describe());
         }
+    }
+}
+
+/// Reports the messages that a rule handles in EMQX, but not in Dunlin.
+fn note_losses(query: &Query, actions: &[Value], rule: &Setting<'_>, plan: &mut Plan<'_>) {
+    let reads = |events: &[Event]| events.iter().any(|it| query.events().contains(it));
+    let mut topics =
+        actions.iter().flat_map(|it| [&it["republish"]["topic"], &it["bridge"]["topic"]]);
+    let losses = [
+        (
+            reads(&[Event::Dropped, Event::DeliveryDropped]),
+            "These rules get no event for a dropped will, delayed message or output of a rule, or when a shared subscription is full. To keep undelivered messages, use a stream",
+        ),
+        (
+            reads(&[Event::Dropped, Event::DeliveryDropped, Event::Delivered, Event::Acked]),
+            "The events of these rules omit payloads over 64 KiB. To keep those, select the messages' topics",
+        ),
+        (
+            query.filters().iter().any(|it| it.starts_with('$'))
+                && topics.any(|it| it.as_str().is_some_and(|it| it.starts_with("${"))),
+            "A placeholder cannot start a topic with $, so these rules turn such messages into dead letters. Write the first level into the action's topic, or use an MqttBridge's topics",
+        ),
+    ];
+    for (_, text) in losses.into_iter().filter(|(applies, _)| *applies) {
+        plan.report.about(Different, text, rule.describe());
     }
 }
 
@@ -237,10 +262,7 @@ impl Integrations<'_, '_> {
         if actions.is_empty() {
             return Ok(Err("None of their actions is supported".to_owned()));
         }
-        if [Event::Dropped, Event::DeliveryDropped].iter().any(|it| query.events().contains(it)) {
-            let text = "These rules get no event for a dropped will, delayed message or output of a rule, or when a shared subscription is full. To keep undelivered messages, use a stream";
-            self.plan.report.about(Different, text, rule.describe());
-        }
+        note_losses(&query, &actions, rule, self.plan);
         if tests_username(sql) {
             self.plan.username_restrictions.push(rule.describe());
             let text = "These rules test the username. A message of the publish API has its API key as its username, and none in EMQX";
@@ -290,13 +312,14 @@ impl Integrations<'_, '_> {
             let sql = format!("SELECT * FROM \"{topic}\"");
             let query = Query::parse(&sql).ok().filter(|_| !topic.contains('"'));
             let sql = query.as_ref().and_then(|query| guards::add(&sql, query).ok());
-            match query.map(|query| self.action(id, &query)).transpose()?.flatten() {
-                Some(action) => self.plan.add_object(
-                    "MqttRule",
-                    &object_name(id),
-                    json!({"sql": sql, "actions": [action]}),
-                    bridge.describe(),
-                ),
+            let action = query.as_ref().map(|query| self.action(id, query)).transpose()?.flatten();
+            match query.zip(action) {
+                Some((query, action)) => {
+                    let actions = [action];
+                    note_losses(&query, &actions, bridge, self.plan);
+                    let spec = json!({"sql": sql, "actions": actions});
+                    self.plan.add_object("MqttRule", &object_name(id), spec, bridge.describe());
+                }
                 None => self.plan.note(
                     Unsupported,
                     "These bridges are omitted. Use an HTTP or Kafka sink instead",

@@ -217,3 +217,31 @@ fn every_rule_that_reads_dropped_messages_skips_the_rejected_ones() {
     let there = with_rule("SELECT 1 AS reason FROM '$events/message_dropped'", "\"mqtt:m\"", "");
     assert_says(&there, Unsupported, &["the field reason"]);
 }
+
+#[test]
+fn large_event_payloads_and_forwarded_dollar_topics_are_reported() {
+    let same = r#"{function = republish, args.topic = "${topic}"}"#;
+    let bridge = r#"bridges.mqtt.b {server = "a:1", egress {local.topic = "$aws/#", remote.topic = "${topic}"}}"#;
+    for (source, action, more, expected) in [
+        ("t", same, "", [false, false]),
+        ("$events/message_acked", REPUBLISH, "", [true, false]),
+        ("$thing/#", REPUBLISH, "", [false, false]),
+        ("$thing/#", same, "", [false, true]),
+        ("t", REPUBLISH, bridge, [false, true]),
+    ] {
+        let report = with_rule(&format!("SELECT * FROM '{source}'"), action, more).report.render(9);
+        assert_eq!(["over 64 KiB", "cannot start a topic"].map(|it| report.contains(it)), expected);
+    }
+}
+
+#[test]
+fn two_bridges_with_the_same_name_are_an_error() {
+    let conf = format!(
+        r#"connectors.mqtt {{a.server = "a:1883", s-in.server = "b:1883"}}
+        sources.mqtt.s {{connector = a, parameters.topic = down}}
+        actions.mqtt.m {{connector = s-in, parameters.topic = up}}
+        rule_engine.rules.down {{sql = "SELECT * FROM '$bridges/mqtt:s'", actions = [{REPUBLISH}]}}
+        rule_engine.rules.up {{sql = "SELECT * FROM 't'", actions = ["mqtt:m"]}}"#
+    );
+    assert!(error(&[("emqx.conf", conf)]).contains("has the same name"));
+}
