@@ -6,6 +6,7 @@ mod error;
 mod input;
 mod manifests;
 mod names;
+mod placeholders;
 mod plan;
 mod report;
 mod settings;
@@ -17,9 +18,10 @@ pub use error::Error;
 pub use input::{Input, Location, ReadFile, beside, file_name, has_suffix, may_deploy};
 pub use manifests::{Manifests, name};
 pub use names::object_name;
+pub use placeholders::{is_secret_reference, is_variable};
 pub use plan::{
     AclRule, Audience, ClientCertificates, EXPANSION_ADVICE, Imported, Listener, Options, Password,
     Plan, QOS0_ADVICE, RuleTopic, User, expand_username,
 };
 pub use report::{Difference, Report};
-pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting, is_variable};
+pub use settings::{DEPTH_MAX, EXPANSION_BYTES_MAX, Node, NodeValue, Setting};

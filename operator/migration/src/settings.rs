@@ -43,12 +43,6 @@ pub(crate) enum Usage {
     Reported,
 }
 
-/// Whether a text is only a `${NAME}`, which a script probably replaces before the broker starts.
-#[must_use]
-pub fn is_variable(text: &[u8]) -> bool {
-    text.starts_with(b"${") && text.ends_with(b"}")
-}
-
 impl Node {
     /// A value that nothing has read yet.
     #[must_use]

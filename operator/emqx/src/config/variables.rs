@@ -3,12 +3,11 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use operator_migration::{DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue};
+use operator_migration::{
+    DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, is_secret_reference,
+};
 
 use super::hocon::{merge, nested, parse_value};
-
-/// The prefixes of values that SOPS or a Vault integration replaces before EMQX starts.
-const SECRET_REFERENCES: [&str; 3] = ["ENC[", "<path:", "vault:"];
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -151,8 +150,7 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
         if path.len() > DEPTH_MAX {
             return Err(at.error(format!("the variable's name has more than {DEPTH_MAX} parts")));
         }
-        let is_known = |text: &&String| !SECRET_REFERENCES.iter().any(|it| text.starts_with(it));
-        let value = match value.as_ref().filter(is_known) {
+        let value = match value.as_ref().filter(|it| !is_secret_reference(it)) {
             Some(text) => parse_value(text, at)?,
             None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),
         };

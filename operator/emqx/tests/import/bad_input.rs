@@ -95,14 +95,16 @@ fn a_template_variable_is_never_taken_for_the_permissive_default() {
 
 #[test]
 fn a_template_variable_is_never_taken_for_a_credential() {
-    let jwt = r#"authentication {mechanism = jwt, secret = "${SECRET}"}"#;
-    let built_in = format!("authentication = {BUILT_IN}, api_key.bootstrap_file = keys");
-    for files in [
-        &[("emqx.conf", jwt)][..],
-        &[("emqx.conf", &built_in), ("users.csv", "user_id,password\na,${A}"), ("keys", "b:${B}")],
-    ] {
-        let there = imported(files);
-        assert!(there.manifests.users.is_empty() && spec(&there)["authentication"].is_null());
-        assert_says(&there, Difference::Unsupported, &["is a variable"]);
+    let variables = ["${A}", "$A_1", "$(A)", "{{ .Values.a }}", "<path:a#b>", "ENC[a]", "op://a/b"];
+    for secret in variables.into_iter().chain(["$ecret", "a${b}", "{a}"]) {
+        let jwt = format!("authentication {{mechanism = jwt, secret = {secret:?}}}");
+        let jwt = imported(&[("emqx.conf", &jwt)]);
+        let built_in = imported(&[
+            ("emqx.conf", &format!("authentication = {BUILT_IN}")),
+            ("users.csv", &format!("user_id,password\na,{secret}")),
+        ]);
+        let omitted = [spec(&jwt)["authentication"].is_null(), built_in.manifests.users.is_empty()];
+        let listed = [jwt, built_in].map(|it| it.report.render(9).contains("is a variable"));
+        assert_eq!([omitted, listed], [[variables.contains(&secret); 2]; 2], "{secret}");
     }
 }
