@@ -25,6 +25,8 @@ pub(crate) struct Listeners {
     pub(crate) authenticated: Vec<String>,
     /// Without authentication.
     pub(crate) open: Vec<String>,
+    /// Whether one of them checks passwords without requiring a client certificate.
+    pub(crate) accepts_password_alone: bool,
     /// Whether one of them rejects clients without a username.
     pub(crate) needs_username: bool,
 }
@@ -86,9 +88,12 @@ pub(crate) fn add(
         match (certificates, authenticates) {
             (ClientCertificates::Login, _) => {}
             (_, "false") => listeners.open.push(name),
-            _ => listeners.authenticated.push(name),
+            _ => {
+                listeners.accepts_password_alone |= certificates == ClientCertificates::Ignored;
+                listeners.authenticated.push(name);
+            }
         }
-        note_differences(source, &setting, certificates, plan)?;
+        note_differences(&setting, certificates, plan)?;
     }
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
     note_quic(&root.get("listeners.quic"), plan);
@@ -116,13 +121,12 @@ fn note_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
 }
 
 fn note_differences(
-    source: &Source<'_>,
     listener: &Setting<'_>,
     certificates: ClientCertificates,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
-    if !listener.is_set() && !source.is_complete {
-        let text = "These default listeners are assumed, because the input lacks some of the node's configuration. Remove those that EMQX does not have";
+    if !listener.is_set() {
+        let text = "These default listeners are assumed, because the input does not configure them. Remove those that EMQX does not have";
         plan.note(Different, text, listener);
     }
     let text = "Rate limits apply per user. Set an MqttUser's quotas, or return them from the identity provider";

@@ -62,7 +62,7 @@ pub(super) fn add(
             );
         }
         // SCRAM and Kerberos decide only about clients that ask for them.
-        let can_reject = ["password_based", "jwt", "cinfo"].contains(&mechanism);
+        let can_reject = !["scram", "gssapi"].contains(&mechanism);
         is_first &= !can_reject;
         if is_built_in {
             superusers = Some(users::add(source, setting, &mut files, plan)?);
@@ -85,7 +85,21 @@ pub(super) fn add(
         superusers = Some(users::add(source, &root.get("authentication"), &mut files, plan)?);
     }
     note_unused_users(source, &files, superusers.is_some(), plan);
+    note_passwords(&chain, listeners, plan);
     Ok(superusers)
+}
+
+/// Reports the clients that Dunlin and EMQX treat differently when they send no password.
+fn note_passwords(chain: &[Setting<'_>], listeners: &Listeners, plan: &mut Plan<'_>) {
+    if !listeners.open.is_empty() && !plan.users().is_empty() {
+        let text =
+            "A client that sends an MqttUser's name needs its password on open listeners too";
+        plan.report.add(Different, text);
+    }
+    for setting in chain.iter().skip(1).filter(|it| it.get("backend").mentions("http")) {
+        let text = "These services also get clients without a password, which an earlier authenticator may reject in EMQX. Check that they deny an empty password";
+        plan.report.about(Different, text, setting.describe());
+    }
 }
 
 fn note_unused_users(

@@ -29,7 +29,14 @@ pub(crate) fn add(
     listeners: &Listeners,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
-    let superusers = authentication::add(source, user_files, listeners, plan)?;
+    let mut superusers = authentication::add(source, user_files, listeners, plan)?;
+    // MqttUsers can log in on an open listener too, where EMQX does not look them up.
+    if !listeners.open.is_empty() && !listeners.accepts_password_alone {
+        let restriction = "client certificates for superusers on open listeners";
+        for names in superusers.iter_mut() {
+            names.retain(|name| plan.keeps_without(restriction, "their superuser access is", name));
+        }
+    }
     // A client that chooses its ID could take over another's session, or its `%c` topics.
     match users::replaces_client_id(source)? {
         Some((setting, true))
@@ -44,6 +51,6 @@ pub(crate) fn add(
         ),
         None => {}
     }
-    let publishers = users::add_api_keys(source, plan)?;
+    let publishers = users::add_api_keys(source, listeners, plan)?;
     authorization::add(source, superusers.as_deref(), &publishers, plan)
 }

@@ -13,8 +13,9 @@ use operator_migration::{
 };
 use serde_json::Value;
 
-use crate::Source;
 use crate::erlang::Term;
+use crate::listeners::Listeners;
+use crate::{Source, is_enabled};
 
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
 const CANNOT_PUBLISH: &str = "These API keys cannot publish, so they are omitted. To read the cluster's state, use the admin API";
@@ -356,11 +357,14 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
 }
 
 /// Turns API keys into users that can only use the HTTP listener, and returns their names.
-pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<String>, Error> {
+pub(super) fn add_api_keys(
+    source: &Source<'_>,
+    listeners: &Listeners,
+    plan: &mut Plan<'_>,
+) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
     // MqttUsers can log in on every listener.
-    let needs_certificates = !plan.users().is_empty()
-        && plan.listeners().iter().all(|it| !it["clientCertificates"].is_null());
+    let needs_certificates = !plan.users().is_empty() && !listeners.accepts_password_alone;
     for (key, password, at) in api_keys(source, plan)? {
         if plan.add_user(
             &key,
@@ -370,10 +374,11 @@ pub(super) fn add_api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<V
         }
     }
     if !names.is_empty() {
-        let bind = source.config.root().get("dashboard.listeners.http.bind");
+        let http = source.config.root().get("dashboard.listeners.http");
+        let (bind, is_served) = (http.get("bind"), is_enabled(&http)?);
         let (host, port) =
             bind.text_or("18083")?.rsplit_once(':').unwrap_or(("", bind.text_or("18083")?));
-        let Some(port) = port.parse().ok().filter(|port| *port > 0) else {
+        let Some(port) = port.parse().ok().filter(|port| is_served && *port > 0) else {
             let text = "The REST API has no plaintext port, so no listener is added for API keys. Add an https listener";
             plan.note(Unsupported, text, &bind);
             return Ok(names);

@@ -286,6 +286,21 @@ fn a_bootstrap_file_brings_back_no_credential_that_the_export_lacks() {
 }
 
 #[test]
+fn a_superuser_cannot_skip_its_certificate_on_an_open_listener() {
+    for requires in [false, true] {
+        let conf = format!(
+            "authentication = {BUILT_IN}, authorization.no_match = deny
+            listeners {{tcp.default.enable_authn = false, ws.default.enable = false, wss.default.enable = false}}
+            listeners.ssl.default.ssl_options {{verify = verify_peer, fail_if_no_peer_cert = {requires}}}"
+        );
+        let users = "user_id,password,is_superuser\nroot,pw,true";
+        let there = imported(&[("emqx.conf", &conf), ("users.csv", users), ("acl.conf", "")]);
+        assert_eq!(policy(&there).authorizer(Some("root"), "c").allows(Publish, "a"), !requires);
+        assert_says(&there, Difference::Different, &["needs its password on open listeners"]);
+    }
+}
+
+#[test]
 fn the_publish_api_lets_no_user_skip_a_required_certificate() {
     for (tcp, accepts_wider, has_api) in
         [(true, false, true), (false, false, false), (false, true, true)]

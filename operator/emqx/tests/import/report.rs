@@ -173,11 +173,14 @@ fn defaults_that_are_not_carried_over_are_different() {
 #[test]
 fn what_a_reader_would_not_expect_is_different() {
     let service = r#"authentication {backend = http, url = "http://a", headers.key = "${KEY}"}"#;
+    let chain =
+        r#"authentication = [{mechanism = jwt, secret = s}, {backend = http, url = "http://a"}]"#;
     let webhook = r#"bridges.http.h {url = "http://a/${topic}", local_topic = t}"#;
     let deny = r#"{deny, {user, "Pump_1"}, publish, ["a"]}."#;
     let compose = "services: {emqx: {image: emqx}}";
     for (file, expected) in [
         (("emqx.conf", service), "receive an unknown ${…} as it is"),
+        (("emqx.conf", chain), "deny an empty password"),
         (("emqx.conf", webhook), "percent-encoded"),
         (
             ("emqx.conf", "mqtt.upgrade_qos = true, zones.default.mqtt.upgrade_qos = false"),
