@@ -12,7 +12,7 @@ use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicName};
 use broker_core::types::{Millis, QoS};
 use operator_migration::Difference::{Different, Unsupported, Wider};
-use operator_migration::{Error, Location, Plan};
+use operator_migration::{Error, Location, Plan, file_name};
 
 use crate::Source;
 use crate::erlang::Term;
@@ -20,6 +20,17 @@ use crate::erlang::binary::table_rows;
 
 /// Maximum characters of a ban's reason.
 const REASON_CHARACTERS_MAX: usize = 64;
+/// The tables that the import reads, and the retainer's indexes.
+const KNOWN_TABLES: [&str; 8] = [
+    "emqx_acl",
+    "emqx_app",
+    "emqx_authn_mnesia",
+    "emqx_banned",
+    "emqx_banned_rules",
+    "emqx_retainer_index",
+    "emqx_retainer_index_meta",
+    "emqx_retainer_message",
+];
 
 impl Source<'_> {
     /// The file of an exported table. An export can leave tables out.
@@ -58,6 +69,13 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
             let text = "The export lacks these tables, so their retained messages or bans are missing. Export all tables";
             plan.report.about(Unsupported, text, table);
         }
+    }
+    let is_table = |name: &&str| source.table(file_name(name)).is_some_and(|it| it == *name);
+    for name in
+        source.input.names().filter(is_table).map(file_name).filter(|it| !KNOWN_TABLES.contains(it))
+    {
+        let text = "These tables of the export are not read. They may have dashboard accounts, or SCRAM, PSK or namespaced users";
+        plan.report.about(Unsupported, text, name);
     }
     plan.report.add(
         Different,

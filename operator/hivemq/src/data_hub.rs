@@ -89,11 +89,14 @@ pub(crate) fn add(input: &Input<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
                 };
                 let (id, entry) =
                     schema["id"].as_str().zip(version(&schema)).ok_or_else(unknown)?;
+                let versions = schemas.entry(id.to_owned()).or_default();
+                let number = schema["version"].as_u64().unwrap_or(1);
+                if versions.insert(number, entry.clone()).is_some_and(|other| other != entry) {
+                    return Err(
+                        at.error("another schema has this id and version: give each its version")
+                    );
+                }
                 definitions.push((id.to_owned(), at));
-                schemas
-                    .entry(id.to_owned())
-                    .or_default()
-                    .insert(schema["version"].as_u64().unwrap_or(1), entry);
             }
         }
     }

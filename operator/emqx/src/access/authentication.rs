@@ -260,8 +260,7 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
         }
         plan.note(Different, "Redis users are read by their field names. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
     } else {
-        let superusers = query
-            .contains("is_superuser")
+        let superusers = selects_superuser(&query)
             .then(|| format!("SELECT is_superuser FROM ({query}) AS login"));
         if superusers.is_some() {
             let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
@@ -275,6 +274,22 @@ fn database(remote: &Remote<'_>, backend: &str, plan: &mut Plan<'_>) -> Result<P
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "cache": "0s"})))
+}
+
+/// Whether the query's result has the column `is_superuser`.
+fn selects_superuser(query: &str) -> bool {
+    let mut depth = 0;
+    let outer = query.to_ascii_lowercase().replace(
+        |it| {
+            depth += i32::from(it == '(') - i32::from(it == ')');
+            depth > 0
+        },
+        " ",
+    );
+    let outer = outer.replace(',', " , ");
+    let words = outer.split(|it: char| !it.is_alphanumeric() && !"_,".contains(it));
+    let words = Vec::from_iter(words.filter(|it| !it.is_empty()).take_while(|it| *it != "from"));
+    words.split(|it| *it == ",").any(|column| column.last() == Some(&"is_superuser"))
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.

@@ -320,3 +320,10 @@ fn the_publish_api_lets_no_user_skip_a_required_certificate() {
         assert_eq!(there.report.render(9).contains("MQTT users of the publish API"), !tcp);
     }
 }
+
+#[test]
+fn a_table_that_is_not_read_is_listed() {
+    let there = import_rows(&[("emqx_authn_mnesia_ns", ""), ("emqx_acl", "")]).unwrap();
+    let list = there.report.list(Difference::Unsupported, 9);
+    assert!(list.contains("`emqx_authn_mnesia_ns`") && !list.contains("`emqx_acl`"), "{list}");
+}

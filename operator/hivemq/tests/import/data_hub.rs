@@ -156,3 +156,12 @@ fn a_protobuf_schema_keeps_its_message_type_and_an_unused_schema_is_listed() {
     assert!(protobuf["message"] == "M" && protobuf["allowUnknownFields"] == true, "{schema}");
     assert_says(&there, Difference::Unsupported, "schemas.json:3");
 }
+
+#[test]
+fn two_different_schemas_with_one_id_and_version_are_an_error() {
+    let policy = policy("ANY_OF", "System.log", &json!({"functionId": "Mqtt.drop"}));
+    let (own, other) = (schemas(), schemas().replace(r#""id":"b""#, r#""id":"a""#));
+    imported(&[("policy.json", &policy), ("a.json", &own), ("copy.json", &own)]);
+    let error = error(&[("policy.json", &policy), ("a.json", &other)]);
+    assert!(error.contains("a.json:1: another schema has this id"), "{error}");
+}

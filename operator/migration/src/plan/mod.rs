@@ -196,7 +196,14 @@ impl<'a> Plan<'a> {
         purpose: &str,
         values: impl IntoIterator<Item = (&'k str, Vec<u8>)>,
     ) -> String {
-        let name = object_name(&format!("{}-{purpose}", self.options.name));
+        let values = Vec::from_iter(values);
+        let clashes = |data: &SecretData| {
+            values.iter().any(|(key, value)| data.get(*key).is_some_and(|own| own != value))
+        };
+        let mut name = object_name(&format!("{}-{purpose}", self.options.name));
+        while self.secrets.get(&name).is_some_and(clashes) {
+            name = object_name(&format!("{name}-2"));
+        }
         let data = self.secrets.entry(name.clone()).or_default();
         data.extend(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
         name
