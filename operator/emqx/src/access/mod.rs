@@ -4,6 +4,7 @@ mod acl_rule;
 mod acl_translation;
 mod authentication;
 mod authorization;
+mod database;
 mod http;
 mod providers;
 mod users;
