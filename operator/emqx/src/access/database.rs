@@ -1,8 +1,8 @@
 //! Translates the PostgreSQL, MySQL and Redis authenticators.
 
 use operator_migration::Difference::{Different, Wider};
-use operator_migration::{Error, Password, Plan};
-use serde_json::json;
+use operator_migration::{Error, Password, Plan, Setting};
+use serde_json::{Value, json};
 
 use super::authentication::Provider;
 use super::users::Scheme;
@@ -51,38 +51,78 @@ pub(super) fn provider(
             let text = "Dunlin also applies the mqtt_acl: hash beside each user, which this EMQX does not read. Delete any such hashes";
             plan.note(Wider, text, &setting.get("cmd"));
         }
-        plan.note(Different, "Redis users are read by their field names. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
-    } else {
-        let superusers = selects_superuser(&query)
-            .then(|| format!("SELECT is_superuser FROM ({query}) AS login"));
-        if superusers.is_some() {
-            let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
-            plan.report.about(Different, text, setting.get(key).describe());
-        } else if query.contains('*') {
-            let text = "These queries grant no superuser access. If the table has is_superuser, select it by name and import again";
-            plan.report.about(Different, text, setting.get(key).describe());
-        }
-        (fields["query"], fields["firstRow"], fields["superuserQuery"]) =
-            (json!(query), json!(true), json!(superusers));
+        plan.note(Different, "Redis users are read by their field names, so a field username renames the client. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
+    } else if !add_queries(&query, &setting.get(key), &mut fields, plan) {
+        return Ok(Err("Select password_hash and salt by name"));
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "cache": "0s"})))
 }
 
-/// Whether the query's result has the column `is_superuser`.
-fn selects_superuser(query: &str) -> bool {
-    let mut depth = 0;
-    let outer = query.to_ascii_lowercase().replace(
-        |it| {
-            depth += i32::from(it == '(') - i32::from(it == ')');
-            depth > 0
-        },
-        " ",
+/// Sets the SQL of a provider. Returns whether it is kept.
+///
+/// Dunlin also reads columns that EMQX ignores, such as `username`, which renames the client.
+fn add_queries(
+    query: &str,
+    setting: &Setting<'_>,
+    fields: &mut Value,
+    plan: &mut Plan<'_>,
+) -> bool {
+    let columns = columns(query);
+    let has = |name: &&str| columns.iter().any(|it| it == name);
+    let select = |names: &str| format!("SELECT {names} FROM ({query}\n) AS login");
+    let needed = Vec::from_iter(["password_hash", "password", "salt"].into_iter().filter(has));
+    fields["query"] = json!(query);
+    if has(&"*") || needed.iter().all(|it| *it == "salt") {
+        let text = "Dunlin reads every column of these queries that it knows, such as username, groups and acl. Select the columns by name, and import again";
+        plan.report.about(Different, text, setting.describe());
+        let restriction = "rules for the login name, if a column username replaces it";
+        if !selects_by_username(query)
+            && !plan.keeps_without(restriction, "these authenticators are", setting.describe())
+        {
+            return false;
+        }
+    } else if columns.iter().any(|it| it != "is_superuser" && !needed.contains(&it.as_str())) {
+        fields["query"] = json!(select(&needed.join(", ")));
+    }
+    if has(&"is_superuser") {
+        let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
+        plan.report.about(Different, text, setting.describe());
+        fields["superuserQuery"] = json!(select("is_superuser"));
+    } else if has(&"*") || query.contains("is_superuser") {
+        let text = "These queries grant no superuser access. If the table has is_superuser, select it by name and import again";
+        plan.report.about(Different, text, setting.describe());
+    }
+    fields["firstRow"] = json!(true);
+    true
+}
+
+/// Whether each row's `username` is the name that the client has sent.
+fn selects_by_username(query: &str) -> bool {
+    let query = query.to_ascii_lowercase().replace(['`', '"'], "").replace('=', " = ");
+    let words = Vec::from_iter(
+        query
+            .split(|it: char| it.is_whitespace() || "().".contains(it))
+            .filter(|it| !it.is_empty()),
     );
-    let outer = outer.replace(',', " , ");
-    let words = outer.split(|it: char| !it.is_alphanumeric() && !"_,".contains(it));
-    let words = Vec::from_iter(words.filter(|it| !it.is_empty()).take_while(|it| *it != "from"));
-    words.split(|it| *it == ",").any(|column| column.last() == Some(&"is_superuser"))
+    !words.contains(&"or") && words.windows(3).any(|it| matches!(it, ["username", "=", "?" | "$1"]))
+}
+
+/// The last word of each entry in the outer SELECT list, which is the column's name or `*`.
+fn columns(query: &str) -> Vec<String> {
+    let code = Vec::from_iter(query.lines().filter_map(|line| line.split("--").next())).join(" ");
+    let mut depth = 0;
+    let is_nested = |it| {
+        depth += i32::from(it == '(') - i32::from(it == ')');
+        depth > 0
+    };
+    let outer = code.to_ascii_lowercase().replace(is_nested, " ");
+    let outer = outer.replace(',', " , ").replace('*', " * ").replace("::", " :");
+    let words = outer.split(|it: char| !it.is_alphanumeric() && !"_,*:".contains(it));
+    // A cast keeps its column's name.
+    let words = words.filter(|it| !it.is_empty() && !it.starts_with(':'));
+    let words = Vec::from_iter(words.take_while(|it| *it != "from"));
+    words.split(|it| *it == ",").map(|column| column.last().unwrap_or(&"").to_string()).collect()
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.

@@ -6,6 +6,7 @@ mod acl_model;
 mod archive;
 mod bad_input;
 mod configuration;
+mod database;
 mod deployment;
 mod export;
 mod integrations;

@@ -209,20 +209,3 @@ fn a_disabled_quic_listener_and_a_missing_bootstrap_file_are_listed_once() {
         assert_eq!(report.render(99).matches(item).count(), 1, "{item}");
     }
 }
-
-#[test]
-fn only_a_selected_is_superuser_gets_a_query() {
-    for (start, expected) in [
-        ("SELECT password_hash, u.is_superuser FROM u WHERE", true),
-        ("SELECT (SELECT a FROM b) AS `IS_SUPERUSER`,password_hash FROM u WHERE", true),
-        ("SELECT password_hash FROM u WHERE NOT is_superuser AND", false),
-        ("SELECT if(is_superuser, a, b) AS password_hash FROM u WHERE", false),
-    ] {
-        let conf = format!(
-            r#"authentication {{backend = mysql, server = "db:3306", database = d, query = "{start} name = ${{username}}"}}"#
-        );
-        let provider =
-            spec(&imported(&[("emqx.conf", &conf)]))["authentication"][0]["mysql"].take();
-        assert_eq!(provider["superuserQuery"].is_string(), expected, "{provider}");
-    }
-}

@@ -1,0 +1,53 @@
+//! The queries of SQL authenticators.
+
+use crate::*;
+
+fn provider(query: &str) -> Value {
+    let conf = format!(
+        r#"authentication {{backend = mysql, server = "db:3306", database = d, query = "{query}"}}"#
+    );
+    spec(&imported(&[("emqx.conf", &conf)]))["authentication"][0]["mysql"].clone()
+}
+
+#[test]
+fn only_a_selected_is_superuser_gets_a_query() {
+    for (start, expected) in [
+        ("SELECT password_hash, u.is_superuser FROM u WHERE", true),
+        ("SELECT (SELECT a FROM b) AS `IS_SUPERUSER`,password_hash FROM u WHERE", true),
+        ("SELECT password_hash, is_superuser::int FROM u WHERE", true),
+        ("SELECT password_hash -- , is_superuser\\nFROM u WHERE", false),
+        ("SELECT password_hash FROM u WHERE NOT is_superuser AND", false),
+        ("SELECT if(is_superuser, a, b) AS password_hash FROM u WHERE", false),
+    ] {
+        let provider = provider(&format!("{start} name = ${{username}}"));
+        assert_eq!(provider["superuserQuery"].is_string(), expected, "{provider}");
+    }
+}
+
+#[test]
+fn no_column_that_emqx_ignores_can_rename_the_client() {
+    for (columns, condition, expected) in [
+        ("password_hash, salt, is_superuser", "email", Some("QUERY")),
+        (
+            "username, u.password, salt",
+            "email",
+            Some("SELECT password, salt FROM (QUERY\n) AS login"),
+        ),
+        (
+            "password_hash, roles AS groups",
+            "username",
+            Some("SELECT password_hash FROM (QUERY\n) AS login"),
+        ),
+        ("*", "u.`username`", Some("QUERY")),
+        ("password_hash, u.*", "email", None),
+        ("*", "email = 'a' OR username", None),
+    ] {
+        let query = format!("SELECT {columns} FROM u WHERE {condition}=?");
+        let expected = expected.map(|it| it.replace("QUERY", &query));
+        assert_eq!(
+            provider(&query.replace('?', "${username}"))["query"],
+            json!(expected),
+            "{query}"
+        );
+    }
+}
