@@ -229,6 +229,15 @@ fn add_privileges(
     }
 }
 
+/// EMQX has no such topics, so no rule is meant to allow them, and none denies them.
+fn deny_presence(plan: &mut Plan<'_>) {
+    let topics = vec![RuleTopic::Receive("$events/presence/+".to_owned())];
+    let audience = [Audience::Users, Audience::External].into();
+    plan.add_rule(AclRule { allows: false, audience, topics });
+    let text = "Dunlin publishes each client's state on $events/presence/ID, so an MqttAcl hides those topics. To use them, remove that rule";
+    plan.report.add(Different, text);
+}
+
 /// EMQX needs a rule for `$delayed/…`, whereas Dunlin authorises the topic after the prefix.
 fn deny_delayed(plan: &mut Plan<'_>) {
     let (audience, topic) = ([Audience::Users, Audience::External].into(), "$delayed/#".to_owned());
@@ -385,6 +394,7 @@ pub(super) fn add(
     };
     add_privileges(superusers, publishers, &clients, plan);
     plan.deny_dead_letters(superusers);
+    deny_presence(plan);
     let mut chain = Chain {
         clients,
         may_default: true,

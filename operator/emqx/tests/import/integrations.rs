@@ -127,12 +127,12 @@ fn each_action_has_its_own_defaults() {
 }
 
 #[test]
-fn an_open_cluster_does_not_expose_dead_letters() {
+fn an_open_cluster_exposes_neither_dead_letters_nor_presence() {
     let there = with_rule("SELECT * FROM \"t\"", "\"mqtt:m\"", "");
     let name = ExternalUser { source: "web".into(), ..ExternalUser::default() }.stored_name("ann");
     let client = policy(&there).authorizer(Some(&name), "c");
-    let topics = ["t", "dead-letter/r", "dead-letter/added-later"];
-    assert_eq!(topics.map(|it| client.allows(Action::Receive, it)), [true, false, false]);
+    let topics = ["t", "dead-letter/r", "dead-letter/added-later", "$events/presence/c"];
+    assert_eq!(topics.map(|it| client.allows(Action::Receive, it)), [true, false, false, false]);
 }
 
 #[test]
