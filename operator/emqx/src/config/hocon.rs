@@ -57,14 +57,8 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
 
 /// Merges as HOCON does. A member whose key is a number addresses an array's item, from 1.
 pub(super) fn merge(base: &mut Node, new: Node) {
+    let is_indexed = has_indexes(&new) == Some(true);
     let NodeValue::Map(members) = new.value else { return *base = new };
-    let index = |key: &str| key.parse::<usize>().ok()?.checked_sub(1);
-    let is_indexed = !members.is_empty() && members.keys().all(|key| index(key).is_some());
-    let is_single = |node: &Node| matches!(&node.value, NodeValue::Map(own) if own.keys().any(|key| index(key).is_none()));
-    if is_indexed && is_single(base) {
-        // `authentication` is an object or an array of them.
-        *base = Node::new(NodeValue::List(vec![base.clone()]), base.at.clone());
-    }
     match &mut base.value {
         NodeValue::List(items) if is_indexed => {
             let mut members =
@@ -80,7 +74,17 @@ pub(super) fn merge(base: &mut Node, new: Node) {
         NodeValue::Map(own) => {
             for (key, node) in members {
                 match own.get_mut(&key) {
-                    Some(known) => merge(known, node),
+                    Some(known) => {
+                        // This setting is an object or an array of them.
+                        if key == "authentication"
+                            && has_indexes(known) == Some(false)
+                            && has_indexes(&node) == Some(true)
+                        {
+                            *known =
+                                Node::new(NodeValue::List(vec![known.clone()]), known.at.clone());
+                        }
+                        merge(known, node);
+                    }
                     None => drop(own.insert(key, node)),
                 }
             }
@@ -302,4 +306,15 @@ fn without_indent(text: &str) -> String {
     let indent =
         block.lines().filter(|line| !line.trim().is_empty()).map(spaces).min().unwrap_or(0);
     Vec::from_iter(block.split('\n').map(|line| &line[indent.min(spaces(line))..])).join("\n")
+}
+
+/// The position that a key such as `1` addresses in an array.
+fn index(key: &str) -> Option<usize> {
+    key.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// Whether all keys of an object are positions. `None` for an empty object or another value.
+fn has_indexes(node: &Node) -> Option<bool> {
+    let NodeValue::Map(members) = &node.value else { return None };
+    (!members.is_empty()).then(|| members.keys().all(|key| index(key).is_some()))
 }

@@ -163,6 +163,7 @@ pub(crate) fn load<'a>(
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
     let mut config = reader.layers(&layers, inline, is_alone, plan)?;
     resolve(&mut config, &variables);
+    check_chains(&config.root())?;
     let mut read = reader.read;
     read.iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
@@ -201,6 +202,20 @@ fn find_layers(
 fn check_version(is_older: bool, file: Option<&str>) -> Result<(), Error> {
     let advice = "this configures EMQX 4 or older, of which only the ACL file can be imported: specify acl.conf itself";
     if is_older { Err(Location::of(file.unwrap_or_default()).error(advice)) } else { Ok(()) }
+}
+
+/// An item of a chain that is set by its position, as in `…__2__TYPE`, needs those before it.
+fn check_chains(root: &Setting<'_>) -> Result<(), Error> {
+    for chain in ["authentication", "authorization.sources"].map(|path| root.get(path)) {
+        let members = chain.members();
+        let is_beyond = |key: &str| key.parse::<usize>().is_ok_and(|it| it > members.len());
+        if let Some((_, item)) = members.iter().find(|(key, _)| is_beyond(key)) {
+            return Err(
+                item.error("follows an item that is not in the input: add the earlier items")
+            );
+        }
+    }
+    Ok(())
 }
 
 struct Reader<'a> {

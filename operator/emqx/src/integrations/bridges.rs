@@ -20,8 +20,8 @@ impl Integrations<'_, '_> {
     ) -> Result<(), Error> {
         let setting = &endpoint.connector;
         let remote = Remote { source: self.source, setting, name };
-        let tls = remote.tls(false, self.plan)?;
         let server = setting.required("server")?;
+        let tls = remote.tls(server.starts_with("mqtts://"), self.plan)?;
         let scheme = if tls["mode"] == "Disable" { "mqtt" } else { "mqtts" };
         let protocol = match setting.get("proto_ver").text_or("v4")? {
             "v3" => "V31",

@@ -108,3 +108,15 @@ fn a_template_variable_is_never_taken_for_a_credential() {
         assert_eq!([omitted, listed], [[variables.contains(&secret); 2]; 2], "{secret}");
     }
 }
+
+#[test]
+fn a_gap_in_a_chain_is_an_error_and_a_numeric_name_is_no_index() {
+    for chain in ["AUTHORIZATION__SOURCES", "AUTHENTICATION"] {
+        let error = error(&[("a.env", format!("EMQX_{chain}__2__ENABLE=false"))]);
+        assert!(error.contains("a.env:1") && error.contains("add the earlier items"), "{error}");
+    }
+    let there =
+        imported(&[("emqx.conf", "listeners.tcp.a.bind = 1884\nlisteners.tcp.1885.bind = 1885")]);
+    let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
+    assert_eq!(Vec::from_iter(ports.take(2)), [1_884, 1_885]);
+}

@@ -260,3 +260,13 @@ fn a_sink_and_an_authenticator_with_the_same_name_keep_their_own_passwords() {
     });
     assert_eq!(passwords, [&b"login"[..], b"sink"]);
 }
+
+#[test]
+fn a_server_with_the_scheme_mqtts_is_not_reached_in_plaintext() {
+    let there = with_rule(
+        "SELECT * FROM 't'",
+        "\"mqtt:m\"",
+        r#"connectors.mqtt.c.server = "mqtts://a:8883""#,
+    );
+    assert_eq!(specs(&there)["MqttBridge mqtt-c"]["remote"]["address"], "mqtts://a:8883");
+}
