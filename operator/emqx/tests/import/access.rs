@@ -370,7 +370,7 @@ fn the_report_warns_where_a_token_has_less_effect_than_in_emqx() {
 #[test]
 fn a_query_that_selects_every_column_is_said_to_grant_no_superuser_access() {
     let conf = r#"authentication = [{mechanism = password_based, backend = postgresql, server = db,
-        database = d, username = u, query = "SELECT * FROM users WHERE name = ${username}"}]"#;
+        database = d, username = u, query = "SELECT * FROM users WHERE username = ${username}"}]"#;
     assert_says(&imported(&[("emqx.conf", conf)]), Different, &["grant no superuser access"]);
 }
 

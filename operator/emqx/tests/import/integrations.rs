@@ -250,7 +250,7 @@ fn two_bridges_with_the_same_name_are_an_error() {
 fn a_sink_and_an_authenticator_with_the_same_name_keep_their_own_passwords() {
     let more = r#"connectors.mysql.1 {server = "db:3306", database = d, password = sink}
         actions.mysql.db {connector = 1, parameters.sql = "INSERT INTO m VALUES (${payload})"}
-        authentication {backend = mysql, server = "db:3306", database = d, password = login, query = "SELECT ${username}"}"#;
+        authentication {backend = mysql, server = "db:3306", database = d, password = login, query = "SELECT password FROM u WHERE name = ${username}"}"#;
     let there = with_rule("SELECT * FROM 't'", "\"mysql:db\"", more);
     let users =
         [spec(&there)["authentication"][0].take(), specs(&there)["MqttSink mysql-1"].take()];
