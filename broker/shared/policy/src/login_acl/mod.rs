@@ -67,10 +67,16 @@ impl LoginRule {
         }
     }
 
+    /// As in EMQX, a deny rule's leading wildcard also matches a level that starts with `$`.
+    fn comparable<'a>(&self, topic: &'a str) -> &'a str {
+        let is_open = !self.allow && self.topic().starts_with(['+', '#']);
+        if is_open { topic.trim_start_matches('$') } else { topic }
+    }
+
     fn matches(&self, action: Action, topic: &str) -> bool {
         match &self.on {
             Topics::Filter(filter) if self.allow => covers(filter, topic),
-            Topics::Filter(filter) => matches(filter, topic),
+            Topics::Filter(filter) => matches(filter, self.comparable(topic)),
             Topics::Eq(filter) if self.allow && action == Action::Receive => matches(filter, topic),
             Topics::Eq(text) => text == topic,
             Topics::All => true,
@@ -80,7 +86,7 @@ impl LoginRule {
     /// Whether the rule applies to receiving any topic that `filter` matches.
     fn overlaps(&self, filter: &str) -> bool {
         (self.allow || !matches!(&self.on, Topics::Eq(text) if has_wildcard(text)))
-            && overlaps(self.topic(), filter)
+            && overlaps(self.topic(), self.comparable(filter))
     }
 
     /// Substitutes the placeholders. A value that is not a plain topic level never widens access:

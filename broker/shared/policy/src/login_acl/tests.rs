@@ -69,6 +69,21 @@ fn an_allow_rule_overrides_only_default_access() {
 }
 
 #[test]
+fn only_a_deny_rule_matches_dollar_topics_with_a_wildcard() {
+    let topics = "$a/x $$a/x $/x";
+    for filter in ["#", "+/x"] {
+        let later = ["$a/#", "$$a/#", "$/#", "#"].map(|topic| rule("allow", "all", topic));
+        let first = [rule("allow", "all", "$own/x"), rule("deny", "all", filter)];
+        let denied = client(&json!([&first[..], &later].concat()), "c");
+        let allowed = client(&json!([rule("allow", "all", filter)]), "c");
+        for action in [Publish, Subscribe, Receive] {
+            check(&denied, action, "$own/x", topics);
+            check(&allowed, action, "a/x", topics);
+        }
+    }
+}
+
+#[test]
 fn the_legacy_object_denies_all_that_it_does_not_list() {
     let ann = client(&json!({"pub": ["p/%u"], "sub": ["eq s/#"], "all": ["a/%c"]}), "c");
     check(&ann, Publish, "p/ann a/c", "p/bob s/x open/a");
