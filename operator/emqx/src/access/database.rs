@@ -53,7 +53,7 @@ pub(super) fn provider(
         }
         plan.note(Different, "Redis users are read by their field names, so a field username renames the client. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
     } else if !add_queries(&query, &setting.get(key), &mut fields, plan) {
-        return Ok(Err("Select password_hash and salt by name"));
+        return Ok(Err("Select password_hash and salt by name, and no two columns of one name"));
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
     Ok(Ok(json!({backend: fields, "hashScheme": scheme, "cache": "0s"})))
@@ -70,7 +70,8 @@ fn add_queries(
 ) -> bool {
     let columns = columns(query);
     let has = |name: &&str| columns.iter().any(|it| it == name);
-    let select = |names: &str| format!("SELECT {names} FROM ({query}\n) AS login");
+    let is_ambiguous = columns.iter().any(|it| columns.iter().filter(|own| *own == it).count() > 1);
+    let select = |names: &str| format!("SELECT {names} FROM ({}\n) AS login", with_limit(query));
     let needed = Vec::from_iter(["password_hash", "password", "salt"].into_iter().filter(has));
     fields["query"] = json!(query);
     if has(&"*") || needed.iter().all(|it| *it == "salt") {
@@ -94,7 +95,16 @@ fn add_queries(
         plan.report.about(Different, text, setting.describe());
     }
     fields["firstRow"] = json!(true);
-    true
+    // MySQL rejects a subquery with two columns of one name.
+    !is_ambiguous || fields["query"] == query && fields["superuserQuery"].is_null()
+}
+
+/// MariaDB ignores the order of a subquery without a limit.
+fn with_limit(query: &str) -> String {
+    let outer = outer_text(query);
+    let has = |word| outer.split_whitespace().any(|it| it == word);
+    let limit = if has("order") && !has("limit") && !has("fetch") { "\nLIMIT 1" } else { "" };
+    format!("{query}{limit}")
 }
 
 /// Whether each row's `username` is the name that the client has sent.
@@ -108,16 +118,30 @@ fn selects_by_username(query: &str) -> bool {
     !words.contains(&"or") && words.windows(3).any(|it| matches!(it, ["username", "=", "?" | "$1"]))
 }
 
+/// The query in lower case, without its comments, strings and parentheses.
+fn outer_text(query: &str) -> String {
+    let (mut outer, mut depth, mut end) = (String::new(), 0, None);
+    for (at, next) in query.char_indices() {
+        match (end, next) {
+            (Some(last), _) => end = Some(last).filter(|it| *it != next),
+            (None, '\'') => end = Some('\''),
+            (None, '-') if query[at..].starts_with("--") => end = Some('\n'),
+            (None, '(') => depth += 1,
+            (None, ')') => depth -= 1,
+            (None, _) if depth == 0 => {
+                outer.push(next.to_ascii_lowercase());
+                continue;
+            }
+            _ => {}
+        }
+        outer.push(' ');
+    }
+    outer
+}
+
 /// The last word of each entry in the outer SELECT list, which is the column's name or `*`.
 fn columns(query: &str) -> Vec<String> {
-    let code = Vec::from_iter(query.lines().filter_map(|line| line.split("--").next())).join(" ");
-    let mut depth = 0;
-    let is_nested = |it| {
-        depth += i32::from(it == '(') - i32::from(it == ')');
-        depth > 0
-    };
-    let outer = code.to_ascii_lowercase().replace(is_nested, " ");
-    let outer = outer.replace(',', " , ").replace('*', " * ").replace("::", " :");
+    let outer = outer_text(query).replace(',', " , ").replace('*', " * ").replace("::", " :");
     let words = outer.split(|it: char| !it.is_alphanumeric() && !"_,*:".contains(it));
     // A cast keeps its column's name.
     let words = words.filter(|it| !it.is_empty() && !it.starts_with(':'));

@@ -38,6 +38,12 @@ fn no_column_that_emqx_ignores_can_rename_the_client() {
             "username",
             Some("SELECT password_hash FROM (QUERY\n) AS login"),
         ),
+        (
+            "id, password, '(--' AS salt",
+            "email",
+            Some("SELECT password, salt FROM (QUERY\n) AS login"),
+        ),
+        ("u.id, t.id, password", "email", None),
         ("*", "u.`username`", Some("QUERY")),
         ("password_hash, u.*", "email", None),
         ("*", "email = 'a' OR username", None),
@@ -49,5 +55,17 @@ fn no_column_that_emqx_ignores_can_rename_the_client() {
             json!(expected),
             "{query}"
         );
+    }
+}
+
+#[test]
+fn an_ordered_subquery_has_a_limit() {
+    for (end, limits) in [("", 0), ("ORDER BY id DESC", 1), ("order by id LIMIT 1", 1)] {
+        let provider = provider(&format!(
+            "SELECT id, password, is_superuser FROM u WHERE name = ${{username}} {end}"
+        ));
+        let counts = ["query", "superuserQuery"]
+            .map(|key| provider[key].as_str().unwrap().matches("LIMIT 1").count());
+        assert_eq!(counts, [limits; 2], "{provider}");
     }
 }
