@@ -177,7 +177,7 @@ fn add_features(root: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let count = if root.get("delayed.enable").flag(true)? { count.min(u32::MAX.into()) } else { 0 };
     plan.set("brokerConfig.delayed", json!({"messages_max": count, "seconds_max": 4_294_967}));
     if count > 0 {
-        let text = "A Unix time in $delayed/TIME/TOPIC is rejected, which an MQTT 3 client cannot notice. Publish with the delay in seconds";
+        let text = "A Unix time in $delayed/TIME/TOPIC is rejected, which an MQTT 3 client cannot notice. Publish with the delay in seconds. A will to a $delayed/ topic is dropped, so use a Will Delay Interval";
         plan.report.add(Different, text);
     }
     for entry in root.get("auto_subscribe.topics").items() {

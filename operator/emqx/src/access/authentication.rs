@@ -271,6 +271,8 @@ fn jwt(remote: &Remote<'_>, plan: &mut Plan<'_>) -> Result<Provider, Error> {
     if let Err(advice) = add_keys(remote, &mut jwt, plan)? {
         return Ok(Err(advice));
     }
+    let text = "A token's is_superuser is ignored: grant those users an MqttAcl. A token with an invalid signature is rejected, and not passed to later authenticators";
+    plan.report.about(Different, text, setting.describe());
     if !jwt["audience"].is_null() {
         let text = "An access token without aud is accepted if its client_id is the audience";
         plan.report.about(Different, text, setting.describe());

@@ -166,6 +166,7 @@ fn defaults_that_are_not_carried_over_are_different() {
         "mqtt.mqueue_store_qos0",
         "max_retained_messages",
         "belongs to its username",
+        "A will to a $delayed/ topic",
     ];
     assert_says(&imported(&[("emqx.conf", "")]), Different, &defaults);
 }
@@ -181,6 +182,7 @@ fn what_a_reader_would_not_expect_is_different() {
     for (file, expected) in [
         (("emqx.conf", service), "receive an unknown ${…} as it is"),
         (("emqx.conf", chain), "deny an empty password"),
+        (("emqx.conf", chain), "is_superuser is ignored"),
         (("emqx.conf", webhook), "percent-encoded"),
         (
             ("emqx.conf", "mqtt.upgrade_qos = true, zones.default.mqtt.upgrade_qos = false"),
