@@ -77,6 +77,27 @@ pub(super) const VARIABLES_TARGET: Target = Target {
     bytes_max: 1_024,
 };
 
+pub(super) const QUERY_TARGET: Target = Target {
+    name: "emqx_query",
+    check: |input| {
+        let start =
+            br#"authentication {backend = mysql, server = "a:1", database = d, query = """"#;
+        import("emqx.conf", &[start, input, br#" """}"#].concat());
+    },
+    seeds: || {
+        lines(
+            "SELECT password_hash, salt FROM u WHERE username = ${username} LIMIT 1
+            SELECT * FROM u WHERE (u.`username`=${username})
+            select id, password, is_superuser::int from u where a = '${username}' order by id;
+            SELECT password, '(--' AS salt FROM u WHERE a = ${username} -- comment
+            SELECT (SELECT a FROM b) AS is_superuser, u.* FROM u WHERE a = ${username} OR b
+            SELECT u.id, t.id, password FROM u JOIN t WHERE a = ${username}",
+        )
+    },
+    words: &[b"\n", b"(", b")", b"'", b",", b"*", b"--", b"::", b" FROM ", b"\xc3\xa9"],
+    bytes_max: 512,
+};
+
 pub(super) const ACL_TARGET: Target = Target {
     name: "emqx_acl",
     check: |input| import("acl.conf", &[b"{allow, all, publish, []}.\n", input].concat()),

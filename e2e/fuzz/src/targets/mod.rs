@@ -36,6 +36,7 @@ pub const TARGETS: &[Target] = &[
     mosquitto_conf::TARGET,
     import::HOCON_TARGET,
     import::VARIABLES_TARGET,
+    import::QUERY_TARGET,
     import::ACL_TARGET,
     import::USERS_TARGET,
     import::TABLE_TARGET,

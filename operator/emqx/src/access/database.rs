@@ -1,10 +1,13 @@
 //! Translates the PostgreSQL, MySQL and Redis authenticators.
 
+use std::collections::BTreeSet;
+
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Password, Plan, Setting};
 use serde_json::{Value, json};
 
 use super::authentication::Provider;
+use super::login_query::{columns, selects_by_username, with_limit};
 use super::users::Scheme;
 use crate::is_enabled;
 use crate::remote::Remote;
@@ -70,7 +73,7 @@ fn add_queries(
 ) -> bool {
     let columns = columns(query);
     let has = |name: &&str| columns.iter().any(|it| it == name);
-    let is_ambiguous = columns.iter().any(|it| columns.iter().filter(|own| *own == it).count() > 1);
+    let is_ambiguous = BTreeSet::from_iter(&columns).len() < columns.len();
     let select = |names: &str| format!("SELECT {names} FROM ({}\n) AS login", with_limit(query));
     let needed = Vec::from_iter(["password_hash", "password", "salt"].into_iter().filter(has));
     fields["query"] = json!(query);
@@ -97,56 +100,6 @@ fn add_queries(
     fields["firstRow"] = json!(true);
     // MySQL rejects a subquery with two columns of one name.
     !is_ambiguous || fields["query"] == query && fields["superuserQuery"].is_null()
-}
-
-/// MariaDB ignores the order of a subquery without a limit.
-fn with_limit(query: &str) -> String {
-    let outer = outer_text(query);
-    let has = |word| outer.split_whitespace().any(|it| it == word);
-    let limit = if has("order") && !has("limit") && !has("fetch") { "\nLIMIT 1" } else { "" };
-    format!("{query}{limit}")
-}
-
-/// Whether each row's `username` is the name that the client has sent.
-fn selects_by_username(query: &str) -> bool {
-    let query = query.to_ascii_lowercase().replace(['`', '"'], "").replace('=', " = ");
-    let words = Vec::from_iter(
-        query
-            .split(|it: char| it.is_whitespace() || "().".contains(it))
-            .filter(|it| !it.is_empty()),
-    );
-    !words.contains(&"or") && words.windows(3).any(|it| matches!(it, ["username", "=", "?" | "$1"]))
-}
-
-/// The query in lower case, without its comments, strings and parentheses.
-fn outer_text(query: &str) -> String {
-    let (mut outer, mut depth, mut end) = (String::new(), 0, None);
-    for (at, next) in query.char_indices() {
-        match (end, next) {
-            (Some(last), _) => end = Some(last).filter(|it| *it != next),
-            (None, '\'') => end = Some('\''),
-            (None, '-') if query[at..].starts_with("--") => end = Some('\n'),
-            (None, '(') => depth += 1,
-            (None, ')') => depth -= 1,
-            (None, _) if depth == 0 => {
-                outer.push(next.to_ascii_lowercase());
-                continue;
-            }
-            _ => {}
-        }
-        outer.push(' ');
-    }
-    outer
-}
-
-/// The last word of each entry in the outer SELECT list, which is the column's name or `*`.
-fn columns(query: &str) -> Vec<String> {
-    let outer = outer_text(query).replace(',', " , ").replace('*', " * ").replace("::", " :");
-    let words = outer.split(|it: char| !it.is_alphanumeric() && !"_,*:".contains(it));
-    // A cast keeps its column's name.
-    let words = words.filter(|it| !it.is_empty() && !it.starts_with(':'));
-    let words = Vec::from_iter(words.take_while(|it| *it != "from"));
-    words.split(|it| *it == ",").map(|column| column.last().unwrap_or(&"").to_string()).collect()
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.
