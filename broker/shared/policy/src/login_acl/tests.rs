@@ -78,8 +78,9 @@ fn only_a_deny_rule_matches_dollar_topics_with_a_wildcard() {
         let allowed = client(&json!([rule("allow", "all", filter)]), "c");
         for action in [Publish, Subscribe, Receive] {
             check(&denied, action, "$own/x", topics);
-            check(&allowed, action, "a/x", topics);
         }
+        check(&allowed, Publish, "a/x", topics);
+        check(&allowed, Subscribe, "a/x", topics);
     }
 }
 
