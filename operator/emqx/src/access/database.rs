@@ -77,7 +77,14 @@ fn add_queries(
     let select = |names: &str| format!("SELECT {names} FROM ({}\n) AS login", with_limit(query));
     let needed = Vec::from_iter(["password_hash", "password", "salt"].into_iter().filter(has));
     fields["query"] = json!(query);
-    if has(&"*") || needed.iter().all(|it| *it == "salt") {
+    let has_others =
+        columns.iter().any(|it| it != "is_superuser" && !needed.contains(&it.as_str()));
+    // One of the others may be a needed column in a syntax that is not recognised.
+    let is_missed = |name| has_others && !has(&name) && query.to_ascii_lowercase().contains(name);
+    if has(&"*")
+        || needed.iter().all(|it| *it == "salt")
+        || ["password_hash", "salt"].into_iter().any(is_missed)
+    {
         let text = "Dunlin reads every column of these queries that it knows, such as username, groups and acl. Select the columns by name, and import again";
         plan.report.about(Different, text, setting.describe());
         let restriction = "rules for the login name, if a column username replaces it";
@@ -86,11 +93,11 @@ fn add_queries(
         {
             return false;
         }
-    } else if columns.iter().any(|it| it != "is_superuser" && !needed.contains(&it.as_str())) {
+    } else if has_others {
         fields["query"] = json!(select(&needed.join(", ")));
     }
     if has(&"is_superuser") {
-        let text = "A text column is_superuser also counts as true if it is a word such as yes. Check its values";
+        let text = "is_superuser also counts as true if it is a BIT or a word such as yes, and an empty text rejects the login. Check its values";
         plan.report.about(Different, text, setting.describe());
         fields["superuserQuery"] = json!(select("is_superuser"));
     } else if has(&"*") || query.contains("is_superuser") {
