@@ -42,6 +42,16 @@ fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>)
     }
 }
 
+/// Reports the files that declare shared subscriptions.
+fn note_declared_subscriptions(input: &Input<'_>, plan: &mut Plan<'_>) {
+    let is_declaration =
+        |name: &&str| file_name(name) == "declared-shared-subscriptions.xml" && !is_example(name);
+    for name in input.names().filter(is_declaration) {
+        let text = "A shared subscription queues messages only while it has a member. Give a member a persistent session, or use a stream's consumer group";
+        plan.report.about(Unsupported, text, name);
+    }
+}
+
 /// The file whose root element has this name.
 fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
     let has_root =
@@ -138,6 +148,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         plan.report.add(Unsupported, "No client can connect yet. Add the allow-all extension or file RBAC's credentials.xml to the input, or create MqttUsers");
     }
     data_hub::add(input, &mut plan)?;
+    note_declared_subscriptions(input, &mut plan);
     plan.report.add(
         Different,
         "Sessions, queues and retained messages are not imported. Carry them over through a bridge",

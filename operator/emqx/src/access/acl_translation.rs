@@ -192,9 +192,12 @@ fn usernames(audience: &BTreeSet<Audience>, plan: &Plan<'_>) -> Vec<(Audience, S
     audience.iter().flat_map(of).collect()
 }
 
+fn has_username(topic: &Topic) -> bool {
+    !topic.is_literal && topic.text.contains("${username}")
+}
+
 /// Reports how a Deny differs for the users of identity providers.
 fn note_deny(rule: &Rule, plan: &mut Plan<'_>) {
-    let has_username = |topic: &Topic| !topic.is_literal && topic.text.contains("${username}");
     if rule.who.has_username() || rule.topics.iter().flatten().any(has_username) {
         plan.username_restrictions.push(rule.at.to_string());
     }
@@ -223,7 +226,7 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
     let (mut all, mut denies_any_root) = (Vec::new(), false);
     for topic in rule.topics.as_deref().unwrap_or(&everything) {
         let (translated, is_same) = topics(rule, topic, clients);
-        let is_partial = !is_same && !topic.is_literal && topic.text.contains("${username}");
+        let is_partial = !is_same && has_username(topic);
         let mut is_expanded = false;
         if is_partial && rule.allows {
             for (who, name) in usernames(&audience, plan) {
@@ -244,6 +247,9 @@ pub(super) fn add(rule: &Rule, clients: &Clients, plan: &mut Plan<'_>) -> bool {
     }
     if !rule.allows {
         note_deny(rule, plan);
+    } else if clients.has_external && rule.topics.iter().flatten().any(has_username) {
+        let text = "These Allow rules do not apply to an identity provider's users whose names contain /, + or #. Write MqttAcls for them";
+        plan.note_line(Different, text, &rule.at);
     }
     plan.add_rule(AclRule { allows: rule.allows, audience, topics: all });
     let (kind, text) = match (is_exact && (rule.allows || !rule.has_flags), rule.allows) {

@@ -188,6 +188,7 @@ fn what_a_reader_would_not_expect_is_different() {
             ("emqx.conf", "mqtt.upgrade_qos = true, zones.default.mqtt.upgrade_qos = false"),
             "zone overrides",
         ),
+        (("acl.conf", r#"{allow, all, all, ["${username}/a"]}."#), "whose names contain /"),
         (("acl.conf", deny), "`Pump_1 (pump-1-"),
         (("compose.yaml", compose), "does not mount them"),
     ] {

@@ -302,3 +302,9 @@ fn a_listener_that_was_bound_to_one_address_is_different() {
     assert_says(&there, Different, "config.xml:4 listeners.tcp-listener.bind-address");
     assert_says(&there, Different, "QoS 0 messages are not queued");
 }
+
+#[test]
+fn declared_shared_subscriptions_are_unsupported() {
+    let name = "conf/declared-shared-subscriptions.xml";
+    assert_says(&imported(&[("conf/config.xml", CONFIG), (name, "<a/>")]), Unsupported, name);
+}
