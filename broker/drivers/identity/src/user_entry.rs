@@ -4,7 +4,7 @@ use broker_config::SaltEncoding;
 use broker_logins::{Identity, ProviderResponse, Refusal};
 use broker_policy::external_user::{Grant, has_placeholder};
 use broker_policy::{AclType, PasswordHash, Quotas};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use broker_remote::failure::{Failure, Result};
 
@@ -12,6 +12,8 @@ use broker_remote::failure::{Failure, Result};
 pub(crate) const ITEMS_MAX: usize = 4_096;
 /// Maximum topics per user and access type.
 pub(crate) const TOPICS_MAX: usize = 1_000_000;
+/// Maximum length of a salt that is not UTF-8.
+const BINARY_BYTES_MAX: usize = 128;
 
 /// The access bits of mosquitto-go-auth.
 pub(crate) const READ: u8 = 1;
@@ -95,14 +97,15 @@ impl Entry {
         }
         let name = if self.0.contains_key("password_hash") { "password_hash" } else { "password" };
         let hash = self.field(name, "text", Value::as_str)?.unwrap_or_default();
-        let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
         let is_hex =
             !hash.trim().is_empty() && hash.trim().bytes().all(|it| it.is_ascii_hexdigit());
         if let Some(scheme) = scheme.filter(|_| is_hex) {
-            let hash = PasswordHash::from_emqx(scheme, hash.trim(), own_salt.trim_end().as_bytes());
+            let salt = self.field("salt", "text or bytes", bytes)?.unwrap_or_default();
+            let hash = PasswordHash::from_emqx(scheme, hash.trim(), &salt);
             let hash = hash.map_err(|error| Failure::User(error.to_string()))?;
             return Ok(ProviderResponse::Hash(hash, self.identity(username)?));
         }
+        let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
         salted_answer(hash, own_salt, salt, self.identity(username)?)
     }
 }
@@ -171,8 +174,17 @@ pub(crate) fn unreadable() -> Value {
     Value::Object(Map::new())
 }
 
+/// Short binary data becomes an object, which only [`bytes`] accepts.
 pub(crate) fn text(bytes: &[u8]) -> Value {
-    str::from_utf8(bytes).map_or_else(|_| unreadable(), Value::from)
+    match str::from_utf8(bytes) {
+        Ok(text) => text.into(),
+        Err(_) if bytes.len() <= BINARY_BYTES_MAX => json!({"bytes": bytes}),
+        Err(_) => unreadable(),
+    }
+}
+
+fn bytes(value: &Value) -> Option<Vec<u8>> {
+    name(value).map(Into::into).or_else(|| serde_json::from_value(value["bytes"].clone()).ok())
 }
 
 /// Text, or a numeric identifier as text.

@@ -75,20 +75,29 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
     for (column, value, expected) in CASES {
         assert_answer(&dialect.selecting(&format!("'{value}' AS {column}")), "pw", expected).await;
     }
-    let salted =
-        QUERY.replace('*', "'7415544fbd28de4c416c900af45462c9' AS password_hash, '4f1c' AS salt");
-    for (scheme, expected) in [("md5:suffix", "pump []"), ("md5:prefix", "WrongPassword")] {
-        let [postgresql, mysql] = dialect.config(|sql| sql.query.clone_from(&salted));
-        let hash_scheme = Some(scheme.into());
-        let driver =
-            build(RawProvider { postgresql, mysql, hash_scheme, ..RawProvider::default() });
-        expect(&driver, "pump", expected).await;
-    }
+    emqx_hashes_use_their_scheme_and_exact_salt(dialect).await;
     let denying = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
     let denying = dialect.with(|sql| sql.acl_query = Some(denying.into()));
     expect(&denying, "pump", "Unusable…the column permission").await;
     let flood = "SELECT a.* FROM devices a, devices b, devices c, devices d, devices e WHERE a.username = $1";
     expect(&dialect.with(|sql| sql.query = flood.into()), "pump", "Unusable…more than").await;
+}
+
+async fn emqx_hashes_use_their_scheme_and_exact_salt(dialect: &Dialect) {
+    let binary = if dialect.is_mysql { "x'9f3c'" } else { "decode('9f3c', 'hex')" };
+    for (scheme, hash, salt, expected) in [
+        ("md5:suffix", "7415544fbd28de4c416c900af45462c9", "'4f1c'", "pump []"),
+        ("md5:prefix", "7415544fbd28de4c416c900af45462c9", "'4f1c'", "WrongPassword"),
+        ("md5:suffix", "13e48ebf9559472f597f0509219c6bbd", "'4f '", "pump []"),
+        ("md5:suffix", "11f27040ea28c50b47f5996e9bc74b7e", binary, "pump []"),
+    ] {
+        let query = QUERY.replace('*', &format!("'{hash}' AS password_hash, {salt} AS salt"));
+        let [postgresql, mysql] = dialect.config(|sql| sql.query = query);
+        let hash_scheme = Some(scheme.into());
+        let driver =
+            build(RawProvider { postgresql, mysql, hash_scheme, ..RawProvider::default() });
+        expect(&driver, "pump", expected).await;
+    }
 }
 
 async fn the_queries_of_go_auth_give_permissions(dialect: &Dialect) {
