@@ -79,12 +79,9 @@ fn add_queries(
     fields["query"] = json!(query);
     let has_others =
         columns.iter().any(|it| it != "is_superuser" && !needed.contains(&it.as_str()));
-    // One of the others may be a needed column in a syntax that is not recognised.
-    let is_missed = |name| has_others && !has(&name) && query.to_ascii_lowercase().contains(name);
-    if has(&"*")
-        || needed.iter().all(|it| *it == "salt")
-        || ["password_hash", "salt"].into_iter().any(is_missed)
-    {
+    // One of the others may be the salt, in a syntax that is not recognised.
+    let may_miss_salt = has_others && !has(&"salt") && query.to_ascii_lowercase().contains("salt");
+    if has(&"*") || needed.iter().all(|it| *it == "salt") || may_miss_salt {
         let text = "Dunlin reads every column of these queries that it knows, such as username, groups and acl. Select the columns by name, and import again";
         plan.report.about(Different, text, setting.describe());
         let restriction = "rules for the login name, if a column username replaces it";

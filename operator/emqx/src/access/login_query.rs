@@ -16,7 +16,9 @@ pub(super) fn selects_by_username(query: &str) -> bool {
             .split(|it: char| it.is_whitespace() || "().".contains(it))
             .filter(|it| !it.is_empty()),
     );
-    !words.contains(&"or") && words.windows(3).any(|it| matches!(it, ["username", "=", "?" | "$1"]))
+    !words.contains(&"or")
+        && !words.contains(&"join")
+        && words.windows(3).any(|it| matches!(it, ["username", "=", "?" | "$1"]))
 }
 
 /// The query in lower case, without its comments, strings and parentheses.

@@ -46,6 +46,7 @@ fn no_column_that_emqx_ignores_can_rename_the_client() {
         ("password_hash, s AS 'salt'", "username", Some("QUERY")),
         ("password_hash, salt::character varying", "username", Some("QUERY")),
         ("username, password_hash, s AS 'salt'", "email", None),
+        ("id, password_hash AS password", "email", Some("SELECT password FROM (QUERY\n) AS login")),
         ("u.id, t.id, password", "email", None),
         ("*", "u.`username`", Some("QUERY")),
         ("password_hash, u.*", "email", None),
@@ -71,4 +72,9 @@ fn an_ordered_subquery_has_a_limit() {
             .map(|key| provider[key].as_str().unwrap().matches("LIMIT 1").count());
         assert_eq!(counts, [limits; 2], "{provider}");
     }
+}
+
+#[test]
+fn all_columns_of_a_join_may_include_another_username() {
+    assert!(provider("SELECT * FROM d JOIN owners WHERE d.username = ${username}").is_null());
 }
