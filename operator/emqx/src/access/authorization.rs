@@ -334,6 +334,10 @@ impl Chain {
             let text = "A per-login ACL that allows a topic also allows delayed messages to it. To prevent that, deny $delayed/# in an MqttAcl";
             plan.report.add(Different, text);
         }
+        if has_login_acls(plan) {
+            let text = "A per-login ACL also restricts a superuser. Its Allow rules skip a client ID or username with /, and an unsupported topic or placeholder rejects the login. See Per-login ACLs in the identity provider reference";
+            plan.report.add(Different, text);
+        }
         if self.has_service {
             let text = "An HTTP authoriser cannot allow delayed messages. Allow their topics in an MqttAcl";
             plan.report.add(Different, text);

@@ -374,6 +374,10 @@ pub(super) fn add_api_keys(
         }
     }
     if !names.is_empty() {
+        for name in names.iter().filter(|_| !plan.spec["authentication"].is_null()) {
+            let text = "These API keys are MqttUsers, so an MQTT client with the same username cannot connect. Rename such a key";
+            plan.report.about(Different, text, name);
+        }
         let http = source.config.root().get("dashboard.listeners.http");
         let (bind, is_served) = (http.get("bind"), is_enabled(&http)?);
         let (host, port) =

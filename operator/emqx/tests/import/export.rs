@@ -162,6 +162,7 @@ fn an_api_key_can_only_publish_over_http() {
     ]);
     assert!(has_password(&there, "backend", "pw") && !has_password(&there, "watcher", "pw"));
     assert_says(&there, Difference::Unsupported, &["keys:2"]);
+    assert_says(&there, Difference::Different, &["with the same username cannot connect"]);
     let policy = policy(&there);
     assert!(policy.authorizer(Some("backend"), "c").allows(Publish, "a"));
     assert!(policy.admits(Some("backend"), "device").is_err());

@@ -183,6 +183,7 @@ fn what_a_reader_would_not_expect_is_different() {
         (("emqx.conf", service), "receive an unknown ${…} as it is"),
         (("emqx.conf", chain), "deny an empty password"),
         (("emqx.conf", chain), "is_superuser is ignored"),
+        (("emqx.conf", chain), "also restricts a superuser"),
         (("emqx.conf", webhook), "percent-encoded"),
         (
             ("emqx.conf", "mqtt.upgrade_qos = true, zones.default.mqtt.upgrade_qos = false"),
