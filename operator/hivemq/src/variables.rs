@@ -35,15 +35,19 @@ pub(crate) fn resolve(config: &mut Node, text: &str, input: &Input<'_>, plan: &m
         |file: &&str| !names.is_empty() && may_deploy(file) && !has_suffix(file, ".xml");
     for file in input.names().filter(may_assign) {
         let (text, mut own) = (input.text(file).unwrap_or_default(), Assignments::new());
-        if is_yaml(file) {
-            documents(input, file).iter().flatten().for_each(|it| collect(it, &mut own));
-        }
-        let lines = Lines::new(file, &text);
         // A system property, as in `-DNAME=VALUE`, overrides the environment.
         for name in words(&text).filter_map(|word| names.get(word.strip_prefix('D')?)) {
             all.entry((*name).to_owned()).or_default().insert(None);
         }
-        for name in BTreeSet::from_iter(words(&text).filter_map(|word| names.get(word))) {
+        let mentioned = BTreeSet::from_iter(words(&text).filter_map(|word| names.get(word)));
+        if mentioned.is_empty() {
+            continue;
+        }
+        if is_yaml(file) {
+            documents(input, file).iter().flatten().for_each(|it| collect(it, &mut own));
+        }
+        let lines = Lines::new(file, &text);
+        for name in mentioned {
             let values = own.remove(*name).unwrap_or_else(|| [None].into());
             all.entry((*name).to_owned()).or_default().extend(values);
             places.push((*name, lines.of(name)));
