@@ -341,9 +341,13 @@ fn foreign_hash(world: &mut World) {
 }
 
 impl World {
-    fn integrate(&mut self, objects: &[Object]) {
+    fn desired(&self, objects: &[Object]) -> DesiredRecords {
         let find = Find { secret: &|_| None, config_map: &|_| None, module: &|_| unreachable!() };
-        self.driver.integrate(DesiredRecords::of(&self.cluster, objects, "/".as_ref(), find));
+        DesiredRecords::of(&self.cluster, objects, "/".as_ref(), find)
+    }
+
+    fn integrate(&mut self, objects: &[Object]) {
+        self.driver.integrate(self.desired(objects));
     }
 
     /// Whether the push is held when the brokers support one feature level and run at another.
@@ -402,6 +406,10 @@ fn the_first_push_waits_for_a_leader_and_for_the_list_of_objects() {
     let mut world = World::new();
     world.enforce(RecordSet::default().revision());
     assert!(world.is_held_at(9, 9));
+    let mut unlisted = world.desired(&[]);
+    unlisted.keep_unlisted(&["MqttSchema"]);
+    world.driver.integrate(unlisted);
+    assert!(world.is_held_at(9, 9), "a failed list may hide a schema");
     world.integrate(&[]);
     assert!(!world.is_held_at(9, 9));
 

@@ -210,12 +210,13 @@ impl Compiler {
     /// Whether the cluster may be new, and a push would lack objects that are not listed yet, or
     /// records that need a level which the cluster is about to reach. `others` are further such levels.
     pub(crate) fn is_first_push_incomplete(&self, others: impl Iterator<Item = u32>) -> bool {
-        let DesiredRecords { cluster_id, drafts, level_max, is_level_held, .. } = &self.wanted;
+        let DesiredRecords { cluster_id, drafts, unlisted, level_max, is_level_held, .. } =
+            &self.wanted;
         // A hold begins after bootstrap, so the first brokers run without its cap.
         let cap = level_max.filter(|_| !is_level_held).unwrap_or(u32::MAX);
         let kinds = drafts.iter().filter_map(|draft| Kind::of_record(&draft.key));
         let mut levels = kinds.map(|kind| kind.traits.level).chain(others);
-        self.is_new() && cluster_id.is_empty()
+        self.is_new() && (cluster_id.is_empty() || !unlisted.is_empty())
             || self.is_new_cluster != Some(false)
                 && levels.any(|level| level <= cap && self.support(level) == Support::NotYet)
     }
