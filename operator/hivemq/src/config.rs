@@ -119,8 +119,10 @@ fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     plan.note_unused(Unsupported, text, &tls.get("truststore"));
     plan.note_tls_versions(&tls.get("protocols.protocol"));
     let mode = tls.get("client-authentication-mode");
-    if client_authentication(tls)? == "OPTIONAL" {
-        plan.note_optional_certificate(&mode);
+    match client_authentication(tls)? {
+        "OPTIONAL" => plan.note_optional_certificate(&mode),
+        "REQUIRED" if plan.options.ca.is_none() => plan.note(Unsupported, text, &mode),
+        _ => {}
     }
     Ok(())
 }

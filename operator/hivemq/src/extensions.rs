@@ -1,24 +1,27 @@
 //! Finds the extensions that an installation has, and whether they can reject clients.
 
-use operator_migration::{Input, file_name, has_suffix, may_deploy};
+use operator_migration::Difference::Unsupported;
+use operator_migration::{Input, Plan, file_name, has_suffix, may_deploy};
 
-/// Extensions that never authenticate or authorise, or that the import translates.
-const KNOWN_EXTENSIONS: [&str; 15] = [
-    "allow-all",
-    "file-rbac",
-    "prometheus",
-    "influxdb",
-    "message-log",
-    "heartbeat",
-    "discovery",
-    "kafka",
-    "bridge",
-    "sparkplug",
-    "postgresql-extension",
-    "mysql-extension",
-    "mongodb-extension",
-    "snowflake-extension",
-    "distributed-tracing-extension",
+/// The words that do not tell extensions apart, beside versions.
+const FILLERS: [&str; 9] =
+    ["hivemq", "enterprise", "extension", "for", "mqtt", "cluster", "SNAPSHOT", "jar", "zip"];
+/// The extensions that the import translates.
+const TRANSLATED: [&str; 2] = ["allow-all", "file-rbac"];
+/// Extensions that never authenticate or authorise, and what replaces them.
+const REPLACED: [(&[&str], &str); 6] = [
+    (
+        &["kafka", "postgresql", "mysql", "mongodb", "snowflake"],
+        "Forward their messages with an MqttRule and an MqttSink",
+    ),
+    (&["bridge"], "Create an MqttBridge"),
+    (&["sparkplug", "sparkplug-aware", "sparkplug-influxdb"], "Create a Sparkplug MqttSchema"),
+    (&["prometheus", "influxdb"], "Brokers export Prometheus metrics"),
+    (&["message-log", "distributed-tracing"], "Trace messages in the console"),
+    (
+        &["heartbeat", "dns-discovery", "s3-discovery", "azure-discovery", "etcd-discovery"],
+        "The operator manages health checks and cluster membership",
+    ),
 ];
 
 /// The directory of the extension that a file belongs to.
@@ -34,8 +37,20 @@ pub(crate) fn is_disabled(input: &Input<'_>, name: &str) -> bool {
     extension_of(name).is_some_and(|dir| input.has(&format!("{dir}/DISABLED")))
 }
 
+/// Whether an ID or archive has one of these names, and no word that suggests another extension.
+fn is_one_of(extension: &str, names: &[&str]) -> bool {
+    let is_filler =
+        |word: &str| FILLERS.contains(&word) || word.bytes().all(|it| it.is_ascii_digit());
+    let words = extension.split(['-', '_', '.']).filter(|word| !is_filler(word));
+    extension.starts_with("hivemq-") && names.contains(&Vec::from_iter(words).join("-").as_str())
+}
+
+fn replacement(extension: &str) -> Option<&'static str> {
+    REPLACED.iter().find(|(names, _)| is_one_of(extension, names)).map(|(_, advice)| *advice)
+}
+
 fn is_known(extension: &str) -> bool {
-    extension.starts_with("hivemq-") && KNOWN_EXTENSIONS.iter().any(|it| extension.contains(it))
+    is_one_of(extension, &TRANSLATED) || replacement(extension).is_some()
 }
 
 /// Whether a character can be part of an extension's ID.
@@ -100,6 +115,24 @@ pub(crate) fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
     };
     let dirs = names().filter_map(extension_of).filter(|dir| !is_known(file_name(dir)));
     dirs.chain(names().filter(may_add_one)).collect()
+}
+
+/// Reports the enabled extensions that are not imported, and that reject no clients.
+pub(crate) fn note_replaced(input: &Input<'_>, plan: &mut Plan<'_>) {
+    let mut note = |extension: &str, item: &str| {
+        if let Some(advice) = replacement(extension) {
+            let text = format!("These extensions are not imported. {advice}");
+            plan.report.about(Unsupported, &text, item);
+        }
+    };
+    for name in input.names().filter(|name| !is_disabled(input, name)) {
+        if let Some(dir) = extension_of(name) {
+            note(file_name(dir), dir);
+        } else if may_deploy(name) {
+            let text = input.text(name).unwrap_or_default();
+            added_extensions(&text).for_each(|it| note(it, &format!("{name} {it}")));
+        }
+    }
 }
 
 /// Whether the allow-all extension is absent or turned off, or a deployment adds or configures

@@ -21,19 +21,13 @@ const CONFIG: &str = r#"<?xml version="1.0"?>
 </hivemq>"#;
 
 #[test]
-fn listeners_limits_and_defaults_are_carried_over_however_the_file_was_saved() {
+fn listeners_and_limits_are_carried_over_however_the_file_was_saved() {
     let there = imported(&[("config.xml", CONFIG)]);
     let spec = spec(&there);
     let listeners =
         [0, 1].map(|at| json!([spec["listeners"][at]["protocol"], spec["listeners"][at]["port"]]));
     assert_eq!(listeners, [json!(["mqtt", 1884]), json!(["wss", 8001])]);
-    assert_eq!(
-        [&spec["sessions"]["inflightMax"], &spec["sessions"]["queuedMessagesMax"]],
-        [50, 1_000]
-    );
-    assert_eq!(spec["sessions"]["expiryMax"], "4294967295s");
     assert_eq!(spec["brokerConfig"]["mqtt"]["packet_bytes_max"], 2_048);
-    assert_eq!(spec["brokerConfig"]["mqtt"]["on_denial"], "disconnect_publisher");
     assert_says(&there, Translated, "config.xml:10 mqtt.packets.max-packet-size");
     assert_says(&there, Different, "config.xml:11 mqtt.queued-messages.strategy");
     assert_says(
@@ -44,6 +38,53 @@ fn listeners_limits_and_defaults_are_carried_over_however_the_file_was_saved() {
     assert!(!there.report.render(99).contains("store-secret"));
     let windows = imported(&[("config.xml", &format!("\u{FEFF}{}", CONFIG.replace('\n', "\r\n")))]);
     assert_eq!((crate::spec(&windows), windows.report.render(99)), (spec, there.report.render(99)));
+}
+
+#[test]
+fn hivemq_defaults_are_carried_over() {
+    let spec = spec(&imported(&[("config.xml", "<hivemq/>")]));
+    for (pointer, value) in [
+        ("/sessions/inflightMax", json!(50)),
+        ("/sessions/queuedMessagesMax", json!(1_000)),
+        ("/sessions/expiryMax", json!("4294967295s")),
+        ("/brokerConfig/mqtt/on_denial", json!("disconnect_publisher")),
+        ("/brokerConfig/mqtt/receive_maximum", json!(10)),
+        ("/brokerConfig/mqtt/topic_alias_maximum", json!(5)),
+        ("/brokerConfig/mqtt/keep_alive_max_seconds", json!(0)),
+        ("/brokerConfig/mqtt/packet_bytes_max", json!(7 << 20)),
+        ("/brokerConfig/delayed/messages_max", json!(0)),
+    ] {
+        assert_eq!(spec.pointer(pointer), Some(&value), "{pointer}");
+    }
+}
+
+#[test]
+fn each_enabled_extension_that_is_not_translated_is_reported_with_its_replacement() {
+    let there = imported(&[
+        ("config.xml", CONFIG),
+        ("extensions/hivemq-allow-all-extension/a.jar", ""),
+        ("extensions/hivemq-kafka-extension/a.jar", ""),
+        ("extensions/hivemq-mysql-extension/DISABLED", ""),
+        ("Dockerfile", "COPY a /opt/hivemq/extensions/hivemq-bridge-extension"),
+    ]);
+    assert_eq!(spec(&there)["authentication"][0]["acceptAll"], true);
+    for part in [
+        "extensions/hivemq-kafka-extension",
+        "MqttSink",
+        "Dockerfile hivemq-bridge-extension",
+        "MqttBridge",
+    ] {
+        assert_says(&there, Unsupported, part);
+    }
+    let list = there.report.list(Unsupported, 99);
+    assert!(!list.contains("mysql") && !list.contains("hivemq-allow-all"), "{list}");
+}
+
+#[test]
+fn client_certificates_need_the_ca_even_without_a_truststore() {
+    let mode = "<client-authentication-mode>REQUIRED</client-authentication-mode></tls>";
+    let there = imported(&[("config.xml", &CONFIG.replace("</tls>", mode))]);
+    assert_says(&there, Unsupported, "--ca-certificate");
 }
 
 #[test]
@@ -85,6 +126,9 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("- name: HIVEMQ_ALLOW_ALL_CLIENTS\n  value: 'false'", false),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-prometheus-extension", true),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-file-rbac-extension:ro", false),
+        ("- /srv/a:/opt/hivemq/extensions/hivemq-dns-cluster-discovery", true),
+        ("COPY hivemq-kafka-extension-4.9.0.zip /opt/hivemq/extensions/", true),
+        ("- /srv/a:/opt/hivemq/extensions/hivemq-kafka-auth-extension", false),
         ("- /srv/a:/opt/hivemq/extensions", false),
         ("COPY auth /opt/hivemq-ce-2021.3/extensions/auth", false),
         ("cp -r auth ${HIVEMQ_HOME}/extensions/", false),
