@@ -452,6 +452,13 @@ spec:
                       continueOnRefusal:
                         description: "Whether to try the next provider after a rejection or error. Default: `false`."
                         type: "boolean"
+                      emqxFields:
+                        description: "For databases that EMQX used: the only fields that are read, by their exact names. Choose from\n`password_hash`, `password`, `salt`, `is_superuser`, `clientid_override` and `acl`."
+                        items:
+                          maxLength: 32
+                          type: "string"
+                        maxItems: 6
+                        type: "array"
                       grace:
                         description: "How long clients stay connected during a provider outage; default: 1h."
                         maxLength: 32

@@ -14,6 +14,7 @@ use crate::http_template::TemplatedService;
 use crate::jwt::Jwt;
 use crate::password_file::PasswordFile;
 use crate::sql::Sql;
+use crate::user_entry::EntryFormat;
 use broker_remote::failure::{Failure, Result};
 
 /// Maximum username length sent to a server. Servers disconnect on very long names.
@@ -110,7 +111,7 @@ impl Driver {
     fn of_kind(source: &ProviderConfig) -> Result<Option<Self>> {
         use CredentialCheck::{Connection, Password, StoredHash, Token};
         let ProviderConfig { timeout, requests_max, .. } = *source;
-        let scheme = source.hash_scheme.clone();
+        let format = EntryFormat::of(source);
         Ok(Some(match &source.kind {
             ProviderKind::AcceptAll => Self::of(Connection, AcceptAll),
             ProviderKind::HttpTemplate(http) => Self::of(
@@ -124,13 +125,13 @@ impl Driver {
                 Self::of(StoredHash, PasswordFile::new(file, requests_max)?)
             }
             ProviderKind::Postgresql(sql) => {
-                Self::of(StoredHash, Sql::postgresql(sql, timeout)?.with_hash_scheme(scheme))
+                Self::of(StoredHash, Sql::postgresql(sql, timeout)?.with_format(format))
             }
             ProviderKind::Mysql(sql) => {
-                Self::of(StoredHash, Sql::mysql(sql, timeout)?.with_hash_scheme(scheme))
+                Self::of(StoredHash, Sql::mysql(sql, timeout)?.with_format(format))
             }
             ProviderKind::Redis(redis) => {
-                if_built!("redis", Self::of(StoredHash, crate::redis::Redis::new(redis, scheme)))?
+                if_built!("redis", Self::of(StoredHash, crate::redis::Redis::new(redis, format)))?
             }
             ProviderKind::Ldap(ldap) => if_built!(
                 "ldap",

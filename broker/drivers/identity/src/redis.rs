@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 
 use crate::driver::ProviderClient;
 use crate::restrictions;
-use crate::user_entry::{self, Entry, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
+use crate::user_entry::{
+    self, Entry, EntryFormat, READ, SUBSCRIBE, SUPERUSER_FIELD, TOPICS_MAX, WRITE,
+};
 use broker_remote::failure::{Failure, Result};
 use broker_remote::redis_servers::RedisServers;
 
@@ -23,13 +25,13 @@ const SETS: [(&str, u8); 4] =
 pub(crate) struct Redis {
     config: RedisSource,
     servers: RedisServers,
-    hash_scheme: Option<String>,
+    format: EntryFormat,
 }
 
 impl Redis {
-    pub(crate) fn new(config: &RedisSource, hash_scheme: Option<String>) -> Self {
+    pub(crate) fn new(config: &RedisSource, format: EntryFormat) -> Self {
         let servers = RedisServers::new(config.servers(), config.connections_max, None);
-        Self { config: config.clone(), servers, hash_scheme }
+        Self { config: config.clone(), servers, format }
     }
 
     async fn send<T: FromRedisValue>(&self, command: &Cmd) -> Result<T> {
@@ -51,7 +53,9 @@ impl Redis {
     }
 
     async fn entry(&self, key: &str) -> Result<Entry> {
-        let names = [&Entry::FIELDS[..], &restrictions::NAMES[..]].concat();
+        let mut names = [&Entry::FIELDS[..], &restrictions::NAMES[..]].concat();
+        names.extend(self.format.is_emqx().then_some(SUPERUSER_FIELD));
+        names.retain(|name| self.format.reads(name));
         let values: Vec<Option<Vec<u8>>> = match self.config.layout {
             RedisLayout::Hash => self.send(cmd("HMGET").arg(key).arg(&names)).await?,
             RedisLayout::GoAuth => vec![self.send(cmd("GET").arg(key)).await?],
@@ -146,11 +150,8 @@ impl ProviderClient for Redis {
             if entry.0.is_empty() {
                 return Ok(ProviderResponse::NotMine);
             }
-            let mut answer = entry.answer(
-                &question.username,
-                self.config.salt_encoding,
-                self.hash_scheme.as_deref(),
-            )?;
+            let mut answer =
+                entry.answer(&question.username, self.config.salt_encoding, &self.format)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(&key, identity).await?;
                 if self.config.layout == RedisLayout::Hash && pattern.contains("mqtt_user:") {

@@ -1,6 +1,6 @@
 //! Parses a provider's user entry: an SQL row, a Redis hash or a JSON object. Pure.
 
-use broker_config::SaltEncoding;
+use broker_config::{ProviderConfig, SaltEncoding};
 use broker_logins::{Identity, ProviderResponse, Refusal};
 use broker_policy::external_user::{Grant, has_placeholder};
 use broker_policy::{AclType, PasswordHash, Quotas};
@@ -19,6 +19,30 @@ const BINARY_BYTES_MAX: usize = 128;
 pub(crate) const READ: u8 = 1;
 pub(crate) const WRITE: u8 = 2;
 pub(crate) const SUBSCRIBE: u8 = 4;
+
+/// The field that makes a user a superuser in EMQX.
+pub(crate) const SUPERUSER_FIELD: &str = "is_superuser";
+
+/// How a database's entries are read.
+#[derive(Default)]
+pub(crate) struct EntryFormat {
+    hash_scheme: Option<String>,
+    emqx_fields: Vec<String>,
+}
+
+impl EntryFormat {
+    pub(crate) fn of(source: &ProviderConfig) -> Self {
+        Self { hash_scheme: source.hash_scheme.clone(), emqx_fields: source.emqx_fields.clone() }
+    }
+
+    pub(crate) const fn is_emqx(&self) -> bool {
+        !self.emqx_fields.is_empty()
+    }
+
+    pub(crate) fn reads(&self, field: &str) -> bool {
+        !self.is_emqx() || self.emqx_fields.iter().any(|it| it == field)
+    }
+}
 
 /// Fields by name. Unknown fields are ignored; an invalid value in a known field is an error.
 #[derive(Default, PartialEq)]
@@ -57,6 +81,14 @@ impl Entry {
         Ok(is_set("disabled")? || self.0.contains_key("enabled") && !is_set("enabled")?)
     }
 
+    /// Reads the flag as EMQX does, for which words such as `yes` are false.
+    pub(crate) fn is_superuser(&self) -> bool {
+        self.0.get(SUPERUSER_FIELD).is_some_and(|value| {
+            let count = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+            *value == true || value == "true" || count.is_some_and(|it| it > 0)
+        })
+    }
+
     pub(crate) fn groups(&self) -> Result<Vec<String>> {
         let read = |value: &Value| match value.as_str().map(str::trim) {
             Some(text) if text.starts_with(['[', '{']) => names(&serde_json::from_str(text).ok()?),
@@ -90,7 +122,7 @@ impl Entry {
         &self,
         username: &str,
         salt: SaltEncoding,
-        scheme: Option<&str>,
+        format: &EntryFormat,
     ) -> Result<ProviderResponse> {
         if self.is_disabled()? {
             return Ok(ProviderResponse::Refused(Refusal::Disabled));
@@ -99,14 +131,16 @@ impl Entry {
         let hash = self.field(name, "text", Value::as_str)?.unwrap_or_default();
         let is_hex =
             !hash.trim().is_empty() && hash.trim().bytes().all(|it| it.is_ascii_hexdigit());
-        if let Some(scheme) = scheme.filter(|_| is_hex) {
+        let mut identity = self.identity(username)?;
+        identity.is_superuser = format.is_emqx() && self.is_superuser();
+        if let Some(scheme) = format.hash_scheme.as_deref().filter(|_| is_hex) {
             let salt = self.field("salt", "text or bytes", bytes)?.unwrap_or_default();
             let hash = PasswordHash::from_emqx(scheme, hash.trim(), &salt);
             let hash = hash.map_err(|error| Failure::User(error.to_string()))?;
-            return Ok(ProviderResponse::Hash(hash, self.identity(username)?));
+            return Ok(ProviderResponse::Hash(hash, identity));
         }
         let own_salt = self.0.get("salt").and_then(Value::as_str).unwrap_or_default();
-        salted_answer(hash, own_salt, salt, self.identity(username)?)
+        salted_answer(hash, own_salt, salt, identity)
     }
 }
 

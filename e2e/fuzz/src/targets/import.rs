@@ -77,27 +77,6 @@ pub(super) const VARIABLES_TARGET: Target = Target {
     bytes_max: 1_024,
 };
 
-pub(super) const QUERY_TARGET: Target = Target {
-    name: "emqx_query",
-    check: |input| {
-        let start =
-            br#"authentication {backend = mysql, server = "a:1", database = d, query = """"#;
-        import("emqx.conf", &[start, input, br#" """}"#].concat());
-    },
-    seeds: || {
-        lines(
-            "SELECT password_hash, salt FROM u WHERE username = ${username} LIMIT 1
-            SELECT * FROM u WHERE (u.`username`=${username})
-            select id, password, is_superuser::int from u where a = '${username}' order by id;
-            SELECT password, '(--' AS salt FROM u WHERE a = ${username} -- comment
-            SELECT (SELECT a FROM b) AS is_superuser, u.* FROM u WHERE a = ${username} OR b
-            SELECT u.id, t.id, password FROM u JOIN t WHERE a = ${username}",
-        )
-    },
-    words: &[b"\n", b"(", b")", b"'", b",", b"*", b"--", b"::", b" FROM ", b"\xc3\xa9"],
-    bytes_max: 512,
-};
-
 pub(super) const ACL_TARGET: Target = Target {
     name: "emqx_acl",
     check: |input| import("acl.conf", &[b"{allow, all, publish, []}.\n", input].concat()),
@@ -291,6 +270,26 @@ pub(super) const RESOURCE_TARGET: Target = Target {
             coreTemplate: {spec: {extraVolumes: [{name: v, secret: {secretName: s}}], extraVolumeMounts: [{name: v, mountPath: /opt/emqx/etc/acl.conf, subPath: k}]}}
             bootstrapAPIKeys: [{key: a, secret: b}]
             listenersServiceTemplate: {spec: {type: LoadBalancer, ports: [{port: 1, targetPort: 2}]}}"#,
+        )
+    },
+    words: YAML_WORDS,
+    bytes_max: 1_024,
+};
+
+pub(super) const DEPLOYMENT_TARGET: Target = Target {
+    name: "hivemq_deployment",
+    check: |input| {
+        let config = b"<hivemq><listeners><tcp-listener><port>${P}</port></tcp-listener></listeners></hivemq>";
+        import_all(&[("deploy.yaml", &[b"---\n", input].concat()), ("config.xml", config)]);
+    },
+    seeds: || {
+        lines(
+            r#"services: {a: {environment: [P=1, JAVA_OPTS=-DQ=2]}}
+            services: {a: {environment: {P: 1, HIVEMQ_ALLOW_ALL_CLIENTS: "false"}}}
+            spec: {containers: [{env: [{name: P, value: "1"}]}]}
+            spec: {containers: [{env: [{name: P, valueFrom: {secretKeyRef: {key: p}}}]}]}
+            {environment: [P=1], volumes: ["a:/opt/hivemq/extensions/hivemq-kafka-extension"]}
+            {environment: [P=1], command: cp a.jar /opt/hivemq/extensions}"#,
         )
     },
     words: YAML_WORDS,

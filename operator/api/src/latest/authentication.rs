@@ -101,6 +101,11 @@ pub struct IdentitySource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<32>")]
     pub hash_scheme: Option<String>,
+    /// For databases that EMQX used: the only fields that are read, by their exact names. Choose from
+    /// `password_hash`, `password`, `salt`, `is_superuser`, `clientid_override` and `acl`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 6), inner(length(max = 32)))]
+    pub emqx_fields: Vec<String>,
     /// A web service that authorises this provider's users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authorization: Option<HttpAuthorization>,

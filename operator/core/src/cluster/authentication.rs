@@ -102,6 +102,7 @@ fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::Raw
         http_template: spec.http_template.as_ref().map(|spec| template(spec, files)),
         accept_all: spec.accept_all,
         hash_scheme: spec.hash_scheme.clone(),
+        emqx_fields: spec.emqx_fields.clone(),
         authorization: spec.authorization.as_ref().map(|spec| config::HttpAuthorization {
             request: template(&spec.request, files),
             before_acls: spec.before_acls,

@@ -119,12 +119,17 @@ fn a_cap_that_comes_after_the_raise_removes_no_source() {
 fn emqx_settings_wait_for_level_9_and_no_later_provider_decides_instead() {
     let spec = "{version: 0.1.0, authentication: [
         {name: first, http: {url: 'https://a/'}},
-        {name: web, httpTemplate: {url: 'https://a/${clientid}'}},
+        {name: gated, GATED},
         {name: later, http: {url: 'https://b/'}}],
         brokerConfig: {cluster: {feature_level_max: 8},
           mqtt: {on_denial: disconnect, emqx_compatibility: true, client_id_bytes_max: 64}}}";
-    for (level, providers) in [(8, 1), (9, 3)] {
-        let mut cluster = validated(spec);
+    let gated = [
+        "httpTemplate: {url: 'https://a/${clientid}'}",
+        "redis: {address: r}, hashScheme: 'md5:none'",
+        "redis: {address: r}, emqxFields: [password]",
+    ];
+    for (gated, (level, providers)) in gated.iter().flat_map(|it| [(it, (8, 1)), (it, (9, 3))]) {
+        let mut cluster = validated(&spec.replace("GATED", gated));
         let history = serde_json::from_value(serde_json::json!({"level": level})).unwrap();
         assert_eq!(cluster.hold_back(&history).is_some(), level == 8);
         let text = render(&cluster, &Placement::kubernetes(&cluster)).unwrap().text;

@@ -86,13 +86,16 @@ impl ValidatedCluster {
             it.http_template.is_some()
                 || it.accept_all
                 || it.hash_scheme.is_some()
+                || !it.emqx_fields.is_empty()
                 || it.authorization.is_some()
         });
         let is_set = |(table, key): &(&str, &str)| {
             self.broker_config.get(*table).is_some_and(|it| it.get(key).is_some())
         };
         let mut used = Vec::from_iter(KEYS.into_iter().filter(is_set).map(|(_, key)| key));
-        used.extend(first.map(|_| "httpTemplate, acceptAll, hashScheme or authorization"));
+        used.extend(
+            first.map(|_| "httpTemplate, acceptAll, hashScheme, emqxFields or authorization"),
+        );
         let problem = self.too_old(history, EMQX_LEVEL, &used).filter(|_| !used.is_empty())?;
         self.authentication.truncate(first.unwrap_or(usize::MAX));
         for (table, key) in KEYS {

@@ -163,9 +163,9 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
                 steps.push(Step::Service(setting));
                 continue;
             }
-            "postgresql" | "mysql" => {
-                Err("Return the rules as the column acl of the identity provider's query")
-            }
+            "postgresql" | "mysql" => Err(
+                "Return the rules as the column acl of the identity provider's query, and add it to emqxFields",
+            ),
             "redis" => Err(
                 "A Redis identity provider reads the mqtt_acl: hash beside each mqtt_user: hash",
             ),
@@ -322,7 +322,7 @@ impl Chain {
         plan: &mut Plan<'_>,
     ) -> Result<(), Error> {
         if allows_rest {
-            self.allow_rest(&section.get("no_match").location(), plan);
+            self.allow_rest(&Location::of(&section.get("no_match").describe()), plan);
         }
         if self.has_rules && !(allows_rest && self.allows_by_default()) {
             let text = "Topics that start with $, such as $thing/up, need their own Allow rules, even with {allow, all} or no_match = allow";

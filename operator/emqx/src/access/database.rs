@@ -1,16 +1,17 @@
 //! Translates the PostgreSQL, MySQL and Redis authenticators.
 
-use std::collections::BTreeSet;
-
-use operator_migration::Difference::{Different, Wider};
-use operator_migration::{Error, Password, Plan, Setting};
-use serde_json::{Value, json};
+use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::{Error, Password, Plan};
+use serde_json::json;
 
 use super::authentication::Provider;
-use super::login_query::{columns, selects_by_username, with_limit};
 use super::users::Scheme;
 use crate::is_enabled;
 use crate::remote::Remote;
+
+/// The fields that EMQX reads. Dunlin knows more, such as `username`, which renames the client.
+const FIELDS: [&str; 5] =
+    ["password_hash", "password", "salt", "is_superuser", "clientid_override"];
 
 pub(super) fn provider(
     remote: &Remote<'_>,
@@ -45,65 +46,31 @@ pub(super) fn provider(
     if query.contains("${") || !query.contains(parameter) {
         return Ok(Err("Select the user by ${username} alone"));
     }
-    let mut fields =
-        if backend == "redis" { remote.redis(setting, plan)? } else { remote.sql(plan)? };
+    let mut names = Vec::from(FIELDS);
+    let mut fields;
     if backend == "redis" {
-        fields["key"] = json!(query.split_whitespace().nth(1));
-        let key = query.split_whitespace().nth(1).unwrap_or_default();
+        fields = remote.redis(setting, plan)?;
+        let mut words = query.split_whitespace().skip(1).map(|it| it.trim_matches(['"', '\'']));
+        let key = words.next().unwrap_or_default();
+        names.retain(|name| words.clone().any(|it| it == *name));
+        if !names.iter().any(|it| it.starts_with("password")) {
+            return Ok(Err("Read the field password_hash or password with HMGET"));
+        }
+        fields["key"] = json!(key);
         if key.contains("mqtt_user:") && !has_acl_hashes(remote, key)? {
             let text = "Dunlin also applies the mqtt_acl: hash beside each user, which this EMQX does not read. Delete any such hashes";
             plan.note(Wider, text, &setting.get("cmd"));
         }
-        plan.note(Different, "Redis users are read by their field names, so a field username renames the client. is_superuser is ignored: grant those users an MqttAcl", &setting.get("cmd"));
-    } else if !add_queries(&query, &setting.get(key), &mut fields, plan) {
-        return Ok(Err("Select password_hash and salt by name, and no two columns of one name"));
+    } else {
+        fields = remote.sql(plan)?;
+        (fields["query"], fields["firstRow"]) = (json!(query), json!(true));
+    }
+    if query.contains("clientid_override") {
+        let text = "Dunlin cannot replace a client ID, so it rejects the users that have a clientid_override";
+        plan.report.about(Unsupported, text, setting.get(key).describe());
     }
     // EMQX queries the database at each login, so a deleted user is rejected at once.
-    Ok(Ok(json!({backend: fields, "hashScheme": scheme, "cache": "0s"})))
-}
-
-/// Sets the SQL of a provider. Returns whether it is kept.
-///
-/// Dunlin also reads columns that EMQX ignores, such as `username`, which renames the client.
-fn add_queries(
-    query: &str,
-    setting: &Setting<'_>,
-    fields: &mut Value,
-    plan: &mut Plan<'_>,
-) -> bool {
-    let columns = columns(query);
-    let has = |name: &&str| columns.iter().any(|it| it == name);
-    let is_ambiguous = BTreeSet::from_iter(&columns).len() < columns.len();
-    let select = |names: &str| format!("SELECT {names} FROM ({}\n) AS login", with_limit(query));
-    let needed = Vec::from_iter(["password_hash", "password", "salt"].into_iter().filter(has));
-    fields["query"] = json!(query);
-    let has_others =
-        columns.iter().any(|it| it != "is_superuser" && !needed.contains(&it.as_str()));
-    // One of the others may be the salt, in a syntax that is not recognised.
-    let may_miss_salt = has_others && !has(&"salt") && query.to_ascii_lowercase().contains("salt");
-    if has(&"*") || needed.iter().all(|it| *it == "salt") || may_miss_salt {
-        let text = "Dunlin reads every column of these queries that it knows, such as username, groups and acl. Select the columns by name, and import again";
-        plan.report.about(Different, text, setting.describe());
-        let restriction = "rules for the login name, if a column username replaces it";
-        if !selects_by_username(query)
-            && !plan.keeps_without(restriction, "these authenticators are", setting.describe())
-        {
-            return false;
-        }
-    } else if has_others {
-        fields["query"] = json!(select(&needed.join(", ")));
-    }
-    if has(&"is_superuser") {
-        let text = "is_superuser also counts as true if it is a BIT or a word such as yes, and an empty text rejects the login. Check its values";
-        plan.report.about(Different, text, setting.describe());
-        fields["superuserQuery"] = json!(select("is_superuser"));
-    } else if has(&"*") || query.contains("is_superuser") {
-        let text = "These queries grant no superuser access. If the table has is_superuser, select it by name and import again";
-        plan.report.about(Different, text, setting.describe());
-    }
-    fields["firstRow"] = json!(true);
-    // MySQL rejects a subquery with two columns of one name.
-    !is_ambiguous || fields["query"] == query && fields["superuserQuery"].is_null()
+    Ok(Ok(json!({backend: fields, "hashScheme": scheme, "emqxFields": names, "cache": "0s"})))
 }
 
 /// Whether a Redis authoriser reads the hash that Dunlin reads beside each user's `key`.

@@ -6,7 +6,6 @@ mod authentication;
 mod authorization;
 mod database;
 mod http;
-mod login_query;
 mod providers;
 mod users;
 

@@ -30,7 +30,7 @@ pub(super) fn read(
     };
     match entry.0.get("result").and_then(Value::as_str) {
         Some("allow") if purpose == TemplatePurpose::Authentication => {
-            identity.is_superuser = entry.0.get("is_superuser").is_some_and(is_true);
+            identity.is_superuser = entry.is_superuser();
             identity.attributes = attributes(&entry)?;
             entry.accept(identity)
         }
@@ -50,10 +50,6 @@ fn fields(body: &[u8]) -> Result<Map<String, Value>> {
             r#"the response must be a JSON object with "result": "allow", "deny" or "ignore""#;
         form.contains_key("result").then_some(form).ok_or_else(|| Failure::Source(advice.into()))
     })
-}
-
-fn is_true(value: &Value) -> bool {
-    *value == true || value == "true" || value == "1" || value.as_u64().is_some_and(|it| it > 0)
 }
 
 fn attributes(entry: &Entry) -> Result<Placeholders> {

@@ -14,7 +14,9 @@ use serde_json::Value;
 
 use crate::driver::ProviderClient;
 use crate::restrictions;
-use crate::user_entry::{self, Entry, ITEMS_MAX, READ, SUBSCRIBE, TOPICS_MAX, WRITE};
+use crate::user_entry::{
+    self, Entry, EntryFormat, ITEMS_MAX, READ, SUBSCRIBE, SUPERUSER_FIELD, TOPICS_MAX, WRITE,
+};
 use broker_remote::failure::{Failure, Result};
 use broker_remote::net::Login;
 use broker_remote::pool::{Pool, Protocol};
@@ -52,7 +54,7 @@ impl<P: Protocol<Request = Query, Reply = Vec<Row>>> Database for Pool<P> {
 pub(crate) struct Sql {
     config: SqlSource,
     database: Box<dyn Database>,
-    hash_scheme: Option<String>,
+    format: EntryFormat,
 }
 
 impl Sql {
@@ -74,12 +76,12 @@ impl Sql {
         Self {
             config: config.clone(),
             database: Box::new(Pool::new(server, config.connections_max)),
-            hash_scheme: None,
+            format: EntryFormat::default(),
         }
     }
 
-    pub(crate) fn with_hash_scheme(self, hash_scheme: Option<String>) -> Self {
-        Self { hash_scheme, ..self }
+    pub(crate) fn with_format(self, format: EntryFormat) -> Self {
+        Self { format, ..self }
     }
 
     async fn rows(&self, text: &str, username: &str, access: Option<u8>) -> Result<Vec<Row>> {
@@ -133,12 +135,11 @@ impl ProviderClient for Sql {
             if self.config.first_row {
                 rows.truncate(1);
             }
-            let Some(entry) = merge(rows)? else { return Ok(ProviderResponse::NotMine) };
-            let mut answer = entry.answer(
-                &question.username,
-                self.config.salt_encoding,
-                self.hash_scheme.as_deref(),
-            )?;
+            let Some(entry) = merge(rows, &self.format)? else {
+                return Ok(ProviderResponse::NotMine);
+            };
+            let mut answer =
+                entry.answer(&question.username, self.config.salt_encoding, &self.format)?;
             if let ProviderResponse::Hash(_, identity) = &mut answer {
                 self.add_permissions(identity).await?;
             }
@@ -164,10 +165,12 @@ fn login(config: &SqlSource) -> Login<'_> {
 }
 
 /// Merges the rows of a join into one entry. They may differ only in their groups.
-fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
+fn merge(rows: Vec<Row>, format: &EntryFormat) -> Result<Option<Entry>> {
     let (mut merged, mut groups) = (None, Vec::new());
-    for row in rows {
-        let first = row.first().map(|(_, value)| value.clone()).unwrap_or_default();
+    for mut row in rows {
+        let first = row.first().filter(|_| !format.is_emqx());
+        let first = first.map(|(_, value)| value.clone()).unwrap_or_default();
+        row.retain(|(name, _)| format.reads(name));
         let mut entry = Entry(row.into_iter().map(|(name, v)| (name.to_lowercase(), v)).collect());
         if !entry.0.contains_key("password") {
             entry.0.entry("password_hash").or_insert(first);
@@ -176,6 +179,7 @@ fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
         groups.extend(entry.field("group_name", "text", user_entry::name)?);
         entry.0.retain(|name, _| {
             name != "groups" && Entry::FIELDS.contains(&name.as_str())
+                || name == SUPERUSER_FIELD && format.is_emqx()
                 || restrictions::named(name).is_some()
         });
         if merged.as_ref().is_some_and(|other| *other != entry) {

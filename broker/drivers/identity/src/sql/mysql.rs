@@ -92,8 +92,9 @@ async fn select(
 fn value(column: ColumnType, cell: Option<&Cell>) -> Value {
     match cell {
         Some(Cell::NULL) => Value::Null,
+        // A word, because EMQX reads neither a word nor a BIT as true in `is_superuser`.
         Some(Cell::Bytes(bits)) if column == ColumnType::MYSQL_TYPE_BIT => {
-            bits.iter().any(|byte| *byte != 0).into()
+            if bits.iter().any(|byte| *byte != 0) { "yes" } else { "no" }.into()
         }
         Some(Cell::Bytes(bytes)) => user_entry::text(bytes),
         Some(&Cell::Int(number)) => number.into(),

@@ -13,7 +13,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{Format, FromSql, IsNull, Kind, ToSql, Type, to_sql_checked};
 
 use super::{Query, Row, login};
-use crate::user_entry;
+use crate::user_entry::{self, SUPERUSER_FIELD};
 use broker_remote::failure::{Failure, Result};
 use broker_remote::pool::Protocol;
 use broker_remote::postgresql::{Connection, describe};
@@ -103,8 +103,13 @@ async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgr
         pin!(client.query_typed_raw(&query.text, parameters).await?.take(query.rows_max() + 1));
     let mut rows = Vec::new();
     while let Some(row) = stream.try_next().await? {
-        let value =
-            |index| row.try_get(index).map_or_else(|_| user_entry::unreadable(), |Cell(v)| v);
+        let value = |index: usize| match row.try_get::<_, &str>(index) {
+            // EMQX reads the padding of a `char(n)` as part of these values.
+            Ok(text) if ["salt", SUPERUSER_FIELD].contains(&row.columns()[index].name()) => {
+                text.into()
+            }
+            _ => row.try_get(index).map_or_else(|_| user_entry::unreadable(), |Cell(v)| v),
+        };
         let columns = row.columns().iter().enumerate();
         rows.push(
             columns.map(|(index, column)| (column.name().to_owned(), value(index))).collect(),

@@ -140,6 +140,24 @@ async fn a_hexadecimal_hash_is_read_in_the_configured_scheme() {
 }
 
 #[tokio::test]
+async fn only_the_listed_emqx_fields_are_read() {
+    let Some(redis) = Redis::start() else { return };
+    let (old, current) = (hash("old"), hash("pw"));
+    redis.commands(&format!(
+        "HSET mqtt_user:pump password_hash {old} password {current} username other is_superuser 1"
+    ));
+    for (fields, is_superuser) in
+        [(&["password"][..], false), (&["password", "is_superuser"], true)]
+    {
+        let (redis, emqx_fields) =
+            (Some(redis.source()), fields.iter().map(|it| (*it).into()).collect());
+        let driver = build(RawProvider { redis, emqx_fields, ..RawProvider::default() });
+        expect(&driver, "pump", "pump []").await;
+        assert_eq!(identity(&driver, "pump", None).await.is_superuser, is_superuser);
+    }
+}
+
+#[tokio::test]
 async fn the_acl_hash_of_emqx_is_an_allow_list() {
     let Some(redis) = Redis::start() else { return };
     redis.commands(&format!("HSET mqtt_user:pump password_hash {}", hash("pw")));

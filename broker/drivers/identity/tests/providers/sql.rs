@@ -76,6 +76,7 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
         assert_answer(&dialect.selecting(&format!("'{value}' AS {column}")), "pw", expected).await;
     }
     emqx_hashes_use_their_scheme_and_exact_salt(dialect).await;
+    only_the_listed_emqx_fields_are_read(dialect).await;
     let denying = "SELECT topic, 'deny' AS permission FROM acls WHERE username = $1";
     let denying = dialect.with(|sql| sql.acl_query = Some(denying.into()));
     expect(&denying, "pump", "Unusable…the column permission").await;
@@ -85,10 +86,11 @@ async fn rows_become_answers_and_names_stay_values(dialect: &Dialect) {
 
 async fn emqx_hashes_use_their_scheme_and_exact_salt(dialect: &Dialect) {
     let binary = if dialect.is_mysql { "x'9f3c'" } else { "decode('9f3c', 'hex')" };
+    let padded = if dialect.is_mysql { "'4f '" } else { "'4f'::char(3)" };
     for (scheme, hash, salt, expected) in [
         ("md5:suffix", "7415544fbd28de4c416c900af45462c9", "'4f1c'", "pump []"),
         ("md5:prefix", "7415544fbd28de4c416c900af45462c9", "'4f1c'", "WrongPassword"),
-        ("md5:suffix", "13e48ebf9559472f597f0509219c6bbd", "'4f '", "pump []"),
+        ("md5:suffix", "13e48ebf9559472f597f0509219c6bbd", padded, "pump []"),
         ("md5:suffix", "11f27040ea28c50b47f5996e9bc74b7e", binary, "pump []"),
     ] {
         let query = QUERY.replace('*', &format!("'{hash}' AS password_hash, {salt} AS salt"));
@@ -98,6 +100,39 @@ async fn emqx_hashes_use_their_scheme_and_exact_salt(dialect: &Dialect) {
             build(RawProvider { postgresql, mysql, hash_scheme, ..RawProvider::default() });
         expect(&driver, "pump", expected).await;
     }
+}
+
+async fn only_the_listed_emqx_fields_are_read(dialect: &Dialect) {
+    let driver = |columns: &str| {
+        let query = QUERY.replace('*', columns) + " LIMIT 1; -- one row";
+        let [postgresql, mysql] = dialect.config(|sql| sql.query = query);
+        let emqx_fields =
+            ["password_hash", "is_superuser", "clientid_override"].map(Into::into).into();
+        build(RawProvider { postgresql, mysql, emqx_fields, ..RawProvider::default() })
+    };
+    for (columns, expected) in [
+        ("'other' AS username, 'a' AS group_name, 'no' AS enabled, password_hash", "pump []"),
+        ("password_hash AS password", "Disabled"),
+        ("password_hash, 'a' AS clientid_override", "Unusable…clientid_override"),
+    ] {
+        expect(&driver(columns), "pump", expected).await;
+    }
+    for (column, expected) in [
+        ("true AS is_superuser", true),
+        ("'2' AS is_superuser", true),
+        ("0 AS is_superuser", false),
+        ("'yes' AS is_superuser", false),
+        ("'' AS is_superuser", false),
+        // Only PostgreSQL pads a `char(n)`.
+        ("CAST('true' AS char(5)) AS is_superuser", dialect.is_mysql),
+        // PostgreSQL folds names to lower case. In MySQL, `enabled` is a BIT.
+        ("1 AS IS_SUPERUSER", !dialect.is_mysql),
+        ("enabled AS is_superuser", !dialect.is_mysql),
+    ] {
+        let pump = identity(&driver(&format!("password_hash, {column}")), "pump", None).await;
+        assert_eq!(pump.is_superuser, expected, "{column}");
+    }
+    assert!(!identity(&dialect.selecting("1 AS is_superuser"), "pump", None).await.is_superuser);
 }
 
 async fn the_queries_of_go_auth_give_permissions(dialect: &Dialect) {

@@ -78,6 +78,10 @@ pub struct RawProvider {
     /// For databases with EMQX's hexadecimal hashes: the digest algorithm, and `prefix`, `suffix`,
     /// `none` or the number of PBKDF2 iterations, as in `md5:suffix` or `sha256:4096`.
     pub hash_scheme: Option<String>,
+    /// For databases that EMQX used: the only fields that are read, by their exact names. Choose from
+    /// `password_hash`, `password`, `salt`, `is_superuser`, `clientid_override` and `acl`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub emqx_fields: Vec<String>,
     /// A web service that authorises this provider's users.
     pub authorization: Option<HttpAuthorization>,
 }
@@ -109,6 +113,8 @@ pub struct ProviderConfig {
     pub kind: ProviderKind,
     /// The scheme of a database's hexadecimal hashes.
     pub hash_scheme: Option<String>,
+    /// The only fields of a database that are read; empty: all.
+    pub emqx_fields: Vec<String>,
     /// A web service that authorises this provider's users.
     pub authorization: Option<HttpAuthorization>,
 }

@@ -100,6 +100,7 @@ impl TryFrom<RawProvider> for ProviderConfig {
         };
         table.inner(kind.name()).kind(&kind)?;
         table.hash_scheme(raw.hash_scheme.as_deref(), &kind)?;
+        table.emqx_fields(&raw.emqx_fields, &kind)?;
         raw.authorization.iter().try_for_each(|it| table.authorization(it, &kind))?;
         let cache = raw.cache_seconds.unwrap_or(60);
         Ok(Self {
@@ -117,6 +118,7 @@ impl TryFrom<RawProvider> for ProviderConfig {
             continue_on_refusal: raw.continue_on_refusal,
             kind,
             hash_scheme: raw.hash_scheme,
+            emqx_fields: raw.emqx_fields,
             authorization: raw.authorization,
         })
     }
@@ -271,16 +273,30 @@ impl Table {
         table.inner("request").template(&service.request, TemplatePurpose::Authorization)
     }
 
+    fn only_for_databases(&self, key: &'static str, kind: &ProviderKind) -> Checked {
+        let is_database = matches!(kind.name(), "postgresql" | "mysql" | "redis");
+        self.need(is_database, key, "remove it: only postgresql, mysql and redis use it")
+    }
+
+    fn emqx_fields(&self, fields: &[String], kind: &ProviderKind) -> Checked {
+        const HASHES: [&str; 2] = ["password_hash", "password"];
+        const OTHERS: [&str; 4] = ["salt", "is_superuser", "clientid_override", "acl"];
+        if fields.is_empty() {
+            return Ok(());
+        }
+        self.only_for_databases("emqx_fields", kind)?;
+        let is_hash = |name: &String| HASHES.contains(&name.as_str());
+        let is_valid = fields.iter().any(is_hash)
+            && fields.iter().all(|name| is_hash(name) || OTHERS.contains(&name.as_str()));
+        let advice = format!("list {}, and any of {}", HASHES.join(" or "), OTHERS.join(", "));
+        self.need(is_valid, "emqx_fields", &advice)
+    }
+
     fn hash_scheme(&self, scheme: Option<&str>, kind: &ProviderKind) -> Checked {
         const DIGESTS: [&str; 8] =
             ["md4", "md5", "ripemd160", "sha", "sha224", "sha256", "sha384", "sha512"];
         let Some(scheme) = scheme else { return Ok(()) };
-        let is_database = matches!(kind.name(), "postgresql" | "mysql" | "redis");
-        self.need(
-            is_database,
-            "hash_scheme",
-            "remove it: only postgresql, mysql and redis use it",
-        )?;
+        self.only_for_databases("hash_scheme", kind)?;
         let is_valid = scheme.split_once(':').is_some_and(|(digest, mode)| {
             DIGESTS.contains(&digest)
                 && (["prefix", "suffix", "none"].contains(&mode)

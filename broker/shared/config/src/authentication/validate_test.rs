@@ -17,6 +17,7 @@ fn short_sources_are_accepted_and_rendered_without_loss() {
         "postgresql = {SQL, password = 'hunter2', query = 'SELECT $1'}",
         "mysql = {SQL, password.file = '/p', query = 'SELECT ?'}",
         "redis = {address = 'redis:6379'}",
+        "redis.address = 'r'\nemqx_fields = ['password', 'is_superuser']",
         "ldap = {url = 'ldaps://dc', base_dn = 'dc=a', flavor = 'active_directory'}",
         "certificates = {ca_file = '/ca'}",
     ] {
@@ -56,6 +57,9 @@ fn a_refusal_names_the_key_and_no_secret() {
         ("redis = {address = 'r', tls.key_file = 'k'}", "redis.tls"),
         ("ldap = {url = 'ldap://a', base_dn = 'b', bind_dn = 'c'}", "ldap.bind_dn"),
         ("ldap = {url = 'ldap://a', base_dn = 'b', user_filter = '(a=b)'}", "ldap.user_filter"),
+        ("jwt.secret = 's'\nemqx_fields = ['password']", "emqx_fields"),
+        ("redis.address = 'r'\nemqx_fields = ['salt']", "emqx_fields"),
+        ("redis.address = 'r'\nemqx_fields = ['password', 'slat']", "emqx_fields"),
         ("certificates = {}", "certificates.ca_file"),
         ("certificates.ca_file = '/ca'", "certificates"),
     ] {
