@@ -110,8 +110,9 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     add_retained(source, plan)?;
     if plan.options.without_retained {
         let count = std::mem::take(&mut plan.retained).len();
+        let which = if count == 0 { "The".to_owned() } else { format!("The export's {count}") };
         let text = format!(
-            "The export's {count} retained messages are left for a bridge to copy. EMQX may send only 1,000 per subscription, so first raise retainer.delivery_rate and mqtt.max_mqueue_len, and then compare the counts"
+            "{which} retained messages are left for a bridge to copy. EMQX may send only 1,000 per subscription, so first raise retainer.delivery_rate and mqtt.max_mqueue_len, and then compare the counts"
         );
         plan.report.add(Different, &text);
     }

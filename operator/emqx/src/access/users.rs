@@ -6,7 +6,7 @@ use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 use broker_core::types::ClientId;
 use broker_policy::PasswordHash;
 use data_encoding::HEXLOWER;
-use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{
     ClientCertificates, Error, Listener, Location, Password, Plan, Setting, User, file_name,
     has_suffix,
@@ -220,6 +220,26 @@ fn is_current(source: &Source<'_>, file: &str, table: &str, plan: &mut Plan<'_>)
     !is_exported
 }
 
+/// Keeps the password column that `bootstrap_type` selects. Without that setting, either will do.
+fn select_password(rows: &mut [Row], kind: &Setting<'_>, is_hashed: bool, plan: &mut Plan<'_>) {
+    let [used, ignored] =
+        if is_hashed { ["password_hash", "password"] } else { ["password", "password_hash"] };
+    for (fields, at) in rows {
+        if fields.get(used).is_none_or(Vec::is_empty) {
+            if !kind.is_set() {
+                if fields.get(ignored).is_some_and(|it| !it.is_empty()) {
+                    let text = "EMQX loads a bootstrap file's hashes only with bootstrap_type = hash. Delete the users that it does not have";
+                    plan.report.about(Different, text, &at.file);
+                }
+                continue;
+            }
+            let text = "These users lack the password column that bootstrap_type selects";
+            plan.note_line(Unsupported, text, at);
+        }
+        fields.remove(ignored);
+    }
+}
+
 /// Adds the users of the built-in database, and returns the superusers. `files` gains the bootstrap file.
 pub(super) fn add(
     source: &Source<'_>,
@@ -228,8 +248,8 @@ pub(super) fn add(
     plan: &mut Plan<'_>,
 ) -> Result<Vec<String>, Error> {
     let (scheme, file) = (Scheme::of(authenticator)?, authenticator.get("bootstrap_file"));
-    // The columns show whether a password is hashed.
-    authenticator.get("bootstrap_type").text()?;
+    let kind = authenticator.get("bootstrap_type");
+    let is_hashed = kind.one_of(&["plain", "hash"])? == "hash";
     let by_client_id =
         authenticator.get("user_id_type").one_of(&["username", "clientid"])? == "clientid";
     if by_client_id {
@@ -245,8 +265,13 @@ pub(super) fn add(
     let bootstrap =
         bootstrap.filter(|name| !files.contains(name) && source.is_complete | file.is_set());
     let current = bootstrap.as_ref().filter(|it| is_current(source, it, "emqx_authn_mnesia", plan));
-    for name in files.iter().chain(current) {
+    for name in files.iter() {
         rows.extend(read_file(name, &source.input.text(name)?)?);
+    }
+    if let Some(name) = current {
+        let mut own = read_file(name, &source.input.text(name)?)?;
+        select_password(&mut own, &kind, is_hashed, plan);
+        rows.extend(own);
     }
     files.extend(bootstrap);
     let lacks_users =
@@ -338,9 +363,19 @@ fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Err
     if !is_current(source, &name, "emqx_app", plan) {
         return Ok(keys);
     }
-    for (number, line) in (1..).zip(source.input.text(&name)?.lines()) {
+    let text = source.input.text(&name)?;
+    let lines = || (1..).zip(text.lines().map(|line| Vec::from_iter(line.trim().split(':'))));
+    let last_lines = BTreeMap::from_iter(lines().map(|(number, parts)| (parts[0], number)));
+    for (number, parts) in lines() {
         let at = Location::of(&name).plus(number);
-        match line.trim().split(':').collect::<Vec<_>>()[..] {
+        match parts[..] {
+            [key, _, ..] if last_lines[key] != number => {
+                plan.note_line(
+                    Translated,
+                    "Omitted, because a later line has the same API key",
+                    &at,
+                );
+            }
             [key, secret] | [key, secret, "administrator" | "publisher"] => {
                 keys.push((key.to_owned(), Ok(Password::Plain(secret.into())), at));
             }

@@ -1,114 +1,12 @@
-//! Users, authenticators and authorisers.
+//! Authenticators and authorisers.
 
 use broker_policy::Action::{Publish, Subscribe};
 use broker_policy::external_user::ExternalUser;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::Imported;
 use serde_json::json;
 
+use crate::users::SHA256;
 use crate::*;
-
-/// The password `pw` after the salt `4f1c`.
-pub(crate) const SHA256: &str = "547fed14f6abc170c29ed099d4ec8a943cb984781a59ea0f76880af605f32c7e";
-
-fn with_users(algorithm: &str, users: impl AsRef<[u8]>) -> Imported {
-    let conf = format!(
-        "authentication = {BUILT_IN}\nauthentication.password_hash_algorithm {{{algorithm}}}"
-    );
-    try_import(&[("emqx.conf", conf.as_bytes()), ("users.csv", users.as_ref())], false).unwrap()
-}
-
-#[test]
-fn passwords_keep_working_in_each_scheme_and_weak_ones_get_a_warning() {
-    for (algorithm, hash, is_weak) in [
-        ("", SHA256, true),
-        (
-            "name = sha256, salt_position = disable",
-            "30c952fab122c3f9759f02a6d95c3758b246b4fee239957b2d4fee46e26170c4",
-            true,
-        ),
-        (
-            "name = sha512, salt_position = suffix",
-            "7f8fe5240ac929701ec184ce33f54852e62620f7c97c0f1478d7d6746cdaf2f2a4faa1d9dd81e3fe46bf35af633fd6137db23c1097a57f44583ee1333e37e259",
-            true,
-        ),
-        ("name = md5, salt_position = suffix", "7415544fbd28de4c416c900af45462c9", true),
-        ("name = sha", "16c4ba681e24d5b67b7a05134527cd0995a2b7a1", true),
-        (
-            "name = pbkdf2, mac_fun = sha256, iterations = 2, dk_length = 20",
-            "d0abc28cc97a1eb88e7bd865e61c075c1b7e19fd",
-            true,
-        ),
-        ("name = bcrypt", "$2b$04$abcdefghijklmnopqrstuuyvPXIbu7xe6/CED2DzX8z6Si09MlzlW", false),
-        ("name = plain, salt_position = suffix", "pw4f1c", false),
-    ] {
-        let there =
-            with_users(algorithm, format!("user_id,password_hash,salt\npump,{hash},4f1c\n"));
-        assert!(
-            has_password(&there, "pump", "pw") && !has_password(&there, "pump", "Pw"),
-            "{algorithm}"
-        );
-        assert_eq!(there.report.list(Different, 9).contains("is weak"), is_weak, "{algorithm}");
-        assert!(!public_text(&there).contains(hash), "{algorithm}");
-    }
-}
-
-#[test]
-fn a_user_file_gives_the_same_users_however_it_was_saved() {
-    let plain = format!(
-        "user_id,password_hash,salt,is_superuser\npümp,{SHA256},4f1c,false\nroot,{SHA256},4f1c,true\n"
-    );
-    let user = |name, is_superuser| json!({"user_id": name, "password_hash": SHA256, "salt": "4f1c", "is_superuser": is_superuser});
-    let result = |there: Imported| (policy(&there).revision(), there.manifests.secrets);
-    let expected = result(with_users("", &plain));
-    for variant in [
-        format!("\u{FEFF}{}", plain.replace('\n', "\r\n")).into_bytes(),
-        plain.replace(',', ";").into(),
-        format!("sep=;\n{}", plain.replace(',', ";")).into(),
-        plain.replace(',', "\t").replace(SHA256, &SHA256.to_uppercase()).into(),
-        format!("Salt,is_superuser,\"user_id\",password_hash\n4f1c,true,root,{SHA256}\n\n4f1c,,pümp,{SHA256}").into(),
-        format!("\u{FEFF}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        json!([user("pümp", false), user("root", true)]).to_string().into(),
-    ] {
-        assert!(result(with_users("", &variant)) == expected, "{}", String::from_utf8_lossy(&variant));
-    }
-}
-
-#[test]
-fn a_superuser_flag_that_emqx_would_read_as_false_is_an_error() {
-    let conf = format!("authentication = {BUILT_IN}");
-    let users = "user_id,password,is_superuser\nann,pw,FALSE\nroot,pw,TRUE";
-    let error = error(&[("emqx.conf", &*conf), ("users.csv", users)]);
-    assert!(error.contains("users.csv:3") && error.contains("write true or false"), "{error}");
-}
-
-#[test]
-fn an_unusable_user_is_reported_with_its_line_and_a_superuser_skips_the_rules() {
-    let users = "user_id,password,password_hash,is_superuser\nroot,pw,,true\npump,pw,,\ncut,,abcd,\npump,other,,true\n";
-    let conf = format!("authentication = {BUILT_IN}");
-    let there = imported(&[
-        ("emqx.conf", &conf),
-        ("users.csv", users),
-        ("acl.conf", "{deny, all, all, [\"#\"]}."),
-    ]);
-    assert_says(&there, Unsupported, &["users.csv:4 cut", "users.csv:5 pump: an earlier user"]);
-    let may = |name| policy(&there).authorizer(Some(name), "c").allows(Publish, "a");
-    assert!(may("root") && !may("pump") && has_password(&there, "pump", "pw"));
-}
-
-#[test]
-fn no_later_authenticator_gets_to_accept_an_omitted_user() {
-    let conf = format!(r#"authentication = [{BUILT_IN}, {{backend = http, url = "http://a/"}}]"#);
-    for (row, has_provider) in [("pump,pw", true), ("locked,", false), ("", false)] {
-        let there =
-            imported(&[("emqx.conf", &conf), ("users.csv", &format!("user_id,password\n{row}"))]);
-        assert_eq!(spec(&there)["authentication"][0].is_object(), has_provider);
-    }
-    let by_client_id = conf.replace("bootstrap_file", "user_id_type = clientid, bootstrap_file");
-    let there =
-        imported(&[("emqx.conf", &by_client_id), ("users.csv", "user_id,password\npump,pw")]);
-    assert!(spec(&there)["authentication"][0].is_null());
-}
 
 #[test]
 fn the_stock_acl_file_denies_everything_at_once_but_not_shared_subscriptions() {
@@ -234,26 +132,6 @@ fn http_services_keep_their_requests_and_their_secrets_go_into_secrets() {
 }
 
 #[test]
-fn a_database_keeps_its_query_and_its_hash_scheme() {
-    let conf = r#"authentication {
-        mechanism = password_based, backend = postgresql, server = "db:5432", database = mqtt
-        password = db-secret, password_hash_algorithm {name = md5, salt_position = suffix}
-        query = "SELECT password_hash, salt FROM users WHERE name = ${username} LIMIT 1"
-    }"#;
-    let there = imported(&[("emqx.conf", conf)]);
-    let expected = json!({
-        "/authentication/0/postgresql/query": "SELECT password_hash, salt FROM users WHERE name = $1 LIMIT 1",
-        "/authentication/0/hashScheme": "md5:suffix",
-        "/authentication/0/cache": "0s",
-    });
-    assert_fields(&spec(&there), &expected);
-    assert!(!public_text(&there).contains("db-secret"));
-    let mysql = spec(&imported(&[("emqx.conf", &conf.replace("postgresql", "mysql"))]));
-    let query = "SELECT password_hash, salt FROM users WHERE name = ? LIMIT 1";
-    assert_eq!(mysql["authentication"][0]["mysql"]["query"], query);
-}
-
-#[test]
 fn a_cluster_is_open_only_if_the_input_shows_that_emqx_is() {
     for (file, is_open) in [
         (("emqx.conf", "node.name = a"), true),
@@ -301,7 +179,7 @@ fn the_import_stops_unless_emqx_applies_the_same_redis_acl_hashes() {
         (redis("r", "clientid"), false),
     ] {
         let conf = format!(
-            r#"authentication {{backend = redis, server = r, cmd = "HMGET mqtt_user:${{username}} salt"}}
+            r#"authentication {{backend = redis, server = r, cmd = "HMGET mqtt_user:${{username}} password"}}
             authorization.sources = [{sources}]"#
         );
         let result = try_import(&[("emqx.conf", &*conf), ("acl.conf", "{deny, all}.")], false);
@@ -365,13 +243,6 @@ fn the_report_warns_where_a_token_has_less_effect_than_in_emqx() {
         "authentication = [{mechanism = jwt, secret = s, verify_claims.sub = \"${username}\"}]";
     let there = imported(&[("emqx.conf", conf), ("acl.conf", "{deny, all, all, [\"#\"]}.")]);
     assert_says(&there, Different, &["override the acl of a token", "differs from its token's"]);
-}
-
-#[test]
-fn a_query_that_selects_every_column_is_said_to_grant_no_superuser_access() {
-    let conf = r#"authentication = [{mechanism = password_based, backend = postgresql, server = db,
-        database = d, username = u, query = "SELECT * FROM users WHERE username = ${username}"}]"#;
-    assert_says(&imported(&[("emqx.conf", conf)]), Different, &["grant no superuser access"]);
 }
 
 #[test]

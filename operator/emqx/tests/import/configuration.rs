@@ -11,7 +11,12 @@ fn emqx_defaults_are_carried_over_or_reported() {
     let expected = json!({
         "/sessions/inflightMax": 32,
         "/sessions/queuedMessagesMax": 1_000,
+        "/sessions/expiryMax": "4294967295s",
         "/brokerConfig/sessions/mqtt3_expiry_seconds": 7_200,
+        "/brokerConfig/sessions/subscriptions_max": 1_000_000,
+        "/brokerConfig/delayed/seconds_max": 4_294_967,
+        "/brokerConfig/mqtt/connect_timeout_seconds": 15,
+        "/brokerConfig/mqtt/keep_alive_max_seconds": 0,
         "/brokerConfig/mqtt/packet_bytes_max": 1 << 20,
         "/brokerConfig/mqtt/emqx_compatibility": true,
         "/policy/defaultAccess/publish": "Allow",
@@ -156,7 +161,7 @@ fn the_import_stops_where_it_cannot_allow_less() {
         "exhook.servers = [{name = a}]",
         "mqtt.use_username_as_clientid = true",
         "mqtt.max_clientid_len = 22",
-        r#"authentication {backend = redis, server = r, cmd = "HMGET mqtt_user:${username} salt"}"#,
+        r#"authentication {backend = redis, server = r, cmd = "HMGET mqtt_user:${username} password"}"#,
     ] {
         let files = [("emqx.conf", format!("\n{setting}"))];
         let error = error(&files);
@@ -320,4 +325,28 @@ fn every_other_file_overrides_base_hocon() {
     let files = [("base.hocon", base), ("cluster.hocon", "mqtt.max_inflight = 7")];
     let expected = json!({"/sessions/inflightMax": 7, "/sessions/queuedMessagesMax": 50});
     assert_fields(&spec(&imported(&files)), &expected);
+}
+
+#[test]
+fn a_privileged_port_is_moved_and_listeners_beyond_the_limit_are_reported() {
+    let ports = |there: &Imported| {
+        Vec::from_iter(there.manifests.cluster.spec.listeners.iter().map(|it| it.port))
+    };
+    let there = imported(&[("emqx.conf", "listeners.ssl.default.bind = 443")]);
+    assert_eq!(ports(&there), [10443, 1883, 8083, 8084]);
+    assert_says(&there, Different, &["port plus 10000", "emqx.conf:1 listeners.ssl.default"]);
+
+    let conf = (7000..7020).map(|port| format!("listeners.tcp.p{port}.bind = {port}\n"));
+    let there = imported(&[("emqx.conf", &String::from_iter(conf))]);
+    assert_eq!(ports(&there).len(), 16);
+    assert_says(&there, Unsupported, &["at most 16 listeners", "listeners.tcp.p7019"]);
+}
+
+#[test]
+fn the_report_names_no_match_and_counts_no_retained_messages_without_an_export() {
+    let conf = r#"authorization.sources = [{type = mysql, server = "a:1", query = "x"}]"#;
+    let options = Options { without_retained: true, ..Options::default() };
+    let report = import_with(&[("emqx.conf", conf)], options).unwrap().report.render(99);
+    assert!(!report.contains("`(default)`") && !report.contains("export's 0"), "{report}");
+    assert!(report.contains("left for a bridge to copy"), "{report}");
 }

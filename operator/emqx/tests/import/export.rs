@@ -9,8 +9,8 @@ use broker_policy::Action::Publish;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::access::SHA256;
 use crate::archive::{archive, table};
+use crate::users::SHA256;
 use crate::*;
 
 const NAME: &str = "emqx-export-1.tar.gz";
@@ -167,6 +167,13 @@ fn an_api_key_can_only_publish_over_http() {
     assert!(policy.authorizer(Some("backend"), "c").allows(Publish, "a"));
     assert!(policy.admits(Some("backend"), "device").is_err());
     assert!(there.manifests.cluster.spec.listeners.iter().any(|it| it.port == 18_083));
+}
+
+#[test]
+fn the_last_line_of_an_api_key_replaces_the_others() {
+    let keys = "rotated:old\ndemoted:old:publisher\nrotated:new\ndemoted:old:viewer\n";
+    let there = imported(&[("emqx.conf", "api_key.bootstrap_file = keys"), ("keys", keys)]);
+    assert!(has_password(&there, "rotated", "new") && !has_password(&there, "demoted", "old"));
 }
 
 #[test]

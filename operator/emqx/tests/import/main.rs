@@ -13,6 +13,7 @@ mod integrations;
 mod report;
 mod resource;
 mod tls;
+mod users;
 
 use std::collections::BTreeMap;
 

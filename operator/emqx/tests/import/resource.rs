@@ -123,3 +123,14 @@ fn a_service_keeps_preserving_client_addresses() {
     let spec = spec(&try_import(&files, false).unwrap());
     assert_eq!(spec["listeners"][0]["service"]["externalTrafficPolicy"], "Local");
 }
+
+#[test]
+fn cores_and_replicants_add_up_to_a_valid_number_of_brokers() {
+    for (cores, replicants, brokers) in [(1, 0, 1), (2, 0, 3), (3, 2, 5), (3, 40, 15)] {
+        let template = |replicas| json!({"spec": {"replicas": replicas}});
+        let given =
+            json!({"coreTemplate": template(cores), "replicantTemplate": template(replicants)});
+        let there = try_import(&with_spec(&given), false).unwrap();
+        assert_eq!(spec(&there)["replicas"], brokers, "{cores} + {replicants}");
+    }
+}

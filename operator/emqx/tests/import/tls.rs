@@ -1,4 +1,4 @@
-//! Listeners with client certificates.
+//! Server and client certificates.
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
@@ -73,5 +73,34 @@ fn the_demo_ca_never_replaces_a_missing_one_and_other_guesses_are_reported() {
         assert_eq!(secrets.any(|it| it == ca.as_bytes()), is_used, "{name} for {path}");
         let report = there.report.list(Difference::Different, usize::MAX);
         assert_eq!(report.contains(&format!("{name} for {path}")), is_guess, "{report}");
+    }
+}
+
+#[test]
+fn a_server_certificate_is_imported_only_if_it_is_current_and_its_key_is_readable() {
+    let conf = "listeners.ssl.default.ssl_options {certfile = a.crt, keyfile = a.key}";
+    for (year, label, is_imported) in
+        [(2100, "PRIVATE", true), (2020, "PRIVATE", false), (2100, "ENCRYPTED PRIVATE", false)]
+    {
+        let mut parameters = CertificateParams::new(["mqtt.example.com".to_owned()]).unwrap();
+        parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let key = KeyPair::generate().unwrap();
+        let certificate = parameters.self_signed(&key).unwrap().pem();
+        let key = key.serialize_pem().replace("PRIVATE", label);
+        let there = imported(&[("emqx.conf", conf), ("a.crt", &certificate), ("a.key", &key)]);
+        let tls = &spec(&there)["tls"];
+        assert_eq!(tls["subjectAltNames"], json!(["mqtt.example.com"]));
+        assert!(!public_text(&there).contains(key.lines().nth(1).unwrap()));
+        let secret = tls["serverCertificates"][0]["secretRef"]["name"].as_str();
+        assert_eq!(secret.is_some(), is_imported, "{year} {label}");
+        if let Some(name) = secret {
+            let data = &there.manifests.secrets[name];
+            assert_eq!(
+                [&data["tls.crt"], &data["tls.key"]],
+                [certificate.as_bytes(), key.as_bytes()]
+            );
+        } else {
+            assert_says(&there, Difference::Unsupported, &["ssl_options.certfile"]);
+        }
     }
 }
