@@ -41,7 +41,9 @@ pub(crate) fn is_disabled(input: &Input<'_>, name: &str) -> bool {
 fn is_one_of(extension: &str, names: &[&str]) -> bool {
     let is_filler =
         |word: &str| FILLERS.contains(&word) || word.bytes().all(|it| it.is_ascii_digit());
-    let words = extension.split(['-', '_', '.']).filter(|word| !is_filler(word));
+    // A variable after the ID is its version.
+    let id = extension.split_once("-extension-$").map_or(extension, |(id, _)| id);
+    let words = id.split(['-', '_', '.']).filter(|word| !is_filler(word));
     extension.starts_with("hivemq-") && names.contains(&Vec::from_iter(words).join("-").as_str())
 }
 

@@ -2,6 +2,7 @@
 
 mod acl_rule;
 mod acl_translation;
+mod api_keys;
 mod authentication;
 mod authorization;
 mod database;
@@ -52,6 +53,6 @@ pub(crate) fn add(
         ),
         None => {}
     }
-    let publishers = users::add_api_keys(source, listeners, plan)?;
+    let publishers = api_keys::add(source, listeners, plan)?;
     authorization::add(source, superusers.as_deref(), &publishers, plan)
 }

@@ -1,24 +1,17 @@
-//! Reads the built-in database's users and the API keys.
+//! Reads the built-in database's users.
 
 use std::collections::BTreeMap;
 
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
-use broker_core::types::ClientId;
 use broker_policy::PasswordHash;
-use data_encoding::HEXLOWER;
-use operator_migration::Difference::{Different, Translated, Unsupported};
-use operator_migration::{
-    ClientCertificates, Error, Listener, Location, Password, Plan, Setting, User, file_name,
-    has_suffix,
-};
+use operator_migration::Difference::{Different, Unsupported};
+use operator_migration::{Error, Location, Password, Plan, Setting, User, file_name, has_suffix};
 use serde_json::Value;
 
+use crate::Source;
 use crate::erlang::Term;
-use crate::listeners::Listeners;
-use crate::{Source, is_enabled};
 
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv";
-const CANNOT_PUBLISH: &str = "These API keys cannot publish, so they are omitted. To read the cluster's state, use the admin API";
 
 /// How an authenticator hashes passwords.
 pub(super) enum Scheme {
@@ -211,7 +204,12 @@ pub(super) fn replaces_client_id<'a>(
 }
 
 /// Whether a bootstrap file still counts. Its entries may have been revoked since, as the table shows.
-fn is_current(source: &Source<'_>, file: &str, table: &str, plan: &mut Plan<'_>) -> bool {
+pub(super) fn is_current(
+    source: &Source<'_>,
+    file: &str,
+    table: &str,
+    plan: &mut Plan<'_>,
+) -> bool {
     let is_exported = source.table(table).is_some();
     if is_exported {
         let text = "These bootstrap files were not read, because the export has the current users and API keys";
@@ -233,7 +231,7 @@ fn select_password(rows: &mut [Row], kind: &Setting<'_>, is_hashed: bool, plan: 
                 }
                 continue;
             }
-            let text = "These users lack the password column that bootstrap_type selects";
+            let text = "These users lack the password column that bootstrap_type selects, so EMQX loads no user from their file. Delete the users that it does not have";
             plan.note_line(Unsupported, text, at);
         }
         fields.remove(ignored);
@@ -262,18 +260,18 @@ pub(super) fn add(
     let mut rows = exported(source, plan)?;
     let bootstrap = source.find(file.text_or(DEFAULT_FILE)?)?;
     let lacks_file = bootstrap.is_none() && !file.text_or("")?.is_empty();
-    let bootstrap =
-        bootstrap.filter(|name| !files.contains(name) && source.is_complete | file.is_set());
-    let current = bootstrap.as_ref().filter(|it| is_current(source, it, "emqx_authn_mnesia", plan));
-    for name in files.iter() {
-        rows.extend(read_file(name, &source.input.text(name)?)?);
-    }
-    if let Some(name) = current {
+    let unnamed = bootstrap
+        .clone()
+        .filter(|name| !files.contains(name) && source.is_complete | file.is_set());
+    let current = unnamed.as_ref().filter(|it| is_current(source, it, "emqx_authn_mnesia", plan));
+    for name in files.iter().chain(current) {
         let mut own = read_file(name, &source.input.text(name)?)?;
-        select_password(&mut own, &kind, is_hashed, plan);
+        if bootstrap.as_ref() == Some(name) {
+            select_password(&mut own, &kind, is_hashed, plan);
+        }
         rows.extend(own);
     }
-    files.extend(bootstrap);
+    files.extend(unnamed);
     let lacks_users =
         source.table("emqx_authn_mnesia").is_none() && (rows.is_empty() || lacks_file);
     // Another user could connect with the client ID that the database protects.
@@ -311,138 +309,4 @@ pub(super) fn add(
         }
     }
     Ok(superusers)
-}
-
-/// An API key, its secret, and where it is defined.
-type ApiKey = (String, Result<Password, String>, Location);
-
-/// Whether an exported key's role, scopes and namespace allow the publish API.
-fn may_publish(extra: &Term) -> bool {
-    let is_one_of = |key, words: &[&str]| {
-        extra.get(key).is_none_or(|it| it.text().is_some_and(|it| words.contains(&it)))
-    };
-    let has_scope = |scopes: &Term| scopes.items().iter().any(|it| it.text() == Some("publish"));
-    is_one_of("role", &["administrator", "publisher"])
-        && is_one_of("namespace", &["global", "undefined"])
-        && extra.get("scopes").is_none_or(has_scope)
-}
-
-/// The API keys that may publish.
-fn api_keys(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<ApiKey>, Error> {
-    let mut keys = Vec::new();
-    for (row, at) in source.rows("emqx_app")? {
-        let [_, key, hash, enabled, extra, expiry, ..] = &row[..] else { continue };
-        let has_expired = expiry.integer().is_some_and(|end| end <= plan.options.now.as_second());
-        if !may_publish(extra) || has_expired || enabled.text() != Some("true") {
-            plan.note_line(Unsupported, CANNOT_PUBLISH, &at);
-        } else if let (Some(key), Some((salt, hash))) =
-            (key.text(), hash.bytes().and_then(|it| it.split_at_checked(4)))
-            && (expiry.integer().is_none()
-                || plan.keeps_without("the expiry of an API key", "these keys are", &at))
-        {
-            // EMQX generates these secrets, so a fast hash is enough.
-            let hash = PasswordHash::from_emqx("sha256:prefix", &HEXLOWER.encode(hash), salt);
-            keys.push((
-                key.to_owned(),
-                hash.map(|it| Password::Hash(it, false)).map_err(|it| it.to_string()),
-                at,
-            ));
-        }
-    }
-    let root = source.config.root();
-    let setting = root.get("api_key.bootstrap_file").or(root.get("dashboard.bootstrap_users_file"));
-    let Some(path) = setting.text()?.filter(|path| !path.is_empty()) else { return Ok(keys) };
-    let Some(name) = source.find(path)? else {
-        plan.note(
-            Unsupported,
-            "The API keys are not in the input. Add the file if a backend publishes over HTTP",
-            &setting,
-        );
-        return Ok(keys);
-    };
-    if !is_current(source, &name, "emqx_app", plan) {
-        return Ok(keys);
-    }
-    let text = source.input.text(&name)?;
-    let lines = || (1..).zip(text.lines().map(|line| Vec::from_iter(line.trim().split(':'))));
-    let last_lines = BTreeMap::from_iter(lines().map(|(number, parts)| (parts[0], number)));
-    for (number, parts) in lines() {
-        let at = Location::of(&name).plus(number);
-        match parts[..] {
-            [key, _, ..] if last_lines[key] != number => {
-                plan.note_line(
-                    Translated,
-                    "Omitted, because a later line has the same API key",
-                    &at,
-                );
-            }
-            [key, secret] | [key, secret, "administrator" | "publisher"] => {
-                keys.push((key.to_owned(), Ok(Password::Plain(secret.into())), at));
-            }
-            [""] => {}
-            [_, _, "viewer"] => plan.note_line(Unsupported, CANNOT_PUBLISH, &at),
-            _ => plan.note_line(
-                Unsupported,
-                "These API keys are omitted. Write each as KEY:SECRET or KEY:SECRET:ROLE",
-                &at,
-            ),
-        }
-    }
-    Ok(keys)
-}
-
-/// Turns API keys into users that can only use the HTTP listener, and returns their names.
-pub(super) fn add_api_keys(
-    source: &Source<'_>,
-    listeners: &Listeners,
-    plan: &mut Plan<'_>,
-) -> Result<Vec<String>, Error> {
-    let mut names = Vec::new();
-    // MqttUsers can log in on every listener.
-    let needs_certificates = !plan.users().is_empty() && !listeners.accepts_password_alone;
-    for (key, password, at) in api_keys(source, plan)? {
-        if plan.add_user(
-            &key,
-            User { password, client_id: Some(ClientId::HTTP.to_owned()), groups: Vec::new(), at },
-        ) {
-            names.push(key);
-        }
-    }
-    if !names.is_empty() {
-        for name in names.iter().filter(|_| !plan.spec["authentication"].is_null()) {
-            let text = "These API keys are MqttUsers, so an MQTT client with the same username cannot connect. Rename such a key";
-            plan.report.about(Different, text, name);
-        }
-        let http = source.config.root().get("dashboard.listeners.http");
-        let (bind, is_served) = (http.get("bind"), is_enabled(&http)?);
-        let (host, port) =
-            bind.text_or("18083")?.rsplit_once(':').unwrap_or(("", bind.text_or("18083")?));
-        let Some(port) = port.parse().ok().filter(|port| is_served && *port > 0) else {
-            let text = "The REST API has no plaintext port, so no listener is added for API keys. Add an https listener";
-            plan.note(Unsupported, text, &bind);
-            return Ok(names);
-        };
-        let restriction = "client certificates for MQTT users of the publish API";
-        if needs_certificates
-            && !plan.keeps_without(restriction, "its listener is", bind.describe())
-        {
-            return Ok(names);
-        }
-        let certificates = ClientCertificates::Ignored;
-        plan.add_listener(
-            Listener {
-                name: "api",
-                protocol: "http",
-                host,
-                bind: bind.clone(),
-                port,
-                has_proxy: false,
-                certificates,
-                limits: Value::Null,
-            },
-            &bind,
-        );
-        plan.report.add(Different, "Of EMQX's REST API, only POST /api/v5/publish and /api/v5/publish/bulk exist. They also accept MQTT users, within their ACLs, and API keys can publish on the other listeners too");
-    }
-    Ok(names)
 }

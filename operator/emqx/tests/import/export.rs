@@ -177,6 +177,14 @@ fn the_last_line_of_an_api_key_replaces_the_others() {
 }
 
 #[test]
+fn no_api_key_after_a_malformed_line_is_imported() {
+    let keys = "app:old\n\n# rotated\napp:new\nlater:pw";
+    let there = imported(&[("emqx.conf", "api_key.bootstrap_file = keys"), ("keys", keys)]);
+    assert!(has_password(&there, "app", "old") && !has_password(&there, "later", "pw"));
+    assert_says(&there, Difference::Unsupported, &["keys:3", "keys:4", "keys:5"]);
+}
+
+#[test]
 fn a_damaged_or_oversized_archive_is_refused() {
     let rows = table(r#"{emqx_banned, {clientid, "thief"}, "admin", "", 1, infinity}."#);
     let whole = archive(&[("emqx_banned", rows.clone())]);

@@ -35,13 +35,21 @@ fn import_with(
     files: &[(&str, impl AsRef<[u8]>)],
     options: Options<'_>,
 ) -> Result<Imported, Error> {
+    import_with_users(files, &[], options)
+}
+
+fn import_with_users(
+    files: &[(&str, impl AsRef<[u8]>)],
+    user_files: &[String],
+    options: Options<'_>,
+) -> Result<Imported, Error> {
     let files = BTreeMap::from_iter(files.iter().map(|(name, it)| (*name, it.as_ref())));
     let read = |name: &str| Ok(files[name].to_vec());
     let input = Input::new(files.keys().map(|name| (*name).to_owned()), None, &read);
     assert!(operator_emqx::is_source(&input));
     let now = jiff::Timestamp::from_second(NOW).unwrap();
     let options = Options { name: "e", version: "0.2.0", now, ..options };
-    operator_emqx::import(input, &[], options)
+    operator_emqx::import(input, user_files, options)
 }
 
 #[track_caller]

@@ -132,13 +132,17 @@ fn the_bootstrap_type_selects_the_password_column() {
         ("authentication.bootstrap_type = hash", [Some("pw"), None, Some("pw")]),
     ] {
         let conf = format!("authentication = {BUILT_IN}\n{kind}");
-        let there = imported(&[("emqx.conf", &conf), ("users.csv", &users)]);
-        let password = |name| ["text", "pw"].into_iter().find(|it| has_password(&there, name, it));
-        assert_eq!(["both", "plain", "hash"].map(password), expected, "{kind}");
-        assert_says(
-            &there,
-            if kind.is_empty() { Different } else { Unsupported },
-            &["bootstrap_type"],
-        );
+        for named in [&[][..], &["users.csv".to_owned()]] {
+            let files = [("emqx.conf", &conf), ("users.csv", &users)];
+            let there = import_with_users(&files, named, Options::default()).unwrap();
+            let password =
+                |name| ["text", "pw"].into_iter().find(|it| has_password(&there, name, it));
+            assert_eq!(["both", "plain", "hash"].map(password), expected, "{kind}");
+            assert_says(
+                &there,
+                if kind.is_empty() { Different } else { Unsupported },
+                &["bootstrap_type"],
+            );
+        }
     }
 }

@@ -128,6 +128,7 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("- /srv/a:/opt/hivemq/extensions/hivemq-file-rbac-extension:ro", false),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-dns-cluster-discovery", true),
         ("COPY hivemq-kafka-extension-4.9.0.zip /opt/hivemq/extensions/", true),
+        ("COPY hivemq-kafka-extension-${VERSION}.zip /opt/hivemq/extensions/", true),
         ("- /srv/a:/opt/hivemq/extensions/hivemq-kafka-auth-extension", false),
         ("- /srv/a:/opt/hivemq/extensions", false),
         ("COPY auth /opt/hivemq-ce-2021.3/extensions/auth", false),
