@@ -1,6 +1,6 @@
 //! Finds the extensions that an installation has, and whether they can reject clients.
 
-use operator_migration::Difference::Unsupported;
+use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{Input, Plan, file_name, has_suffix, may_deploy};
 
 /// The words that do not tell extensions apart, beside versions.
@@ -83,21 +83,29 @@ fn disables_allow_all(text: &str) -> bool {
 
 /// For each line with a path to HiveMQ's extensions, the directories or archives that it puts there.
 fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
-    let has_path = |line: &&str| {
-        line.contains("/extensions")
-            && line.to_ascii_lowercase().contains("hivemq")
+    // The image's working directory is HiveMQ's home.
+    let is_image = code(text).any(|line| line.starts_with("FROM ") && line.contains("hivemq/"));
+    let has_path = move |line: &&str| {
+        (line.contains("/extensions") && line.to_ascii_lowercase().contains("hivemq")
+            || is_image && line.contains("extensions/"))
             && !line.contains("hivemq.com/")
     };
     code(text).filter(has_path).map(|line| {
-        let paths = line.split("/extensions/").skip(1);
+        let paths = line.split("extensions/").skip(1);
         let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
         let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
+        let words = line.split(|it: char| it.is_whitespace() || "\"',;".contains(it));
         let is_archive = |word: &&str| has_suffix(word, ".jar") || has_suffix(word, ".zip");
         match dirs.is_empty() {
-            true => line.split_whitespace().filter(is_archive).map(file_name).collect(),
+            true => words.filter(is_archive).map(file_name).collect(),
             false => dirs,
         }
     })
+}
+
+/// Whether a deployment file may add extensions without naming them.
+fn adds_unnamed(text: &str) -> bool {
+    installations(text).any(|names| names.is_empty())
 }
 
 /// The extensions that a deployment file installs, or names by their ID.
@@ -119,9 +127,9 @@ pub(crate) fn unknown_extensions<'a>(input: &'a Input<'_>) -> Vec<&'a str> {
     dirs.chain(names().filter(may_add_one)).collect()
 }
 
-/// Reports the enabled extensions that are not imported, and that reject no clients.
-pub(crate) fn note_replaced(input: &Input<'_>, plan: &mut Plan<'_>) {
-    let mut note = |extension: &str, item: &str| {
+/// Reports the known extensions that are not imported, and the files that may add unknown ones.
+pub(crate) fn note_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
+    let note = |extension: &str, item: &str, plan: &mut Plan<'_>| {
         if let Some(advice) = replacement(extension) {
             let text = format!("These extensions are not imported. {advice}");
             plan.report.about(Unsupported, &text, item);
@@ -129,10 +137,14 @@ pub(crate) fn note_replaced(input: &Input<'_>, plan: &mut Plan<'_>) {
     };
     for name in input.names().filter(|name| !is_disabled(input, name)) {
         if let Some(dir) = extension_of(name) {
-            note(file_name(dir), dir);
+            note(file_name(dir), dir, plan);
         } else if may_deploy(name) {
             let text = input.text(name).unwrap_or_default();
-            added_extensions(&text).for_each(|it| note(it, &format!("{name} {it}")));
+            added_extensions(&text).for_each(|it| note(it, &format!("{name} {it}"), plan));
+            if adds_unnamed(&text) {
+                let text = "These files may add extensions without naming them. Copy HiveMQ's extensions directory into the input, because an extension can reject clients";
+                plan.report.about(Different, text, name);
+            }
         }
     }
 }
@@ -148,7 +160,7 @@ pub(crate) fn may_reject(input: &Input<'_>) -> bool {
             // The operators' resources and charts have a list of extensions.
             || ["hivemq.com/v", "hivemq4"].iter().any(|it| text.contains(it)) && text.lines().any(|line| line.trim() == "extensions:")
             // The whole directory comes from elsewhere.
-            || installed.is_empty() && installations(&text).any(|names| names.is_empty())
+            || installed.is_empty() && adds_unnamed(&text)
     };
     let mut files = input.names().filter(|name| may_deploy(name) && !is_disabled(input, name));
     !installed.is_empty()

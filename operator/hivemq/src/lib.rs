@@ -147,7 +147,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     } else if !listeners.is_empty() {
         plan.report.add(Unsupported, "No client can connect yet. Add the allow-all extension or file RBAC's credentials.xml to the input, or create MqttUsers");
     }
-    extensions::note_replaced(input, &mut plan);
+    extensions::note_omitted(input, &mut plan);
     data_hub::add(input, &mut plan)?;
     note_declared_subscriptions(input, &mut plan);
     plan.report.add(

@@ -75,21 +75,19 @@ fn read_key_file(name: &str, text: &str, plan: &mut Plan<'_>) -> Vec<ApiKey> {
     let (mut keys, mut is_damaged) = (BTreeMap::new(), false);
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
         let (at, parts) = (Location::of(name).plus(number), Vec::from_iter(line.trim().split(':')));
-        // A later version of EMQX may accept the malformed line.
-        if !is_damaged && let Some((_, _, earlier)) = keys.remove(parts[0]) {
-            plan.note_line(
-                Translated,
-                "Omitted, because a later line has the same API key",
-                &earlier,
-            );
+        is_damaged |= parts.contains(&"")
+            || !matches!(parts[..], [_, _] | [_, _, "administrator" | "publisher" | "viewer"]);
+        // This also applies to a malformed line, which a later version of EMQX may accept.
+        if let Some((_, _, earlier)) = keys.remove(parts[0]) {
+            let kind = if is_damaged { Unsupported } else { Translated };
+            plan.note_line(kind, "Omitted, because a later line has the same API key", &earlier);
         }
         match parts[..] {
             [key, secret] | [key, secret, "administrator" | "publisher"] if !is_damaged => {
                 keys.insert(key, (key.to_owned(), Ok(Password::Plain(secret.into())), at));
             }
-            [_, _, "viewer"] => plan.note_line(Unsupported, CANNOT_PUBLISH, &at),
+            _ if !is_damaged => plan.note_line(Unsupported, CANNOT_PUBLISH, &at),
             _ => {
-                is_damaged = true;
                 let text = "These API keys are omitted, because EMQX stops at the first line that is not KEY:SECRET or KEY:SECRET:ROLE";
                 plan.note_line(Unsupported, text, &at);
             }

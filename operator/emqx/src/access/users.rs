@@ -117,36 +117,56 @@ fn read_file(name: &str, text: &str) -> Result<Vec<Row>, Error> {
             .map(|user| (row(user), file.plus(lines.next().unwrap_or(0))))
             .collect());
     }
+    read_csv(&file, &text.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
     // Spreadsheets may name the separator in a line of its own.
     let text = text
         .strip_prefix("sep=")
         .map_or(text, |rest| &rest[rest.find('\n').unwrap_or(rest.len())..]);
     let header = text.lines().find(|line| !line.trim().is_empty()).unwrap_or_default();
     let separator = header.bytes().find(|byte| b",;\t".contains(byte)).unwrap_or(b',');
+    let lines = || (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
+    // The reader would drop a stray quote, or continue its field on the next lines.
+    if let Some((number, _)) = lines().find(|(_, line)| has_stray_quote(line, separator.into())) {
+        return Err(file.plus(number).error("a field starts with a quote that does not enclose it: put the field in quotes, and double each quote in it"));
+    }
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)
         .trim(csv::Trim::All)
         .flexible(true)
         .from_reader(text.as_bytes());
-    let line =
-        |position: Option<&csv::Position>| file.plus(position.map_or(0, |it| it.line() as usize));
-    let invalid = |error: csv::Error| line(error.position()).error("this is not a CSV record");
+    let invalid = |_| file.error("this is not a CSV file");
     let names =
         Vec::from_iter(reader.headers().map_err(invalid)?.iter().map(str::to_ascii_lowercase));
     let mut rows = Vec::new();
-    for record in reader.records() {
-        let record = record.map_err(invalid)?;
+    for (record, (number, _)) in reader.records().zip(lines().skip(1)) {
+        let (record, at) = (record.map_err(invalid)?, file.plus(number));
         if record.iter().skip(names.len()).any(|field| !field.is_empty()) {
-            return Err(line(record.position()).error("this record has more fields than the header: quote those that contain the separator"));
+            return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }
         if record.iter().any(|field| !field.is_empty()) {
-            rows.push((
-                names.iter().cloned().zip(record.iter().map(Into::into)).collect(),
-                line(record.position()),
-            ));
+            rows.push((names.iter().cloned().zip(record.iter().map(Into::into)).collect(), at));
         }
     }
     Ok(rows)
+}
+
+/// Whether a field starts with a quote, but is not enclosed in quotes.
+fn has_stray_quote(line: &str, separator: char) -> bool {
+    let mut is_open = false;
+    for part in line.split(separator) {
+        let Some(inner) = (if is_open { Some(part) } else { part.strip_prefix('"') }) else {
+            continue;
+        };
+        let inner = inner.replace("\"\"", "");
+        is_open = match inner.split_once('"') {
+            Some((_, after)) if !after.trim().is_empty() => return true,
+            end => end.is_none(),
+        };
+    }
+    is_open
 }
 
 /// The input's user files, apart from the sample that EMQX ships.
@@ -211,10 +231,15 @@ pub(super) fn is_current(
     plan: &mut Plan<'_>,
 ) -> bool {
     let is_exported = source.table(table).is_some();
-    if is_exported {
-        let text = "These bootstrap files were not read, because the export has the current users and API keys";
-        plan.report.about(Different, text, file);
-    }
+    let text = match is_exported {
+        true => {
+            "These bootstrap files were not read, because the export has the current users and API keys"
+        }
+        false => {
+            "EMQX may not have all users and API keys of these bootstrap files, because it stops at a mistake or an unknown role. Compare them with the dashboard, or add an export"
+        }
+    };
+    plan.report.about(Different, text, file);
     !is_exported
 }
 
@@ -231,7 +256,7 @@ fn select_password(rows: &mut [Row], kind: &Setting<'_>, is_hashed: bool, plan: 
                 }
                 continue;
             }
-            let text = "These users lack the password column that bootstrap_type selects, so EMQX loads no user from their file. Delete the users that it does not have";
+            let text = "These users lack the password column that bootstrap_type selects";
             plan.note_line(Unsupported, text, at);
         }
         fields.remove(ignored);
@@ -291,6 +316,7 @@ pub(super) fn add(
         let name = str::from_utf8(field("user_id")).ok().filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| at.error("this user needs a user_id in UTF-8"))?;
         let password = match field("password_hash") {
+            _ if !field("namespace").is_empty() => Err("it belongs to a namespace".to_owned()),
             [] => Ok(Password::Plain(field("password").to_vec())),
             hash => scheme.password(hash, field("salt")),
         };

@@ -178,10 +178,16 @@ fn the_last_line_of_an_api_key_replaces_the_others() {
 
 #[test]
 fn no_api_key_after_a_malformed_line_is_imported() {
-    let keys = "app:old\n\n# rotated\napp:new\nlater:pw";
-    let there = imported(&[("emqx.conf", "api_key.bootstrap_file = keys"), ("keys", keys)]);
-    assert!(has_password(&there, "app", "old") && !has_password(&there, "later", "pw"));
-    assert_says(&there, Difference::Unsupported, &["keys:3", "keys:4", "keys:5"]);
+    for malformed in ["# rotated", "ci:", ":", "ci:pw:admin", "ci:pw:viewer:monitoring"] {
+        let keys = format!("first:pw\napp:old\n\n{malformed}\napp:new\nlater:pw");
+        let there = imported(&[("emqx.conf", "api_key.bootstrap_file = keys"), ("keys", &keys)]);
+        assert!(
+            has_password(&there, "first", "pw") && there.manifests.users.len() == 1,
+            "{malformed}"
+        );
+        assert_says(&there, Difference::Unsupported, &["keys:2", "keys:4", "keys:5", "keys:6"]);
+        assert_says(&there, Difference::Different, &["Compare them with the dashboard"]);
+    }
 }
 
 #[test]

@@ -146,3 +146,29 @@ fn the_bootstrap_type_selects_the_password_column() {
         }
     }
 }
+
+#[test]
+fn a_stray_quote_never_changes_a_password_or_hides_later_users() {
+    let conf = format!("authentication = {BUILT_IN}");
+    let users = |field| format!("user_id,password\r\n\r\npump,{field}\r\nlast,pw\r\n");
+    for (field, password) in
+        [(r#"a"b"#, r#"a"b"#), (r#""a,""b,""" "#, r#"a,"b,""#), (r#""""a""#, r#""a"#)]
+    {
+        let there = imported(&[("emqx.conf", &conf), ("users.csv", &users(field))]);
+        assert!(
+            has_password(&there, "pump", password) && has_password(&there, "last", "pw"),
+            "{field}"
+        );
+        assert_says(&there, Difference::Translated, &["users.csv:3 pump", "users.csv:4 last"]);
+    }
+    for field in [r#""k3y"#, r#""Xy"9z"#, r#""a,b"c"#, r#""a"""#] {
+        let error = error(&[("emqx.conf", &*conf), ("users.csv", &users(field))]);
+        assert!(error.contains("users.csv:3") && error.contains("double each quote"), "{error}");
+    }
+}
+
+#[test]
+fn a_user_of_a_namespace_does_not_become_a_global_user() {
+    let there = with_users("", r#"[{"user_id": "a", "password": "pw", "namespace": "acme"}]"#);
+    assert_says(&there, Unsupported, &["a: it belongs to a namespace"]);
+}

@@ -81,6 +81,25 @@ fn each_enabled_extension_that_is_not_translated_is_reported_with_its_replacemen
 }
 
 #[test]
+fn no_way_to_install_an_extension_goes_unreported() {
+    for (line, kind) in [
+        (r#"ADD ["acme.zip", "/opt/hivemq/extensions/"]"#, Unsupported),
+        ("RUN cd /opt/hivemq/extensions && unzip /tmp/acme.zip; true", Unsupported),
+        ("COPY acme extensions/acme", Unsupported),
+        ("COPY acme.zip \\\n /opt/hivemq/extensions/", Different),
+        ("COPY build/ /opt/hivemq/extensions/", Different),
+    ] {
+        let dockerfile = format!("FROM hivemq/hivemq-ce\n{line}");
+        let files = [
+            ("config.xml", CONFIG),
+            ("credentials.xml", "<file-rbac/>"),
+            ("Dockerfile", &dockerfile),
+        ];
+        assert_says(&imported(&files), kind, "`Dockerfile`");
+    }
+}
+
+#[test]
 fn client_certificates_need_the_ca_even_without_a_truststore() {
     let mode = "<client-authentication-mode>REQUIRED</client-authentication-mode></tls>";
     let there = imported(&[("config.xml", &CONFIG.replace("</tls>", mode))]);
