@@ -83,15 +83,17 @@ fn disables_allow_all(text: &str) -> bool {
 
 /// For each line with a path to HiveMQ's extensions, the directories or archives that it puts there.
 fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
+    let lower = text.to_ascii_lowercase();
     // The image's working directory is HiveMQ's home.
-    let is_image = code(text).any(|line| line.starts_with("FROM ") && line.contains("hivemq/"));
+    let is_image = code(&lower).any(|line| line.starts_with("from ")) && lower.contains("hivemq");
     let has_path = move |line: &&str| {
         (line.contains("/extensions") && line.to_ascii_lowercase().contains("hivemq")
             || is_image && line.contains("extensions/"))
             && !line.contains("hivemq.com/")
     };
     code(text).filter(has_path).map(|line| {
-        let paths = line.split("extensions/").skip(1);
+        let parent = if line.contains("/extensions") { "/extensions/" } else { " extensions/" };
+        let paths = line.split(parent).skip(1);
         let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
         let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
         let words = line.split(|it: char| it.is_whitespace() || "\"',;".contains(it));
@@ -108,10 +110,18 @@ fn adds_unnamed(text: &str) -> bool {
     installations(text).any(|names| names.is_empty())
 }
 
+/// Whether this is one of the operators' resources or charts, with its list of extensions.
+fn lists_extensions(text: &str) -> bool {
+    ["hivemq.com/v", "hivemq4"].iter().any(|it| text.contains(it))
+        && text.lines().any(|line| line.trim() == "extensions:")
+}
+
 /// The extensions that a deployment file installs, or names by their ID.
 fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
-    let is_id =
-        |word: &&str| word.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"));
+    let is_id = |word: &&str| {
+        let unversioned = word.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit());
+        unversioned.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"))
+    };
     installations(text)
         .flatten()
         .chain(code(text).flat_map(|line| line.split(|it| !is_in_id(it))).filter(is_id))
@@ -141,8 +151,8 @@ pub(crate) fn note_omitted(input: &Input<'_>, plan: &mut Plan<'_>) {
         } else if may_deploy(name) {
             let text = input.text(name).unwrap_or_default();
             added_extensions(&text).for_each(|it| note(it, &format!("{name} {it}"), plan));
-            if adds_unnamed(&text) {
-                let text = "These files may add extensions without naming them. Copy HiveMQ's extensions directory into the input, because an extension can reject clients";
+            if adds_unnamed(&text) || lists_extensions(&text) {
+                let text = "These files may add extensions that are not in the input";
                 plan.report.about(Different, text, name);
             }
         }
@@ -157,8 +167,7 @@ pub(crate) fn may_reject(input: &Input<'_>) -> bool {
         disables_allow_all(&text)
             || ["<file-rbac", "<enterprise-security-extension"].iter().any(|it| text.contains(it))
             || added_extensions(&text).any(|it| it.contains("file-rbac") || !is_known(it))
-            // The operators' resources and charts have a list of extensions.
-            || ["hivemq.com/v", "hivemq4"].iter().any(|it| text.contains(it)) && text.lines().any(|line| line.trim() == "extensions:")
+            || lists_extensions(&text)
             // The whole directory comes from elsewhere.
             || installed.is_empty() && adds_unnamed(&text)
     };

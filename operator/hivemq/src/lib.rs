@@ -130,6 +130,8 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     }
     if is_complete && files[1].is_some() {
         rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
+        let text = "Another extension could deny what file RBAC allows. Unless the input has a running broker's whole extensions directory, add it and import again";
+        plan.report.add(Different, text);
     } else if is_complete
         && files[0].is_some()
         && !has_rbac

@@ -130,7 +130,7 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
     let lines = || (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty());
     // The reader would drop a stray quote, or continue its field on the next lines.
     if let Some((number, _)) = lines().find(|(_, line)| has_stray_quote(line, separator.into())) {
-        return Err(file.plus(number).error("a field starts with a quote that does not enclose it: put the field in quotes, and double each quote in it"));
+        return Err(file.plus(number).error("a field starts with a quote that does not enclose it: put the field in quotes on one line, and double each quote in it"));
     }
     let mut reader = csv::ReaderBuilder::new()
         .delimiter(separator)

@@ -86,10 +86,12 @@ fn no_way_to_install_an_extension_goes_unreported() {
         (r#"ADD ["acme.zip", "/opt/hivemq/extensions/"]"#, Unsupported),
         ("RUN cd /opt/hivemq/extensions && unzip /tmp/acme.zip; true", Unsupported),
         ("COPY acme extensions/acme", Unsupported),
+        ("RUN unzip hivemq-deny-wildcard-extension-4.1.2.zip -d extensions", Unsupported),
+        ("apiVersion: hivemq.com/v1\nspec:\n  extensions:\n  - id: auth", Different),
         ("COPY acme.zip \\\n /opt/hivemq/extensions/", Different),
         ("COPY build/ /opt/hivemq/extensions/", Different),
     ] {
-        let dockerfile = format!("FROM hivemq/hivemq-ce\n{line}");
+        let dockerfile = format!("from mirror/hivemq-ce\n{line}");
         let files = [
             ("config.xml", CONFIG),
             ("credentials.xml", "<file-rbac/>"),
@@ -97,6 +99,14 @@ fn no_way_to_install_an_extension_goes_unreported() {
         ];
         assert_says(&imported(&files), kind, "`Dockerfile`");
     }
+    let own = "FROM hivemq/hivemq-ce\nCOPY extensions/a.xml /opt/hivemq/extensions/hivemq-file-rbac-extension/";
+    let there = imported(&[
+        ("config.xml", CONFIG),
+        ("credentials.xml", "<file-rbac/>"),
+        ("Dockerfile", own),
+    ]);
+    assert!(!there.report.render(99).contains("`Dockerfile`"));
+    assert_says(&there, Different, "Another extension could deny");
 }
 
 #[test]
