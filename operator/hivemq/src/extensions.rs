@@ -85,14 +85,18 @@ fn disables_allow_all(text: &str) -> bool {
 fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let lower = text.to_ascii_lowercase();
     // The image's working directory is HiveMQ's home.
-    let is_image = code(&lower).any(|line| line.starts_with("from ")) && lower.contains("hivemq");
+    let is_base = |image: &str| {
+        (image.contains("hivemq") || image.contains('$')) && !image.contains(" import ")
+    };
+    let is_image = lower.contains("hivemq")
+        && code(&lower).filter_map(|it| it.strip_prefix("from ")).any(is_base);
     let has_path = move |line: &&str| {
         (line.contains("/extensions") && line.to_ascii_lowercase().contains("hivemq")
             || is_image && line.contains("extensions/"))
             && !line.contains("hivemq.com/")
     };
     code(text).filter(has_path).map(|line| {
-        let parent = if line.contains("/extensions") { "/extensions/" } else { " extensions/" };
+        let parent = if line.contains("/extensions") { "/extensions/" } else { "extensions/" };
         let paths = line.split(parent).skip(1);
         let dirs = paths.filter_map(|rest| rest.split(|it| !is_in_id(it)).next());
         let dirs = Vec::from_iter(dirs.filter(|it| !it.is_empty()));
@@ -118,13 +122,12 @@ fn lists_extensions(text: &str) -> bool {
 
 /// The extensions that a deployment file installs, or names by their ID.
 fn added_extensions(text: &str) -> impl Iterator<Item = &str> {
-    let is_id = |word: &&str| {
-        let unversioned = word.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit());
-        unversioned.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"))
-    };
-    installations(text)
-        .flatten()
-        .chain(code(text).flat_map(|line| line.split(|it| !is_in_id(it))).filter(is_id))
+    let is_id =
+        |word: &&str| word.strip_prefix("hivemq-").is_some_and(|it| it.ends_with("-extension"));
+    let words = code(text).flat_map(|line| line.split(|it| !is_in_id(it)));
+    let unversioned =
+        words.map(|word| word.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit()));
+    installations(text).flatten().chain(unversioned.filter(is_id))
 }
 
 /// What may reject clients unseen: unknown extensions, the files that add one, and unreadable files.

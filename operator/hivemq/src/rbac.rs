@@ -1,5 +1,7 @@
 //! Translates the users and roles of the file RBAC extension.
 
+use std::collections::BTreeSet;
+
 use broker_policy::PasswordHash;
 use operator_core::policy::check_topic;
 use operator_migration::Difference::{Different, Unsupported};
@@ -41,13 +43,13 @@ pub(crate) fn add(
         let groups = roles
             .iter()
             .map(|id| id.text_or("").map(object_name))
-            .collect::<Result<std::collections::BTreeSet<_>, _>>()?;
+            .collect::<Result<BTreeSet<_>, _>>()?;
         let password = match is_plain {
             _ if groups.len() > GROUPS_MAX => {
                 Err(format!("an MqttUser has at most {GROUPS_MAX} groups"))
             }
             true => Ok(Password::Plain(text.into())),
-            false => hash(text),
+            false => hash(text.trim()),
         };
         plan.add_user(
             name,
@@ -62,8 +64,17 @@ pub(crate) fn add(
     plan.deny_dead_letters(&[]);
     let text = "A client ID with + or # can connect, but matches no permission with ${{clientid}}";
     plan.report.add(Different, text);
+    let text = "HiveMQ keeps its earlier users if credentials.xml has a mistake, such as an unknown role. Check its log";
+    plan.report.add(Different, text);
+    let mut ids = BTreeSet::new();
     for role in credentials.get("roles.role").items() {
-        let group = object_name(role.required("id")?);
+        let id = role.required("id")?;
+        if !ids.insert(id.to_owned()) {
+            return Err(role
+                .get("id")
+                .error("is also an earlier role's, so HiveMQ rejects this file: remove one"));
+        }
+        let group = object_name(id);
         for permission in role.get("permissions.permission").items() {
             add_permission(&group, &permission, plan)?;
         }

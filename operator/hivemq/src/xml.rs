@@ -78,9 +78,13 @@ fn node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) ->
     }
     let text: String =
         element.children().filter(roxmltree::Node::is_text).filter_map(|it| it.text()).collect();
-    let text = text.trim();
+    let root = element.document().root_element();
+    // The spaces around a plaintext password are part of it.
+    let is_exact =
+        root.has_tag_name("file-rbac") && element.has_tag_name("password") && !text.contains('\n');
+    let text = if is_exact { &text } else { text.trim() };
     // HiveMQ replaces every `${…}` in config.xml before it parses it. In other files, a script may.
-    let is_config = element.document().root_element().has_tag_name("hivemq");
+    let is_config = root.has_tag_name("hivemq");
     let is_name =
         |rest: &str| is_config || rest.starts_with(|first: char| first.is_ascii_uppercase());
     let value = match (text.split("${").skip(1).any(is_name), children.is_empty()) {

@@ -146,7 +146,9 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
         if record.iter().skip(names.len()).any(|field| !field.is_empty()) {
             return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }
-        if record.iter().any(|field| !field.is_empty()) {
+        // Concatenated files repeat the header, which would be a user with a known password.
+        let is_header = record.iter().map(str::to_ascii_lowercase).eq(names.iter().cloned());
+        if !is_header && record.iter().any(|field| !field.is_empty()) {
             rows.push((names.iter().cloned().zip(record.iter().map(Into::into)).collect(), at));
         }
     }

@@ -168,6 +168,12 @@ fn a_stray_quote_never_changes_a_password_or_hides_later_users() {
 }
 
 #[test]
+fn a_repeated_header_is_no_user() {
+    let there = with_users("", "user_id,password\na,pw\nuser_id,password\nb,pw");
+    assert!(has_password(&there, "b", "pw") && !has_password(&there, "user_id", "password"));
+}
+
+#[test]
 fn a_user_of_a_namespace_does_not_become_a_global_user() {
     let there = with_users("", r#"[{"user_id": "a", "password": "pw", "namespace": "acme"}]"#);
     assert_says(&there, Unsupported, &["a: it belongs to a namespace"]);

@@ -86,6 +86,7 @@ fn no_way_to_install_an_extension_goes_unreported() {
         (r#"ADD ["acme.zip", "/opt/hivemq/extensions/"]"#, Unsupported),
         ("RUN cd /opt/hivemq/extensions && unzip /tmp/acme.zip; true", Unsupported),
         ("COPY acme extensions/acme", Unsupported),
+        (r#"COPY ["acme", "extensions/acme"]"#, Unsupported),
         ("RUN unzip hivemq-deny-wildcard-extension-4.1.2.zip -d extensions", Unsupported),
         ("apiVersion: hivemq.com/v1\nspec:\n  extensions:\n  - id: auth", Different),
         ("COPY acme.zip \\\n /opt/hivemq/extensions/", Different),
@@ -172,6 +173,7 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("# - /srv/a:/opt/hivemq/extensions/own", true),
         ("extensions:\n  health_check: {target: hivemq}", true),
         ("# See https://www.hivemq.com/extensions/", true),
+        ("FROM php\nENV MQTT_HOST=hivemq\nCOPY a.so /php/extensions/a", true),
     ] {
         let spec = spec(&imported(&[("config.xml", CONFIG), ("deploy.yaml", yaml)]));
         assert_eq!(spec["authentication"][0]["acceptAll"] == true, is_open, "{yaml}");

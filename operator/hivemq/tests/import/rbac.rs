@@ -89,6 +89,24 @@ fn hashed_and_plain_passwords_keep_working() {
 }
 
 #[test]
+fn the_spaces_around_a_plain_password_are_kept() {
+    let plain =
+        "<extension-configuration><password-type>PLAIN</password-type></extension-configuration>";
+    let users = credentials("pw ", &[vec![]], &[]);
+    let there = imported(&[("credentials.xml", &users), ("extension-config.xml", plain)]);
+    let hash = policy(&there).client("a").unwrap().password.clone().unwrap();
+    assert!(hash.verify(b"pw ") && !hash.verify(b"pw"));
+}
+
+#[test]
+fn two_roles_with_one_id_are_not_merged() {
+    let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", "")], vec![("#", "ALL", "")]]);
+    assert_says(&imported(&[("credentials.xml", &text)]), Different, "Check its log");
+    let error = error(&[("credentials.xml", &text.replace(ROLES[1], ROLES[0]))]);
+    assert!(error.contains("credentials.xml:3") && error.contains("remove one"), "{error}");
+}
+
+#[test]
 fn a_byte_order_mark_and_crlf_change_no_user_or_permission() {
     let text = credentials(HASH, &[vec![0]], &[vec![("a/#", "PUBLISH", "")]]);
     let saved = format!("\u{FEFF}{}", text.replace('\n', "\r\n"));
