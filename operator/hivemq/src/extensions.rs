@@ -85,11 +85,11 @@ fn disables_allow_all(text: &str) -> bool {
 fn installations(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let lower = text.to_ascii_lowercase();
     // The image's working directory is HiveMQ's home.
-    let is_base = |image: &str| {
-        (image.contains("hivemq") || image.contains('$')) && !image.contains(" import ")
+    let sets_home = |line: &str| {
+        (line.starts_with("from ") && !line.contains(" import ") || line.starts_with("workdir "))
+            && (line.contains("hivemq") || line.contains('$'))
     };
-    let is_image = lower.contains("hivemq")
-        && code(&lower).filter_map(|it| it.strip_prefix("from ")).any(is_base);
+    let is_image = lower.contains("hivemq") && code(&lower).any(sets_home);
     let has_path = move |line: &&str| {
         (line.contains("/extensions") && line.to_ascii_lowercase().contains("hivemq")
             || is_image && line.contains("extensions/"))

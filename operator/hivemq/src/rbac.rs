@@ -49,7 +49,7 @@ pub(crate) fn add(
                 Err(format!("an MqttUser has at most {GROUPS_MAX} groups"))
             }
             true => Ok(Password::Plain(text.into())),
-            false => hash(text.trim()),
+            false => hash(text),
         };
         plan.add_user(
             name,

@@ -147,8 +147,12 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
             return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }
         // Concatenated files repeat the header, which would be a user with a known password.
-        let is_header = record.iter().map(str::to_ascii_lowercase).eq(names.iter().cloned());
-        if !is_header && record.iter().any(|field| !field.is_empty()) {
+        let own = || record.iter().map(|it| it.trim_start_matches('\u{FEFF}').to_ascii_lowercase());
+        if own().any(|it| it == "user_id") && own().any(|it| it.starts_with("password")) {
+            if own().ne(names.iter().cloned()) {
+                return Err(at.error("this is a second header with other columns: give its users their own file, and pass it with --users"));
+            }
+        } else if record.iter().any(|field| !field.is_empty()) {
             rows.push((names.iter().cloned().zip(record.iter().map(Into::into)).collect(), at));
         }
     }

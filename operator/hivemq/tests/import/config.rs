@@ -173,6 +173,7 @@ fn a_deployment_can_show_that_clients_are_rejected() {
         ("# - /srv/a:/opt/hivemq/extensions/own", true),
         ("extensions:\n  health_check: {target: hivemq}", true),
         ("# See https://www.hivemq.com/extensions/", true),
+        ("FROM temurin\nWORKDIR /opt/hivemq\nCOPY a extensions/a", false),
         ("FROM php\nENV MQTT_HOST=hivemq\nCOPY a.so /php/extensions/a", true),
     ] {
         let spec = spec(&imported(&[("config.xml", CONFIG), ("deploy.yaml", yaml)]));

@@ -89,13 +89,19 @@ fn hashed_and_plain_passwords_keep_working() {
 }
 
 #[test]
-fn the_spaces_around_a_plain_password_are_kept() {
+fn the_whitespace_around_a_name_password_or_topic_is_part_of_it() {
     let plain =
         "<extension-configuration><password-type>PLAIN</password-type></extension-configuration>";
-    let users = credentials("pw ", &[vec![]], &[]);
-    let there = imported(&[("credentials.xml", &users), ("extension-config.xml", plain)]);
-    let hash = policy(&there).client("a").unwrap().password.clone().unwrap();
-    assert!(hash.verify(b"pw ") && !hash.verify(b"pw"));
+    let import = |users: &str| {
+        policy(&imported(&[("credentials.xml", users), ("extension-config.xml", plain)]))
+    };
+    let users = credentials("pw\n", &[vec![0]], &[vec![("t ", "ALL", "")]]);
+    let policy = import(&users);
+    let hash = policy.client("a").unwrap().password.clone().unwrap();
+    assert!(hash.verify(b"pw\n") && !hash.verify(b"pw"));
+    assert!(!policy.authorizer(Some("a"), "c").allows(Action::Publish, "t"));
+    assert!(import(&users.replace(">a<", ">a <")).client("a").is_none());
+    assert!(import(&users.replace("pw\n", " $PASSWORD ")).client("a").is_none());
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Plan<'_> {
                 (Ok(Password::Plain(password)), _) if password.is_empty() => {
                     Err("the password is empty".to_owned())
                 }
-                (Ok(Password::Plain(password)), _) if is_variable(password) => {
+                (Ok(Password::Plain(password)), _) if is_variable(password.trim_ascii()) => {
                     Err("the password is a variable: replace it with its value".to_owned())
                 }
                 (_, Some(id)) if id.contains('*') => {
