@@ -80,8 +80,12 @@ fn node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) ->
         element.children().filter(roxmltree::Node::is_text).filter_map(|it| it.text()).collect();
     let root = element.document().root_element();
     // File RBAC compares these with the whitespace around them.
-    let is_exact = root.has_tag_name("file-rbac")
-        && ["name", "password", "id", "topic"].contains(&element.tag_name().name());
+    let exact: &[&str] = match root.tag_name().name() {
+        "file-rbac" => &["name", "password", "id", "topic", "shared-group"],
+        "extension-configuration" => &["listener-name"],
+        _ => &[],
+    };
+    let is_exact = exact.contains(&element.tag_name().name());
     let text = if is_exact { &text } else { text.trim() };
     // HiveMQ replaces every `${…}` in config.xml before it parses it. In other files, a script may.
     let is_config = root.has_tag_name("hivemq");

@@ -117,7 +117,7 @@ fn read_file(name: &str, text: &str) -> Result<Vec<Row>, Error> {
             .map(|user| (row(user), file.plus(lines.next().unwrap_or(0))))
             .collect());
     }
-    read_csv(&file, &text.replace("\r\n", "\n").replace('\r', "\n"))
+    read_csv(&file, &text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{FEFF}", "\n"))
 }
 
 fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
@@ -141,15 +141,14 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
     let names =
         Vec::from_iter(reader.headers().map_err(invalid)?.iter().map(str::to_ascii_lowercase));
     let mut rows = Vec::new();
-    for (record, (number, _)) in reader.records().zip(lines().skip(1)) {
+    for (record, (number, line)) in reader.records().zip(lines().skip(1)) {
         let (record, at) = (record.map_err(invalid)?, file.plus(number));
         if record.iter().skip(names.len()).any(|field| !field.is_empty()) {
             return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }
         // Concatenated files repeat the header, which would be a user with a known password.
-        let own = || record.iter().map(|it| it.trim_start_matches('\u{FEFF}').to_ascii_lowercase());
-        if own().any(|it| it == "user_id") && own().any(|it| it.starts_with("password")) {
-            if own().ne(names.iter().cloned()) {
+        if is_user_file(line) && line.to_ascii_lowercase().contains("password") {
+            if record.iter().map(str::to_ascii_lowercase).ne(names.iter().cloned()) {
                 return Err(at.error("this is a second header with other columns: give its users their own file, and pass it with --users"));
             }
         } else if record.iter().any(|field| !field.is_empty()) {

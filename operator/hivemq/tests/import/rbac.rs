@@ -95,13 +95,18 @@ fn the_whitespace_around_a_name_password_or_topic_is_part_of_it() {
     let import = |users: &str| {
         policy(&imported(&[("credentials.xml", users), ("extension-config.xml", plain)]))
     };
-    let users = credentials("pw\n", &[vec![0]], &[vec![("t ", "ALL", "")]]);
+    let users = credentials("pw ", &[vec![0]], &[vec![("t ", "ALL", "")]]);
     let policy = import(&users);
     let hash = policy.client("a").unwrap().password.clone().unwrap();
-    assert!(hash.verify(b"pw\n") && !hash.verify(b"pw"));
+    assert!(hash.verify(b"pw ") && !hash.verify(b"pw"));
     assert!(!policy.authorizer(Some("a"), "c").allows(Action::Publish, "t"));
     assert!(import(&users.replace(">a<", ">a <")).client("a").is_none());
-    assert!(import(&users.replace("pw\n", " $PASSWORD ")).client("a").is_none());
+    for password in [" $PASSWORD ", "pw\n"] {
+        assert!(import(&users.replace("pw ", password)).client("a").is_none(), "{password}");
+    }
+    let shared =
+        credentials("pw", &[vec![0]], &[vec![("t", "ALL", "<shared-group># </shared-group>")]]);
+    assert!(!import(&shared).authorizer(Some("a"), "c").allows(Action::Subscribe, "t"));
 }
 
 #[test]
@@ -135,7 +140,7 @@ fn only_the_listeners_that_file_rbac_serves_are_kept() {
         |port| format!("<tcp-listener><port>{port}</port><name>l{port}</name></tcp-listener>");
     let config =
         format!("<hivemq><listeners>{}{}</listeners></hivemq>", listener(2001), listener(2002));
-    let extension = "<extension-configuration><listener-names><listener-name>l2002</listener-name></listener-names></extension-configuration>";
+    let extension = "<extension-configuration><listener-names><listener-name>l2001 </listener-name><listener-name>l2002</listener-name></listener-names></extension-configuration>";
     let users = credentials(HASH, &[vec![]], &[]);
     let files = [
         ("config.xml", &*config),

@@ -61,6 +61,11 @@ impl Plan<'_> {
                 (Ok(Password::Plain(password)), _) if password.is_empty() => {
                     Err("the password is empty".to_owned())
                 }
+                (Ok(Password::Plain(password)), _)
+                    if matches!(password[..], [.., b'\n' | b'\r']) =>
+                {
+                    Err("the password ends with a line break".to_owned())
+                }
                 (Ok(Password::Plain(password)), _) if is_variable(password.trim_ascii()) => {
                     Err("the password is a variable: replace it with its value".to_owned())
                 }
