@@ -338,7 +338,9 @@ fn import_all(files: &[(&str, &[u8])]) {
     let contents = BTreeMap::from_iter(files.iter().copied());
     let read = |name: &str| Ok(contents[name].to_vec());
     let input = Input::new(files.iter().map(|(name, _)| (*name).to_owned()), None, &read);
-    let lines = input.text(files[0].0).unwrap_or_default().split('\n').count();
+    let text = input.text(files[0].0).unwrap_or_default();
+    // A carriage return on its own also ends a line, as in old spreadsheets' CSV.
+    let lines = text.replace("\r\n", "\n").split(['\n', '\r']).count();
     let options = Options { name: "a", version: "0.2.0", ..Options::default() };
     let result = match operator_hivemq::is_source(&input) {
         true => operator_hivemq::import(&input, options),
