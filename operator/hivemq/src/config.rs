@@ -51,10 +51,16 @@ pub(crate) fn add(
     secured: &Setting<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<Vec<String>, Error> {
-    let secured =
+    let is_selective = secured.is_set();
+    let mut secured =
         secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
+    // HiveMQ renames all but one of the listeners that share a name.
+    let all = listeners(config);
+    let has_name =
+        |it: &Setting<'_>, name| it.get("name").text().is_ok_and(|own| own == Some(name));
+    secured.retain(|name| all.iter().filter(|(.., it)| has_name(it, *name)).count() < 2);
     let (mut names, mut first_truststore) = (Vec::new(), None);
-    for (kind, protocol, setting) in listeners(config) {
+    for (kind, protocol, setting) in all {
         let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
         let default_name = format!("{kind}-{port}");
         let name = setting.get("name").text_or(&default_name)?;
@@ -66,7 +72,7 @@ pub(crate) fn add(
         let protocols = setting.get("tls.protocols.protocol").items();
         let restrictions = [
             (
-                !secured.is_empty() && !secured.contains(&name) && setting.is_set(),
+                is_selective && !secured.contains(&name) && setting.is_set(),
                 "users for some listeners only",
                 setting.get("name"),
             ),

@@ -82,6 +82,7 @@ fn node(element: roxmltree::Node<'_, '_>, locate: &dyn Fn(usize) -> Location) ->
     // File RBAC compares these with the whitespace around them.
     let exact: &[&str] = match root.tag_name().name() {
         "file-rbac" => &["name", "password", "id", "topic", "shared-group"],
+        "hivemq" => &["name"],
         "extension-configuration" => &["listener-name"],
         _ => &[],
     };

@@ -147,7 +147,9 @@ fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {
             return Err(at.error("this record has more fields than the header: quote those that contain the separator"));
         }
         // Concatenated files repeat the header, which would be a user with a known password.
-        if is_user_file(line) && line.to_ascii_lowercase().contains("password") {
+        if is_user_file(&line.replace('\u{FEFF}', ""))
+            && line.to_ascii_lowercase().contains("password")
+        {
             if record.iter().map(str::to_ascii_lowercase).ne(names.iter().cloned()) {
                 return Err(at.error("this is a second header with other columns: give its users their own file, and pass it with --users"));
             }
