@@ -6,7 +6,8 @@ use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{Error, Plan, Setting, is_variable};
 use serde_json::{Value, json};
 
-use super::users::{self, is_user_file};
+use super::user_file::is_user_file;
+use super::users;
 use super::{database, http};
 use crate::listeners::Listeners;
 use crate::remote::Remote;

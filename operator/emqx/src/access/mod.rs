@@ -8,13 +8,14 @@ mod authorization;
 mod database;
 mod http;
 mod providers;
+mod user_file;
 mod users;
 
 use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Error, Plan};
 
 pub(crate) use providers::note_username_restrictions;
-pub(crate) use users::is_user_file;
+pub(crate) use user_file::is_user_file;
 
 use crate::Source;
 use crate::listeners::Listeners;
