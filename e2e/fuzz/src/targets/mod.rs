@@ -3,6 +3,7 @@
 mod chain;
 mod decode;
 mod extension;
+mod http_template;
 mod import;
 mod login;
 mod mosquitto_conf;
@@ -47,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     import::DATA_HUB_TARGET,
     login::HASH_TARGET,
     login::ACL_TARGET,
+    http_template::TARGET,
     rule::TARGET,
     chain::TARGET,
     schema::JSON_TARGET,

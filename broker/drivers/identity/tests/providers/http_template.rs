@@ -4,8 +4,10 @@ use std::sync::mpsc::{Receiver, sync_channel};
 
 use broker_config::{HttpTemplate, TemplateMethod};
 use broker_identity::Driver;
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use test_servers::{Request, Web};
+use url::Url;
 
 use crate::support::*;
 
@@ -94,6 +96,33 @@ async fn each_value_is_escaped_for_its_place_and_never_expanded() {
         identity(&driver, AWKWARD, Some("pw")).await;
         let seen = requests.recv().unwrap();
         assert_eq!((seen.path, &*seen.body), (path, body));
+    }
+}
+
+#[tokio::test]
+async fn any_character_arrives_unchanged_in_each_place_or_is_denied() {
+    let template = HttpTemplate {
+        body: Some(r#"{"u": "${username}"}"#.into()),
+        headers: [("X-User".into(), "${username}".into())].into(),
+        ..HttpTemplate::default()
+    };
+    let (_web, driver, requests) = recording("/u/${username}?u=${username}", template);
+    for character in ('\0'..='\u{A0}').chain(['\u{2028}', '\u{FEFF}', '\u{10FFFF}']) {
+        let name = format!("a{character}41");
+        // No header can hold these.
+        if character.is_ascii_control() && character != '\t' {
+            expect(&driver, &name, "Denied").await;
+            continue;
+        }
+        identity(&driver, &name, Some("pw")).await;
+        let seen = requests.recv().unwrap();
+        let url = Url::parse(&format!("http://service{}", seen.path)).unwrap();
+        let segments = url.path_segments().unwrap();
+        let path = Vec::from_iter(segments.map(|it| percent_decode_str(it).decode_utf8_lossy()));
+        assert_eq!(path, ["u", &name]);
+        assert_eq!(Vec::from_iter(url.query_pairs()), [("u".into(), (&name).into())]);
+        assert_eq!(seen.headers["x-user"], name);
+        assert_eq!(serde_json::from_str::<Value>(&seen.body).unwrap(), json!({"u": name}));
     }
 }
 
