@@ -1,5 +1,7 @@
 //! Translates the listeners and limits of `config.xml`, with HiveMQ's defaults.
 
+use std::collections::BTreeSet;
+
 use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{
     ClientCertificates, Error, Listener, NodeValue, Plan, QOS0_ADVICE, Setting,
@@ -45,6 +47,18 @@ fn listeners<'a>(config: &Setting<'a>) -> Vec<(&'static str, &'static str, Setti
     all
 }
 
+/// A listener's port, and the name that it has in HiveMQ unless that is taken.
+fn port_and_name(kind: &str, setting: &Setting<'_>) -> Result<(u16, String), Error> {
+    let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
+    let name = setting.get("name").text()?.filter(|name| !name.trim().is_empty());
+    Ok((port, name.map_or_else(|| format!("{kind}-{port}"), str::to_owned)))
+}
+
+/// Whether HiveMQ may rename this listener. It appends `-1`, `-2` and so on to a name that is taken.
+fn may_be_renamed(name: &str, shared: &BTreeSet<&str>) -> bool {
+    shared.contains(name) || name.match_indices('-').any(|(end, _)| shared.contains(&name[..end]))
+}
+
 /// Returns the names of the listeners. `secured`: those that file RBAC serves, if not all.
 pub(crate) fn add(
     config: &Setting<'_>,
@@ -52,18 +66,15 @@ pub(crate) fn add(
     plan: &mut Plan<'_>,
 ) -> Result<Vec<String>, Error> {
     let is_selective = secured.is_set();
-    let mut secured =
+    let secured =
         secured.items().iter().map(|name| name.text_or("")).collect::<Result<Vec<_>, _>>()?;
-    // HiveMQ renames all but one of the listeners that share a name.
     let all = listeners(config);
-    let has_name =
-        |it: &Setting<'_>, name| it.get("name").text().is_ok_and(|own| own == Some(name));
-    secured.retain(|name| all.iter().filter(|(.., it)| has_name(it, *name)).count() < 2);
+    let named = all.iter().map(|(kind, _, setting)| port_and_name(kind, setting));
+    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let mut seen = BTreeSet::new();
+    let shared = named.iter().map(|(_, name)| &**name).filter(|name| !seen.insert(*name)).collect();
     let (mut names, mut first_truststore) = (Vec::new(), None);
-    for (kind, protocol, setting) in all {
-        let port = setting.get("port").parsed("a port", |text| text.parse().ok())?.unwrap_or(1883);
-        let default_name = format!("{kind}-{port}");
-        let name = setting.get("name").text_or(&default_name)?;
+    for ((_, protocol, setting), &(port, ref name)) in all.into_iter().zip(&named) {
         let certificates = match client_authentication(&setting.get("tls"))? {
             "REQUIRED" => ClientCertificates::WithPassword,
             _ => ClientCertificates::Ignored,
@@ -72,7 +83,8 @@ pub(crate) fn add(
         let protocols = setting.get("tls.protocols.protocol").items();
         let restrictions = [
             (
-                is_selective && !secured.contains(&name) && setting.is_set(),
+                is_selective
+                    && (!secured.contains(&name.as_str()) || may_be_renamed(name, &shared)),
                 "users for some listeners only",
                 setting.get("name"),
             ),

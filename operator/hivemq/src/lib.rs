@@ -18,6 +18,12 @@ use operator_migration::{
 
 use extensions::{is_disabled, may_reject, unknown_extensions};
 
+// The root elements of HiveMQ's files.
+const CONFIG: &str = "hivemq";
+const CREDENTIALS: &str = "file-rbac";
+const RBAC_CONFIG: &str = "extension-configuration";
+const SECURITY: &str = "enterprise-security-extension";
+
 /// Whether a file is one of HiveMQ's own examples or archived versions, or a user's example.
 fn is_example(name: &str) -> bool {
     name.contains("examples/") || name.contains("-archive/") || file_name(name).contains("example")
@@ -27,19 +33,49 @@ fn is_template(name: &str) -> bool {
     file_name(name).contains("template")
 }
 
-/// Reports templates and deployment files that contain a `config.xml`, since HiveMQ may run with
-/// theirs. If the input has none, it also reports those that install one.
-fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>) {
-    let has_one = |text: &str| {
-        ["</hivemq>", "\\u003c/hivemq"].iter().any(|end| text.contains(end))
-            || !has_config && text.contains("conf/config.xml")
+/// Whether a text contains an element with this name, also in a JSON string.
+fn has_element(text: &str, name: &str) -> bool {
+    text.contains(&format!("</{name}>")) || text.contains(&format!("\\u003c/{name}"))
+}
+
+/// Reports the templates and deployment files that satisfy `has`, since HiveMQ may run with the
+/// configuration in them.
+fn note_unread(input: &Input<'_>, has: impl Fn(&str) -> bool, advice: &str, plan: &mut Plan<'_>) {
+    let is_unread = |name: &&str| {
+        !is_example(name)
+            && !is_disabled(input, name)
+            && (is_template(name) || !has_suffix(name, ".xml"))
     };
-    let is_unread =
-        |name: &&str| !is_example(name) && (is_template(name) || !has_suffix(name, ".xml"));
-    for name in input.deployment_files(has_one).filter(is_unread) {
-        let advice = "These files contain or install listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove other copies";
+    for name in input.deployment_files(has).filter(is_unread) {
         plan.report.about(Wider, advice, name);
     }
+}
+
+/// Reports the files that contain another `config.xml`. If the input has none, it also reports
+/// those that install one.
+fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>) {
+    let has_one =
+        |text: &str| has_element(text, CONFIG) || !has_config && text.contains("conf/config.xml");
+    let advice = "These files contain or install listeners and limits that were not read. Save the configuration that HiveMQ runs with as config.xml, and remove other copies";
+    note_unread(input, has_one, advice, plan);
+    if !has_config {
+        let text = "The input has no config.xml, so the cluster has HiveMQ's default limits, and its plaintext listener on port 1883";
+        plan.report.add(Different, text);
+    }
+}
+
+/// Reports what could restrict the users of `credentials.xml`, but was not read.
+fn note_unread_restrictions(input: &Input<'_>, has_rbac_config: bool, plan: &mut Plan<'_>) {
+    let has_one =
+        |text: &str| [CREDENTIALS, RBAC_CONFIG, SECURITY].iter().any(|it| has_element(text, it));
+    let advice = "These files contain credentials or an extension's configuration that were not read. Save each as the XML file that HiveMQ runs with, and remove other copies";
+    note_unread(input, has_one, advice, plan);
+    if !has_rbac_config {
+        let text = "The input lacks file RBAC's own configuration, so its users can connect on every listener. If it has listener-names, add it and import again";
+        plan.report.add(Different, text);
+    }
+    let text = "Another extension could deny what file RBAC allows. Unless the input has a running broker's whole extensions directory, add it and import again";
+    plan.report.add(Different, text);
 }
 
 /// Reports the files that declare shared subscriptions.
@@ -76,7 +112,7 @@ fn find(input: &Input<'_>, root: &str) -> Result<Option<String>, Error> {
 pub fn is_source(input: &Input<'_>) -> bool {
     let is_own = |name: &str| {
         let text = || input.text(name).unwrap_or_default();
-        has_suffix(name, ".xml") && matches!(xml::root_name(&text()), Some("hivemq" | "file-rbac"))
+        has_suffix(name, ".xml") && matches!(xml::root_name(&text()), Some(CONFIG | CREDENTIALS))
             || has_suffix(name, ".json") && data_hub::is_policy(&text())
     };
     input.main.as_deref().map_or_else(|| input.names().any(is_own), is_own)
@@ -88,11 +124,7 @@ pub fn is_source(input: &Input<'_>) -> bool {
 /// A file is damaged or ambiguous, or the result would allow more than HiveMQ does.
 pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error> {
     let mut plan = Plan::new(options);
-    let files = [
-        find(input, "hivemq")?,
-        find(input, "file-rbac")?,
-        find(input, "extension-configuration")?,
-    ];
+    let files = [find(input, CONFIG)?, find(input, CREDENTIALS)?, find(input, RBAC_CONFIG)?];
     let read = |name: &Option<String>| match name {
         Some(name) => xml::parse(name, &input.text(name)?),
         None => Ok(Node::map(Location::of("(default)"))),
@@ -107,7 +139,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         note_unread_configs(input, files[0].is_some(), &mut plan);
     }
     let mut unknown = unknown_extensions(input);
-    let security = find(input, "enterprise-security-extension")?;
+    let security = find(input, SECURITY)?;
     unknown.extend(security.as_deref());
     unknown.dedup();
     let has_rbac = files[1].is_some()
@@ -130,8 +162,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     }
     if is_complete && files[1].is_some() {
         rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
-        let text = "Another extension could deny what file RBAC allows. Unless the input has a running broker's whole extensions directory, add it and import again";
-        plan.report.add(Different, text);
+        note_unread_restrictions(input, files[2].is_some(), &mut plan);
     } else if is_complete
         && files[0].is_some()
         && !has_rbac

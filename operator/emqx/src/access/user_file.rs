@@ -46,7 +46,10 @@ pub(super) fn read(name: &str, text: &str) -> Result<Vec<Row>, Error> {
             .map(|user| (row(user), file.plus(lines.next().unwrap_or(0))))
             .collect());
     }
-    read_csv(&file, &text.replace("\r\n", "\n").replace('\r', "\n").replace("\n\u{FEFF}", "\n"))
+    // Each part of a concatenated file may start with byte-order marks.
+    let text = text.replace("\r\n", "\n");
+    let lines = text.split(['\r', '\n']).map(|line| line.trim_start_matches('\u{FEFF}'));
+    read_csv(&file, &Vec::from_iter(lines).join("\n"))
 }
 
 fn read_csv(file: &Location, text: &str) -> Result<Vec<Row>, Error> {

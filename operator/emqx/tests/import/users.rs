@@ -169,7 +169,8 @@ fn a_stray_quote_never_changes_a_password_or_hides_later_users() {
 
 #[test]
 fn a_repeated_header_is_no_user() {
-    let there = with_users("", "user_id,password\na,pw\n\u{FEFF}\"user_id\",password\nb,pw");
+    let there =
+        with_users("", "user_id,password\na,pw\n\u{FEFF}\u{FEFF}\"user_id\",password\nb,pw");
     assert!(has_password(&there, "b", "pw") && there.manifests.users.len() == 2);
     let conf = format!("authentication = {BUILT_IN}");
     let users = "user_id,password\na,pw\npassword;user_id\npw;b";

@@ -4,6 +4,7 @@
 mod config;
 mod data_hub;
 mod rbac;
+mod rbac_listeners;
 
 use std::collections::BTreeMap;
 

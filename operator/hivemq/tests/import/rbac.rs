@@ -135,51 +135,6 @@ fn a_username_within_a_level_covers_the_imported_users_and_says_so() {
 }
 
 #[test]
-fn only_the_listeners_that_file_rbac_serves_are_kept() {
-    let listener =
-        |port| format!("<tcp-listener><port>{port}</port><name>l{port}</name></tcp-listener>");
-    let config =
-        format!("<hivemq><listeners>{}{}</listeners></hivemq>", listener(2001), listener(2002));
-    let extension = "<extension-configuration><listener-names><listener-name>l2001 </listener-name><listener-name>l2002</listener-name></listener-names></extension-configuration>";
-    let users = credentials(HASH, &[vec![]], &[]);
-    let files = [
-        ("config.xml", &*config),
-        ("credentials.xml", &users),
-        ("extension-config.xml", extension),
-    ];
-    let listeners = imported(&files).manifests.cluster.spec.listeners;
-    assert_eq!(Vec::from_iter(listeners.iter().map(|it| it.port)), [2002]);
-}
-
-#[test]
-fn a_listener_whose_name_is_shared_or_padded_is_not_one_that_file_rbac_serves() {
-    let listeners = (2001..).zip(["twin", "twin", "padded ", "own"]).map(|(port, name)| {
-        format!("<tcp-listener><port>{port}</port><name>{name}</name></tcp-listener>")
-    });
-    let config =
-        format!("<hivemq><listeners>{}</listeners></hivemq>", String::from_iter(listeners));
-    let users = credentials(HASH, &[vec![]], &[]);
-    let ports = |names: &[&str]| {
-        let names = String::from_iter(
-            names.iter().map(|it| format!("<listener-name>{it}</listener-name>")),
-        );
-        let extension = format!(
-            "<extension-configuration><listener-names>{names}</listener-names></extension-configuration>"
-        );
-        let files = [
-            ("config.xml", &*config),
-            ("credentials.xml", &users),
-            ("extension-config.xml", &extension),
-        ];
-        let listeners = try_import(&files, false).ok()?.manifests.cluster.spec.listeners;
-        Some(Vec::from_iter(listeners.iter().map(|it| it.port)))
-    };
-    assert_eq!(ports(&["twin", "padded", "own"]), Some(vec![2004]));
-    assert_eq!(ports(&[""]), None);
-    assert_eq!(ports(&[]), Some(vec![2001, 2002, 2003, 2004]));
-}
-
-#[test]
 fn a_permission_with_a_condition_is_omitted_unless_the_user_accepts_it() {
     let text = credentials(HASH, &[vec![0]], &[vec![("a", "ALL", CONDITIONS[2])]]);
     for accepts_wider in [false, true] {
