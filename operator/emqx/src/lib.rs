@@ -86,7 +86,7 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
         let text = "These files were read in place of another path. Check that each is the file that EMQX uses";
         plan.report.about(Different, text, guess);
     }
-    plan.note_rest(&root);
+    plan.note_rest(&root)?;
     plan.finish()
 }
 

@@ -31,6 +31,11 @@ pub(crate) struct Listeners {
     pub(crate) needs_username: bool,
 }
 
+/// EMQX keeps a marker in place of a deleted default listener.
+fn is_deleted(listener: &Setting<'_>) -> bool {
+    matches!(listener.value(), Some(NodeValue::Text(it)) if it == "marked_for_deletion")
+}
+
 pub(crate) fn add(
     source: &Source<'_>,
     service: &Value,
@@ -46,8 +51,7 @@ pub(crate) fn add(
     // A configured listener may have taken the port of a default one.
     all.sort_by_key(|(.., setting)| !setting.is_set());
     for ((kind, protocol, port), name, setting) in all {
-        // EMQX marks a deleted default listener with a word.
-        if matches!(setting.value(), Some(NodeValue::Text(_))) || !is_enabled(&setting)? {
+        if is_deleted(&setting) || !is_enabled(&setting)? {
             plan.note(Translated, "Disabled, and therefore omitted", &setting);
             continue;
         }

@@ -65,15 +65,13 @@ fn note_unread_configs(input: &Input<'_>, has_config: bool, plan: &mut Plan<'_>)
 }
 
 /// Reports what could restrict the users of `credentials.xml`, but was not read.
-fn note_unread_restrictions(input: &Input<'_>, has_rbac_config: bool, plan: &mut Plan<'_>) {
+fn note_unread_restrictions(input: &Input<'_>, rbac_config: Option<&str>, plan: &mut Plan<'_>) {
     let has_one =
         |text: &str| [CREDENTIALS, RBAC_CONFIG, SECURITY].iter().any(|it| has_element(text, it));
     let advice = "These files contain credentials or an extension's configuration that were not read. Save each as the XML file that HiveMQ runs with, and remove other copies";
     note_unread(input, has_one, advice, plan);
-    if !has_rbac_config {
-        let text = "The input lacks file RBAC's own configuration, so its users can connect on every listener. If it has listener-names, add it and import again";
-        plan.report.add(Different, text);
-    }
+    let text = "File RBAC's listener-names can keep its users off a listener. Check that the input has the configuration that file RBAC runs with, which a volume may replace";
+    plan.report.about(Different, text, rbac_config.unwrap_or("The input has none"));
     let text = "Another extension could deny what file RBAC allows. Unless the input has a running broker's whole extensions directory, add it and import again";
     plan.report.add(Different, text);
 }
@@ -162,7 +160,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     }
     if is_complete && files[1].is_some() {
         rbac::add(&credentials.root(), &extension.root(), &mut plan)?;
-        note_unread_restrictions(input, files[2].is_some(), &mut plan);
+        note_unread_restrictions(input, files[2].as_deref(), &mut plan);
     } else if is_complete
         && files[0].is_some()
         && !has_rbac
@@ -187,6 +185,6 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
         Different,
         "Sessions, queues and retained messages are not imported. Carry them over through a bridge",
     );
-    [config, credentials, extension].iter().for_each(|file| plan.note_rest(&file.root()));
+    [config, credentials, extension].iter().try_for_each(|file| plan.note_rest(&file.root()))?;
     plan.finish()
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_config::text_decoding::decode;
+use data_encoding::BASE64;
 
 use crate::Error;
 
@@ -221,10 +222,14 @@ impl<'a> Input<'a> {
         self.only(names().filter(|name| Some(common(name)) == best))
     }
 
-    /// The files that [`may_deploy`], and whose text satisfies `has`.
+    /// The files that [`may_deploy`], and whose text satisfies `has`, also as the Base64 of a Secret.
     pub fn deployment_files(&self, has: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
-        self.names()
-            .filter(move |name| may_deploy(name) && self.text(name).is_ok_and(|it| has(&it)))
+        let has_any = move |text: String| {
+            let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it));
+            let mut values = words.filter_map(|word| BASE64.decode(word.as_bytes()).ok());
+            has(&text) || values.any(|value| has(&decode(value)))
+        };
+        self.names().filter(move |name| may_deploy(name) && self.text(name).is_ok_and(&has_any))
     }
 
     /// Checks that the `others` have the same text as `name`, so that it does not matter which is in use.

@@ -21,6 +21,7 @@ pub struct Node {
     /// Where it is set.
     pub at: Location,
     usage: Cell<Usage>,
+    read_as: Cell<Option<Shape>>,
 }
 
 /// The value of a [`Node`].
@@ -43,11 +44,20 @@ pub(crate) enum Usage {
     Reported,
 }
 
+/// How a value that is not an object has been read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    /// As the scalar or array that it is.
+    Own,
+    /// Only as an object, whose members were all absent.
+    Object,
+}
+
 impl Node {
     /// A value that nothing has read yet.
     #[must_use]
     pub const fn new(value: NodeValue, at: Location) -> Self {
-        Self { value, at, usage: Cell::new(Usage::Unread) }
+        Self { value, at, usage: Cell::new(Usage::Unread), read_as: Cell::new(None) }
     }
 
     /// An empty object.
@@ -69,7 +79,7 @@ impl Node {
 
     fn substitute_within(&mut self, room: &mut usize, find: &dyn Fn(&str) -> Option<String>) {
         match &mut self.value {
-            NodeValue::Unresolved(text) if !text.is_empty() => {
+            NodeValue::Unresolved(text) if text.contains("${") => {
                 let resolved = replace_placeholders(text, |name| {
                     let value = find(name).ok_or(())?;
                     *room = room.checked_sub(value.len()).ok_or(())?;
@@ -101,9 +111,16 @@ impl<'a> Setting<'a> {
         Self { node, path: format!("{}{dot}{key}", self.path) }
     }
 
+    fn note_read_as(&self, shape: Shape) {
+        if let Some(node) = self.node.filter(|node| node.read_as.get() != Some(Shape::Own)) {
+            node.read_as.set(Some(shape));
+        }
+    }
+
     /// The member with this key, which may contain dots.
     #[must_use]
     pub fn member(&self, key: &str) -> Self {
+        self.note_read_as(Shape::Object);
         match self.value() {
             Some(NodeValue::Map(members)) => self.child(key, members.get(key)),
             // Its members are as unknown as it is.
@@ -162,6 +179,7 @@ impl<'a> Setting<'a> {
     /// An object's members.
     #[must_use]
     pub fn members(&self) -> Vec<(&'a str, Self)> {
+        self.note_read_as(Shape::Object);
         let Some(NodeValue::Map(members)) = self.value() else { return Vec::new() };
         members.iter().map(|(key, node)| (key.as_str(), self.child(key, Some(node)))).collect()
     }
@@ -169,15 +187,13 @@ impl<'a> Setting<'a> {
     /// An array's items, numbered from 1. Any other value is the only item, unless it is empty.
     #[must_use]
     pub fn items(&self) -> Vec<Self> {
-        let mut members = self.members();
         match self.value() {
-            Some(NodeValue::List(items)) => (1..)
-                .zip(items)
-                .map(|(at, node): (usize, _)| self.child(&at.to_string(), Some(node)))
-                .collect(),
-            Some(NodeValue::Map(_))
-                if members.iter().all(|(key, _)| key.parse::<u32>().is_ok()) =>
-            {
+            Some(NodeValue::List(_)) => {
+                self.note_read_as(Shape::Own);
+                self.children()
+            }
+            Some(NodeValue::Map(own)) if own.keys().all(|key| key.parse::<u32>().is_ok()) => {
+                let mut members = self.members();
                 members.sort_by_key(|(key, _)| key.parse::<u32>().ok());
                 members.into_iter().map(|(_, item)| item).collect()
             }
@@ -193,6 +209,7 @@ impl<'a> Setting<'a> {
     /// It is not a scalar, or its value is unknown.
     pub fn text(&self) -> Result<Option<&'a str>, Error> {
         let Some(node) = self.node else { return Ok(None) };
+        self.note_read_as(Shape::Own);
         node.usage.set(if node.usage.get() == Usage::Unread {
             Usage::Read
         } else {
@@ -282,14 +299,44 @@ impl<'a> Setting<'a> {
         self.parsed("a whole number", parse)
     }
 
+    /// An object's members or an array's items.
+    fn children(&self) -> Vec<Self> {
+        match self.value() {
+            Some(NodeValue::Map(members)) => {
+                members.iter().map(|(key, node)| self.child(key, Some(node))).collect()
+            }
+            Some(NodeValue::List(items)) => (1..)
+                .zip(items)
+                .map(|(at, node): (usize, _)| self.child(&at.to_string(), Some(node)))
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The scalars at or below it.
     pub(crate) fn leaves(&self) -> Vec<(Self, &'a Cell<Usage>)> {
         let Some(node) = self.node else { return Vec::new() };
-        let children = match &node.value {
-            NodeValue::Map(_) => self.members().into_iter().map(|(_, member)| member).collect(),
-            NodeValue::List(_) => self.items(),
-            _ => return vec![(self.clone(), &node.usage)],
+        match &node.value {
+            NodeValue::Map(_) | NodeValue::List(_) => {
+                self.children().iter().flat_map(Self::leaves).collect()
+            }
+            _ => vec![(self.clone(), &node.usage)],
+        }
+    }
+
+    /// Fails if another value stands where an object was expected, since the import has then
+    /// assumed the defaults of all its members.
+    pub(crate) fn check_objects(&self) -> Result<(), Error> {
+        let Some(node) = self.node else { return Ok(()) };
+        let is_object = match &node.value {
+            NodeValue::Map(_) => true,
+            NodeValue::Text(text) => text.is_empty(),
+            NodeValue::List(items) => items.is_empty(),
+            NodeValue::Unresolved(_) => false,
         };
-        children.iter().flat_map(Self::leaves).collect()
+        if !is_object && node.read_as.get() == Some(Shape::Object) {
+            return Err(self.error("must be one section of settings: write them in its place"));
+        }
+        self.children().iter().try_for_each(Self::check_objects)
     }
 }

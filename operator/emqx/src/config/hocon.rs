@@ -1,9 +1,10 @@
 //! Parses EMQX's dialect of HOCON. Libraries for HOCON keep no line numbers, and read includes from
 //! any path.
 
-use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
+use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue, is_variable};
 
-use super::variables::Variables;
+/// The text of the unresolved value that stands for `null` until [`remove_nulls`].
+const NULL: &str = "null";
 
 /// Loads an included file for the directive at a location and depth.
 type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Node, Error>;
@@ -11,7 +12,6 @@ type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Node, Err
 struct Parser<'a> {
     rest: &'a str,
     at: Location,
-    variables: &'a Variables,
     include: Include<'a>,
 }
 
@@ -23,10 +23,9 @@ pub(super) fn parse<'a>(
     text: &'a str,
     start: Location,
     depth: usize,
-    variables: &'a Variables,
     include: Include<'a>,
 ) -> Result<Node, Error> {
-    let mut parser = Parser { rest: text, at: start, variables, include };
+    let mut parser = Parser { rest: text, at: start, include };
     parser.skip(true);
     let root = match parser.eat("{") {
         true => parser.members(depth, Some("}"))?,
@@ -39,13 +38,12 @@ pub(super) fn parse<'a>(
 pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
     let include =
         &mut |_: &str, at: &Location, _| Err(at.error("a variable cannot include a file"));
-    let mut parser =
-        Parser { rest: text.trim(), at: at.clone(), variables: &Variables::new(), include };
+    let mut parser = Parser { rest: text.trim(), at: at.clone(), include };
     let plain = Node::new(NodeValue::Text(text.to_owned()), at.clone());
     match parser.rest.chars().next() {
         Some(first @ ('{' | '[' | '"')) => {
             match parser.value(0).and_then(|value| parser.end(value)) {
-                Ok(value) => Ok(value.unwrap_or(plain)),
+                Ok(value) => Ok(value),
                 // An IPv6 address also starts with a bracket.
                 Err(_) if first == '"' || text.contains("]:") => Ok(plain),
                 Err(error) => Err(error),
@@ -89,7 +87,25 @@ pub(super) fn merge(base: &mut Node, new: Node) {
                 }
             }
         }
+        // It may be an object, whose other members would remain.
+        NodeValue::Unresolved(text) if text != NULL => text.clear(),
+        NodeValue::Text(text) if is_variable(text.as_bytes()) => {
+            base.value = NodeValue::Unresolved(String::new());
+        }
         _ => *base = Node::new(NodeValue::Map(members), new.at),
+    }
+}
+
+/// Removes the settings whose last value is `null`, so that their defaults apply.
+pub(super) fn remove_nulls(node: &mut Node) {
+    let is_kept = |node: &mut Node| {
+        remove_nulls(node);
+        !matches!(&node.value, NodeValue::Unresolved(text) if text == NULL)
+    };
+    match &mut node.value {
+        NodeValue::List(items) => items.retain_mut(is_kept),
+        NodeValue::Map(members) => members.retain(|_, node| is_kept(node)),
+        _ => {}
     }
 }
 
@@ -124,7 +140,7 @@ impl<'a> Parser<'a> {
             if !self.rest.starts_with('#') && !self.rest.starts_with("//") {
                 return;
             }
-            self.take_while(|next| next != '\n');
+            self.take_while(|next| next != '\n' && next != '\r');
         }
     }
 
@@ -166,13 +182,13 @@ impl<'a> Parser<'a> {
             self.skip(true);
             let member = if self.eat("=") || self.eat(":") || self.rest.starts_with(['{', '[']) {
                 self.skip(true);
-                self.value(depth)?.map(|value| nested(path, value))
+                nested(path, self.value(depth)?)
             } else if path == ["include"] {
-                Some(self.included(&at, depth)?)
+                self.included(&at, depth)?
             } else {
                 return Err(at.error("a key must be followed by =, : or {"));
             };
-            member.into_iter().for_each(|member| merge(&mut object, member));
+            merge(&mut object, member);
         }
         Ok(object)
     }
@@ -203,29 +219,27 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `None` for `null`, and for an optional substitution, whose variable is unknown.
-    fn value(&mut self, depth: usize) -> Result<Option<Node>, Error> {
+    fn value(&mut self, depth: usize) -> Result<Node, Error> {
         let at = self.at.clone();
         if depth > DEPTH_MAX {
             return Err(at.error(format!("arrays are nested more than {DEPTH_MAX} levels deep")));
         }
         if self.eat("{") {
-            return self.members(depth, Some("}")).map(Some);
+            return self.members(depth, Some("}"));
         }
         if !self.eat("[") {
-            return Ok(self.scalar()?.map(|value| Node::new(value, at)));
+            return Ok(Node::new(self.scalar()?, at));
         }
         let mut items = Vec::new();
         while self.has_next(&at, Some("]"))? {
-            items.extend(self.value(depth + 1)?);
+            items.push(self.value(depth + 1)?);
         }
-        Ok(Some(Node::new(NodeValue::List(items), at)))
+        Ok(Node::new(NodeValue::List(items), at))
     }
 
-    /// Concatenates the parts of a value up to the end of its line.
-    fn scalar(&mut self) -> Result<Option<NodeValue>, Error> {
-        let (mut text, mut parts, mut is_quoted, mut has_variable) =
-            (String::new(), 0, false, false);
+    /// Concatenates the parts of a value up to the end of its line. EMQX drops the spaces between them.
+    fn scalar(&mut self) -> Result<NodeValue, Error> {
+        let (mut text, mut is_quoted, mut has_variable) = (String::new(), false, false);
         loop {
             if let Some(part) = self.quoted()? {
                 (text, is_quoted) = (text + &part, true);
@@ -240,34 +254,30 @@ impl<'a> Parser<'a> {
                     part => text += part,
                 }
             }
-            parts += 1;
-            let before = self.rest;
             self.skip(false);
-            // EMQX also separates the members of `{a = 1 b = 2}` at a space.
-            let is_word = |next: char| next.is_alphanumeric() || "_-.\"".contains(next);
-            let is_key = before.len() > self.rest.len()
-                && self
-                    .rest
-                    .trim_start_matches(is_word)
-                    .trim_start_matches(' ')
-                    .starts_with(['=', '{']);
-            if is_key || self.rest.is_empty() || self.rest.starts_with([',', '}', ']', '\n']) {
+            if self.rest.is_empty()
+                || self.rest.starts_with([',', '}', ']', '\n'])
+                || self.is_at_member()
+            {
                 break;
             }
-            text += if is_quoted { "" } else { &before[..before.len() - self.rest.len()] };
         }
-        Ok(match text.as_str() {
-            _ if has_variable && parts == 1 && self.is_unset_option(&text) => None,
-            _ if has_variable => Some(NodeValue::Unresolved(text)),
-            "null" if !is_quoted => None,
-            _ => Some(NodeValue::Text(text)),
+        Ok(match has_variable || text == NULL && !is_quoted {
+            true => NodeValue::Unresolved(text),
+            false => NodeValue::Text(text),
         })
     }
 
-    /// Whether this is `${?NAME}` for an unset variable. A lower-case name may be another setting.
-    fn is_unset_option(&self, text: &str) -> bool {
-        let name = text.strip_prefix("${?").and_then(|rest| rest.strip_suffix('}'));
-        name.is_some_and(|it| !self.variables.contains_key(it) && !it.contains(char::is_lowercase))
+    /// Whether a key or an include follows. EMQX needs no separator between members.
+    fn is_at_member(&mut self) -> bool {
+        let (rest, line) = (self.rest, self.at.line);
+        // The `$` of a substitution is no key.
+        let path = self.key().ok().filter(|path| !path.last().is_some_and(|it| it.ends_with('$')));
+        self.skip(true);
+        let is_member =
+            path.is_some_and(|path| self.rest.starts_with(['=', ':', '{']) || path == ["include"]);
+        (self.rest, self.at.line) = (rest, line);
+        is_member
     }
 
     fn quoted(&mut self) -> Result<Option<String>, Error> {

@@ -161,8 +161,7 @@ pub(crate) fn load<'a>(
     read.extend(deployed);
     let mut reader =
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
-    let mut config = reader.layers(&layers, inline, is_alone, plan)?;
-    resolve(&mut config, &variables);
+    let config = reader.layers(&layers, inline, is_alone, plan)?;
     check_chains(&config.root())?;
     let mut read = reader.read;
     read.iter()
@@ -252,12 +251,16 @@ impl Reader<'_> {
         if let Some((last, _)) = inline {
             hocon::merge(&mut config, last);
         }
+        // A substitution has the value of the files, even if a variable overrides that setting.
+        resolve(&mut config, self.variables);
         variables::apply(self.variables, &mut config)?;
         for path in OVERRIDES.iter().filter(|_| !is_alone) {
             if let Some(name) = self.input.find(&format!("{HOME}/{path}"), |_| true)? {
                 hocon::merge(&mut config, self.file(&name, 0)?);
             }
         }
+        resolve(&mut config, self.variables);
+        [&mut config, &mut dashboard].into_iter().for_each(hocon::remove_nulls);
         for item in conflicts::overridden(&dashboard.root(), &config.root()) {
             plan.report.about(Different, CONFLICTS, item);
         }
@@ -274,7 +277,7 @@ impl Reader<'_> {
     }
 
     fn text(&mut self, text: &str, start: Location, depth: usize) -> Result<Node, Error> {
-        hocon::parse(text, start, depth, self.variables, &mut |path, at, depth| {
+        hocon::parse(text, start, depth, &mut |path, at, depth| {
             if self.read.len() > INCLUDES_MAX {
                 return Err(at.error(format!(
                     "there are more than {INCLUDES_MAX} includes: remove any cycle"
@@ -301,14 +304,15 @@ impl Reader<'_> {
     }
 }
 
-/// Resolves unquoted `${…}` from other settings or the environment.
+/// Resolves unquoted `${…}` from other settings. EMQX never reads them from the environment, but a
+/// deployment's `envsubst` replaces `${NAME}`.
 fn resolve(config: &mut Node, variables: &Variables) {
     let known = config.clone();
-    let find = |name: &str| match known.root().get(name).value() {
+    let find = |name: &str| match known.root().get(name.trim_start_matches('?')).value() {
         Some(NodeValue::Text(text)) => Some(text.clone()),
         _ => variables.get(name)?.0.clone(),
     };
-    config.substitute(&|name| find(name.trim_start_matches('?')));
+    config.substitute(&find);
 }
 
 impl Source<'_> {

@@ -222,17 +222,6 @@ fn a_restricting_variable_in_an_unread_file_keeps_the_cluster_closed() {
 }
 
 #[test]
-fn an_optional_substitution_overrides_only_if_its_variable_is_set() {
-    let conf = "mqtt.max_inflight = 1\nmqtt.max_inflight = ${?WINDOW}";
-    for (env, expected) in [("EMQX_NAME=a", 1), ("EMQX_NAME=a\nWINDOW=2", 2)] {
-        assert_eq!(
-            spec(&imported(&[("emqx.conf", conf), ("a.env", env)]))["sessions"]["inflightMax"],
-            expected
-        );
-    }
-}
-
-#[test]
 fn a_default_expiry_does_not_become_a_limit_for_messages_with_their_own() {
     let conf = "mqtt.message_expiry_interval = 2s\nretainer.msg_expiry_interval = 2s";
     let there = imported(&[("emqx.conf", conf)]);

@@ -9,6 +9,7 @@ mod configuration;
 mod database;
 mod deployment;
 mod export;
+mod hocon;
 mod integrations;
 mod report;
 mod resource;

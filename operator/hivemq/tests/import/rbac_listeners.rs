@@ -1,5 +1,6 @@
 //! File RBAC's `listener-names`, which limits the listeners that accept its users.
 
+use data_encoding::BASE64;
 use operator_migration::Difference::Different;
 
 use crate::{assert_says, error, imported, try_import};
@@ -73,13 +74,24 @@ fn the_default_listener_must_be_listed_too() {
 }
 
 #[test]
+fn a_repeated_section_is_an_error() {
+    let twice =
+        rbac_config(&["a"]).replace("</listener-names>", "</listener-names><listener-names/>");
+    let error = error(&[CREDENTIALS, ("rbac.xml", &twice)]);
+    assert!(error.contains("rbac.xml:1: listener-names must be one section"), "{error}");
+}
+
+#[test]
 fn restrictions_that_were_not_read_stop_the_import_or_are_reported() {
-    assert_says(&imported(&[CREDENTIALS]), Different, "If it has listener-names");
+    assert_says(&imported(&[CREDENTIALS]), Different, "The input has none");
+    let stock = imported(&[CREDENTIALS, ("rbac.xml", "<extension-configuration/>")]);
+    assert_says(&stock, Different, "a volume may replace");
     for root in ["extension-configuration", "file-rbac", "enterprise-security-extension"] {
         let xml = format!("<{root}><a/></{root}>");
         for (name, text) in [
             ("configmap.yaml", format!("data:\n  config.xml: {xml}")),
             ("values.json", format!(r#"{{"config": "{}"}}"#, xml.replace('<', "\\u003c"))),
+            ("secret.yaml", format!("data:\n  config.xml: {}", BASE64.encode(xml.as_bytes()))),
             ("config.xml.template", xml.clone()),
             ("config-template.xml", xml.clone()),
         ] {

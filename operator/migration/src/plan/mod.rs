@@ -145,15 +145,20 @@ impl<'a> Plan<'a> {
     }
 
     /// Reports all remaining settings of a configuration.
-    pub fn note_rest(&mut self, root: &Setting<'_>) {
+    ///
+    /// # Errors
+    /// A section is not an object.
+    pub fn note_rest(&mut self, root: &Setting<'_>) -> Result<(), Error> {
         if root.members().is_empty() {
-            return;
+            return Ok(());
         }
+        root.check_objects()?;
         let text = "Dunlin has no equivalent, so its own behaviour applies. Check whether you depend on these";
         self.note_unused(Unsupported, text, root);
         for (leaf, _) in root.leaves().iter().filter(|(_, usage)| usage.get() == Usage::Read) {
             self.note(Translated, "Settings", leaf);
         }
+        Ok(())
     }
 
     /// Decides about something whose `restriction` Dunlin cannot enforce. Returns whether it is kept

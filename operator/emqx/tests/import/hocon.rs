@@ -1,0 +1,88 @@
+//! EMQX's dialect of HOCON. No way to write a restriction may turn it into a permissive default.
+
+use crate::*;
+
+const DENY: &str = "authorization.no_match = deny";
+/// Settings whose defaults allow more.
+const RESTRICTIONS: [&str; 6] = [
+    "authorization.no_match",
+    "listeners.ssl.default.ssl_options.verify",
+    "listeners.tcp.default.enable",
+    "mqtt.max_clientid_len",
+    "zones.default.mqtt.use_username_as_clientid",
+    "authentication.password_hash_algorithm.salt_position",
+];
+
+fn denies(files: &[(&str, &str)]) -> bool {
+    let there = imported(&[&[("acl.conf", "")], files].concat());
+    spec(&there)["policy"]["defaultAccess"]["publish"] != "Allow"
+}
+
+#[test]
+fn a_member_is_found_after_any_value_and_separator() {
+    assert!(!denies(&[("emqx.conf", "a = 1")]));
+    let members = [
+        DENY,
+        "authorization.no_match:deny",
+        "\"authorization\".no_match\t: deny",
+        "authorization # why\n{ no_match\n= deny }",
+        "include \"more.conf\"",
+    ];
+    for value in ["1", "\"a b\"", "a b", "${b}", "[1]", "{}", "null"] {
+        for separator in [" ", "\t", ",", "\r", " # note\r", " // note\n"] {
+            for member in members {
+                let conf = format!("a: {value}{separator}{member}");
+                assert!(denies(&[("emqx.conf", &conf), ("more.conf", DENY)]), "{conf:?}");
+            }
+        }
+    }
+    assert!(denies(&[("emqx.conf", &format!("a = \"b\"{DENY}"))]));
+    assert!(denies(&[("emqx.conf", "a = ny\nauthorization.no_match = \"d\" e ${a}")]));
+}
+
+#[test]
+fn an_unknown_section_is_an_error_even_if_one_of_its_members_is_set() {
+    let sections =
+        RESTRICTIONS.iter().flat_map(|it| it.match_indices('.').map(|(end, _)| &it[..end]));
+    for section in sections {
+        let variable = format!("EMQX_{}", section.to_uppercase().replace('.', "__"));
+        let own = format!("authentication = {BUILT_IN}");
+        for has_member in [false, true] {
+            let member = if has_member { format!("{variable}__X=1") } else { String::new() };
+            let mut inputs = vec![(own.clone(), format!("{variable}=${{A}}\n{member}"))];
+            for value in ["${other}", "${?A}", "\"{{ a }}\"", "\"${A}\""] {
+                inputs.push((format!("{own}\nother.a = 1\n{section} = {value}"), member.clone()));
+            }
+            for (conf, env) in inputs {
+                let result = try_import(&[("emqx.conf", &conf), ("a.env", &env)], false);
+                let error = result.err().map(|it| it.to_string()).unwrap_or_default();
+                assert!(error.contains(section), "{conf}\n{env}\n{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_substitution_does_not_see_the_variables_that_emqx_applies_later() {
+    let conf = "other = deny\nauthorization.no_match = ${?other}";
+    assert!(denies(&[("emqx.conf", conf), ("a.env", "EMQX_OTHER=allow")]));
+    let conf = format!("{DENY}\nauthorization.no_match = ${{?A}}");
+    let error = error(&[("emqx.conf", &*conf), ("a.env", "EMQX_NAME=a\nA=allow")]);
+    assert!(error.contains("emqx.conf:2: authorization.no_match depends on"), "{error}");
+}
+
+#[test]
+fn a_deleted_default_listener_is_omitted() {
+    let there = imported(&[("emqx.conf", "listeners.tcp.default = marked_for_deletion")]);
+    let ports = there.manifests.cluster.spec.listeners.iter().map(|it| it.port);
+    assert_eq!(Vec::from_iter(ports), [8883, 8083, 8084]);
+}
+
+#[test]
+fn null_restores_the_default() {
+    let with =
+        |conf: &str| spec(&imported(&[("emqx.conf", conf)]))["sessions"]["inflightMax"].clone();
+    assert_eq!(with("mqtt.max_inflight = 1\nmqtt.max_inflight = null"), 32);
+    assert_eq!(with("mqtt.max_inflight = 1\nmqtt = null"), 32);
+    assert_eq!(with("mqtt = null\nmqtt.max_inflight = 1"), 1);
+}
