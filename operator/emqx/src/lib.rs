@@ -91,7 +91,7 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
 }
 
 fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {
-    setting.get("enable").or(setting.get("enabled")).flag(true)
+    setting.get("enable").flag(true)
 }
 
 /// Whether these TLS options verify the other side's certificate.

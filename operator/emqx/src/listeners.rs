@@ -9,7 +9,7 @@ use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
 use crate::units::parse_millis;
-use crate::{Source, is_enabled, verifies_peer};
+use crate::{Source, verifies_peer};
 
 /// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
 const TYPES: [(&str, &str, u16); 4] =
@@ -31,9 +31,12 @@ pub(crate) struct Listeners {
     pub(crate) needs_username: bool,
 }
 
-/// EMQX keeps a marker in place of a deleted default listener.
-fn is_deleted(listener: &Setting<'_>) -> bool {
-    matches!(listener.value(), Some(NodeValue::Text(it)) if it == "marked_for_deletion")
+/// EMQX keeps a marker in place of a deleted default listener. Only listeners have `enabled`.
+fn is_enabled(listener: &Setting<'_>) -> Result<bool, Error> {
+    match listener.value() {
+        Some(NodeValue::Text(text)) if text == "marked_for_deletion" => Ok(false),
+        _ => listener.get("enable").or(listener.get("enabled")).flag(true),
+    }
 }
 
 pub(crate) fn add(
@@ -51,7 +54,7 @@ pub(crate) fn add(
     // A configured listener may have taken the port of a default one.
     all.sort_by_key(|(.., setting)| !setting.is_set());
     for ((kind, protocol, port), name, setting) in all {
-        if is_deleted(&setting) || !is_enabled(&setting)? {
+        if !is_enabled(&setting)? {
             plan.note(Translated, "Disabled, and therefore omitted", &setting);
             continue;
         }

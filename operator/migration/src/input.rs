@@ -82,6 +82,15 @@ pub fn may_deploy(name: &str) -> bool {
             || !name.split('.').any(|part| ["example", "sample", "readme", "dist"].contains(&part)))
 }
 
+/// The decoded texts of the words, and of the blocks of lines, that are Base64.
+fn base64_texts(text: &str) -> impl Iterator<Item = String> {
+    let is_other = |next: char| !next.is_ascii_alphanumeric() && !"+/=".contains(next);
+    let lines = Vec::from_iter(text.lines().map(str::trim));
+    let blocks = lines.split(|line| line.contains(is_other)).map(<[_]>::concat);
+    let values = text.split(is_other).map(str::to_owned).chain(Vec::from_iter(blocks));
+    values.filter_map(|value| BASE64.decode(value.as_bytes()).ok()).map(decode)
+}
+
 /// Whether a name ends with this lower-case suffix, in any case.
 #[must_use]
 pub fn has_suffix(name: &str, suffix: &str) -> bool {
@@ -224,11 +233,7 @@ impl<'a> Input<'a> {
 
     /// The files that [`may_deploy`], and whose text satisfies `has`, also as the Base64 of a Secret.
     pub fn deployment_files(&self, has: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
-        let has_any = move |text: String| {
-            let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it));
-            let mut values = words.filter_map(|word| BASE64.decode(word.as_bytes()).ok());
-            has(&text) || values.any(|value| has(&decode(value)))
-        };
+        let has_any = move |text: String| has(&text) || base64_texts(&text).any(|it| has(&it));
         self.names().filter(move |name| may_deploy(name) && self.text(name).is_ok_and(&has_any))
     }
 

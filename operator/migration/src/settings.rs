@@ -6,7 +6,7 @@ use broker_config::replace_placeholders;
 use broker_config::text_decoding::{UNREADABLE, UNREADABLE_ADVICE};
 use indexmap::IndexMap;
 
-use crate::{Error, Location};
+use crate::{Error, Location, is_variable};
 
 /// Maximum nesting of a configuration.
 pub const DEPTH_MAX: usize = 48;
@@ -324,17 +324,18 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// Fails if another value stands where an object was expected, since the import has then
-    /// assumed the defaults of all its members.
+    /// Fails if a variable, unparsed text or array stands where an object was expected, since the
+    /// import has then assumed the defaults of all its members.
     pub(crate) fn check_objects(&self) -> Result<(), Error> {
         let Some(node) = self.node else { return Ok(()) };
-        let is_object = match &node.value {
-            NodeValue::Map(_) => true,
-            NodeValue::Text(text) => text.is_empty(),
-            NodeValue::List(items) => items.is_empty(),
-            NodeValue::Unresolved(_) => false,
+        let may_hide_members = match &node.value {
+            NodeValue::Map(_) => false,
+            // Some settings are an object or a word, such as `none`.
+            NodeValue::Text(text) => text.starts_with(['{', '[']) || is_variable(text.as_bytes()),
+            NodeValue::List(items) => !items.is_empty(),
+            NodeValue::Unresolved(_) => true,
         };
-        if !is_object && node.read_as.get() == Some(Shape::Object) {
+        if may_hide_members && node.read_as.get() == Some(Shape::Object) {
             return Err(self.error("must be one section of settings: write them in its place"));
         }
         self.children().iter().try_for_each(Self::check_objects)

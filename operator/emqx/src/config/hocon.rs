@@ -5,6 +5,8 @@ use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue, is_variabl
 
 /// The text of the unresolved value that stands for `null` until [`remove_nulls`].
 const NULL: &str = "null";
+/// The key of a null member, which marks an object that replaces the earlier value.
+const REPLACES: &str = "";
 
 /// Loads an included file for the directive at a location and depth.
 type Include<'a> = &'a mut dyn FnMut(&str, &Location, usize) -> Result<Node, Error>;
@@ -49,14 +51,27 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
                 Err(error) => Err(error),
             }
         }
+        _ if parser.rest == NULL => parser.value(0),
         _ => Ok(plain),
     }
+}
+
+/// Makes [`merge`] replace the earlier value with this one, even if both are objects.
+pub(super) fn replacing(mut node: Node) -> Node {
+    if let NodeValue::Map(members) = &mut node.value {
+        let null = Node::new(NodeValue::Unresolved(NULL.to_owned()), node.at.clone());
+        members.insert(REPLACES.to_owned(), null);
+    }
+    node
 }
 
 /// Merges as HOCON does. A member whose key is a number addresses an array's item, from 1.
 pub(super) fn merge(base: &mut Node, new: Node) {
     let is_indexed = has_indexes(&new) == Some(true);
-    let NodeValue::Map(members) = new.value else { return *base = new };
+    let members = match new.value {
+        NodeValue::Map(members) if !members.contains_key(REPLACES) => members,
+        _ => return *base = new,
+    };
     match &mut base.value {
         NodeValue::List(items) if is_indexed => {
             let mut members =
@@ -92,7 +107,8 @@ pub(super) fn merge(base: &mut Node, new: Node) {
         NodeValue::Text(text) if is_variable(text.as_bytes()) => {
             base.value = NodeValue::Unresolved(String::new());
         }
-        _ => *base = Node::new(NodeValue::Map(members), new.at),
+        // What `base` has overridden in earlier files stays overridden.
+        _ => *base = replacing(Node::new(NodeValue::Map(members), new.at)),
     }
 }
 
@@ -326,5 +342,6 @@ fn index(key: &str) -> Option<usize> {
 /// Whether all keys of an object are positions. `None` for an empty object or another value.
 fn has_indexes(node: &Node) -> Option<bool> {
     let NodeValue::Map(members) = &node.value else { return None };
-    (!members.is_empty()).then(|| members.keys().all(|key| index(key).is_some()))
+    let mut keys = members.keys().filter(|key| *key != REPLACES).peekable();
+    keys.peek().is_some().then(|| keys.all(|key| index(key).is_some()))
 }

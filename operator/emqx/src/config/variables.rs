@@ -7,7 +7,7 @@ use operator_migration::{
     DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, is_secret_reference,
 };
 
-use super::hocon::{merge, nested, parse_value};
+use super::hocon::{merge, nested, parse_value, replacing};
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -134,13 +134,12 @@ pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
     })
 }
 
-/// Overrides the configuration. In a name, `__` separates the keys.
+/// Replaces settings and whole objects. In a name, `__` separates the keys.
 pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Error> {
     let mut all = Vec::from_iter(variables.iter().filter_map(|(name, value)| {
-        Some((
-            Vec::from_iter(name.strip_prefix("EMQX_")?.split("__").map(str::to_lowercase)),
-            value,
-        ))
+        let keys = name.strip_prefix("EMQX_")?.split("__").filter(|key| !key.is_empty());
+        let path = Vec::from_iter(keys.map(str::to_lowercase));
+        (!path.is_empty()).then_some((path, value))
     }));
     // Items are appended in order, and a member overrides its whole object.
     all.sort_by_cached_key(|(path, _)| {
@@ -154,7 +153,7 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
             Some(text) => parse_value(text, at)?,
             None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),
         };
-        merge(config, nested(path, value));
+        merge(config, nested(path, replacing(value)));
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! EMQX's dialect of HOCON. No way to write a restriction may turn it into a permissive default.
 
+use serde_json::json;
+
 use crate::*;
 
 const DENY: &str = "authorization.no_match = deny";
@@ -79,10 +81,47 @@ fn a_deleted_default_listener_is_omitted() {
 }
 
 #[test]
+fn a_setting_that_is_an_object_or_a_word_can_be_the_word() {
+    let dashboard = ("data/configs/cluster.hocon", "listeners.ws.default.bind = 8085");
+    for conf in [
+        "listeners.ws.default = marked_for_deletion",
+        "listeners.quic.default = marked_for_deletion",
+        r#"connectors.kafka_producer.k {bootstrap_hosts = "k:9092", authentication = none}
+           actions.kafka_producer.k {connector = k, parameters.topic = t}
+           rule_engine.rules.r {sql = "SELECT * FROM \"a\"", actions = ["kafka_producer:k"]}"#,
+    ] {
+        imported(&[("etc/emqx.conf", conf), dashboard]);
+    }
+}
+
+#[test]
+fn a_variable_replaces_a_whole_object() {
+    let conf = "authorization {no_match = deny, sources = [{type = file, enable = false}]}";
+    let acl = ("acl.conf", r#"{allow, all, all, ["plant"]}."#);
+    for (env, has_acl) in [
+        ("EMQX_AUTHORIZATION__SOURCES__1__TYPE=file", false),
+        ("EMQX_AUTHORIZATION__SOURCES__1={type = file}", true),
+        ("EMQX_AUTHORIZATION={no_match = deny}", true),
+        ("EMQX_AUTHORIZATION__SOURCES__1__ENABLE=null", true),
+        // EMQX ignores a variable that names no setting.
+        (
+            "EMQX_AUTHORIZATION__SOURCES__1={type = file}\nEMQX_AUTHORIZATION__SOURCES__1__ENABLED=false",
+            true,
+        ),
+    ] {
+        let there = imported(&[("emqx.conf", conf), acl, ("a.env", env)]);
+        assert_eq!(json!(there.manifests.acls).to_string().contains("plant"), has_acl, "{env}");
+    }
+}
+
+#[test]
 fn null_restores_the_default() {
     let with =
         |conf: &str| spec(&imported(&[("emqx.conf", conf)]))["sessions"]["inflightMax"].clone();
     assert_eq!(with("mqtt.max_inflight = 1\nmqtt.max_inflight = null"), 32);
     assert_eq!(with("mqtt.max_inflight = 1\nmqtt = null"), 32);
     assert_eq!(with("mqtt = null\nmqtt.max_inflight = 1"), 1);
+    let reset = ("emqx.conf", "mqtt = null\nmqtt.max_mqueue_len = 100");
+    let there = imported(&[("base.hocon", "mqtt.max_inflight = 1"), reset]);
+    assert_eq!(spec(&there)["sessions"]["inflightMax"], 32);
 }

@@ -88,10 +88,13 @@ fn restrictions_that_were_not_read_stop_the_import_or_are_reported() {
     assert_says(&stock, Different, "a volume may replace");
     for root in ["extension-configuration", "file-rbac", "enterprise-security-extension"] {
         let xml = format!("<{root}><a/></{root}>");
+        let encoded = BASE64.encode(xml.as_bytes());
+        let lines = Vec::from_iter(encoded.as_bytes().chunks(8).map(String::from_utf8_lossy));
         for (name, text) in [
             ("configmap.yaml", format!("data:\n  config.xml: {xml}")),
             ("values.json", format!(r#"{{"config": "{}"}}"#, xml.replace('<', "\\u003c"))),
-            ("secret.yaml", format!("data:\n  config.xml: {}", BASE64.encode(xml.as_bytes()))),
+            ("secret.yaml", format!("data:\n  config.xml: {encoded}")),
+            ("wrapped.yaml", format!("a: |\n  {}\nb: c", lines.join("\n  "))),
             ("config.xml.template", xml.clone()),
             ("config-template.xml", xml.clone()),
         ] {
