@@ -9,7 +9,7 @@ use operator_pki::CertificateFacts;
 use serde_json::{Value, json};
 
 use crate::units::parse_millis;
-use crate::{Source, verifies_peer};
+use crate::{Source, is_enabled, verifies_peer};
 
 /// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
 const TYPES: [(&str, &str, u16); 4] =
@@ -32,7 +32,7 @@ pub(crate) struct Listeners {
 }
 
 /// EMQX keeps a marker in place of a deleted default listener. Only listeners have `enabled`.
-fn is_enabled(listener: &Setting<'_>) -> Result<bool, Error> {
+fn is_listening(listener: &Setting<'_>) -> Result<bool, Error> {
     match listener.value() {
         Some(NodeValue::Text(text)) if text == "marked_for_deletion" => Ok(false),
         _ => listener.get("enable").or(listener.get("enabled")).flag(true),
@@ -54,7 +54,7 @@ pub(crate) fn add(
     // A configured listener may have taken the port of a default one.
     all.sort_by_key(|(.., setting)| !setting.is_set());
     for ((kind, protocol, port), name, setting) in all {
-        if !is_enabled(&setting)? {
+        if !is_listening(&setting)? {
             plan.note(Translated, "Disabled, and therefore omitted", &setting);
             continue;
         }
@@ -118,7 +118,7 @@ pub(crate) fn add(
 
 fn note_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
     for (_, listener) in
-        section.members().iter().filter(|(_, it)| is_enabled(it).is_ok_and(|is| !is))
+        section.members().iter().filter(|(_, it)| is_listening(it).is_ok_and(|is| !is))
     {
         plan.note(Translated, "Disabled, and therefore omitted", listener);
     }

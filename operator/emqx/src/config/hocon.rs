@@ -51,8 +51,16 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
                 Err(error) => Err(error),
             }
         }
-        _ if parser.rest == NULL => parser.value(0),
-        _ => Ok(plain),
+        _ => {
+            // A word is valid HOCON, also before a comment.
+            parser.rest = parser.rest.split('#').next().unwrap_or_default().trim_end();
+            let is_word = parser.rest.starts_with(|it: char| it.is_ascii_alphabetic())
+                && parser
+                    .rest
+                    .chars()
+                    .all(|it| it.is_ascii_alphanumeric() || "_.@%-|".contains(it));
+            if is_word { parser.value(0) } else { Ok(plain) }
+        }
     }
 }
 
@@ -67,7 +75,7 @@ pub(super) fn replacing(mut node: Node) -> Node {
 
 /// Merges as HOCON does. A member whose key is a number addresses an array's item, from 1.
 pub(super) fn merge(base: &mut Node, new: Node) {
-    let is_indexed = has_indexes(&new) == Some(true);
+    let is_indexed = has_indexes(&new) != Some(false);
     let members = match new.value {
         NodeValue::Map(members) if !members.contains_key(REPLACES) => members,
         _ => return *base = new,
@@ -114,13 +122,18 @@ pub(super) fn merge(base: &mut Node, new: Node) {
 
 /// Removes the settings whose last value is `null`, so that their defaults apply.
 pub(super) fn remove_nulls(node: &mut Node) {
-    let is_kept = |node: &mut Node| {
-        remove_nulls(node);
-        !matches!(&node.value, NodeValue::Unresolved(text) if text == NULL)
+    remove(node, &|_, node| matches!(&node.value, NodeValue::Unresolved(text) if text == NULL));
+}
+
+/// Removes members and items at any depth. An item has no key.
+fn remove(node: &mut Node, is_removed: &dyn Fn(Option<&str>, &Node) -> bool) {
+    let is_kept = |key: Option<&str>, node: &mut Node| {
+        remove(node, is_removed);
+        !is_removed(key, node)
     };
     match &mut node.value {
-        NodeValue::List(items) => items.retain_mut(is_kept),
-        NodeValue::Map(members) => members.retain(|_, node| is_kept(node)),
+        NodeValue::List(items) => items.retain_mut(|item| is_kept(None, item)),
+        NodeValue::Map(members) => members.retain(|key, node| is_kept(Some(key), node)),
         _ => {}
     }
 }
@@ -241,7 +254,10 @@ impl<'a> Parser<'a> {
             return Err(at.error(format!("arrays are nested more than {DEPTH_MAX} levels deep")));
         }
         if self.eat("{") {
-            return self.members(depth, Some("}"));
+            // EMQX evaluates an object in braces by itself, so it replaces nothing outside them.
+            let mut object = self.members(depth, Some("}"))?;
+            remove(&mut object, &|key, _| key == Some(REPLACES));
+            return Ok(object);
         }
         if !self.eat("[") {
             return Ok(Node::new(self.scalar()?, at));

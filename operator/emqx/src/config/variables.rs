@@ -134,6 +134,19 @@ pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
     })
 }
 
+/// Rejects a path to an access setting that EMQX's schema lacks, since it would replace that setting.
+fn check_path(path: &[String]) -> Result<(), &'static str> {
+    match Vec::from_iter(path.iter().map(String::as_str))[..] {
+        ["authentication", key, ..] | ["authorization", "sources", key, ..]
+            if key.parse::<u32>().is_err() =>
+        {
+            Err("add the item's position, as in EMQX_AUTHENTICATION__1__BACKEND")
+        }
+        ["authentication", _, "verify_claims", _, ..] => Err("set VERIFY_CLAIMS as a whole"),
+        _ => Ok(()),
+    }
+}
+
 /// Replaces settings and whole objects. In a name, `__` separates the keys.
 pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Error> {
     let mut all = Vec::from_iter(variables.iter().filter_map(|(name, value)| {
@@ -149,6 +162,9 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
         if path.len() > DEPTH_MAX {
             return Err(at.error(format!("the variable's name has more than {DEPTH_MAX} parts")));
         }
+        check_path(&path).map_err(|advice| {
+            at.error(format!("EMQX ignores this variable: remove it, or {advice}"))
+        })?;
         let value = match value.as_ref().filter(|it| !is_secret_reference(it)) {
             Some(text) => parse_value(text, at)?,
             None => Node::new(NodeValue::Unresolved(String::new()), at.clone()),

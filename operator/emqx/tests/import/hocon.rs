@@ -48,9 +48,10 @@ fn an_unknown_section_is_an_error_even_if_one_of_its_members_is_set() {
         RESTRICTIONS.iter().flat_map(|it| it.match_indices('.').map(|(end, _)| &it[..end]));
     for section in sections {
         let variable = format!("EMQX_{}", section.to_uppercase().replace('.', "__"));
+        let variable = variable.replace("AUTHENTICATION__", "AUTHENTICATION__1__");
         let own = format!("authentication = {BUILT_IN}");
         for has_member in [false, true] {
-            let member = if has_member { format!("{variable}__X=1") } else { String::new() };
+            let member = if has_member { format!("{variable}__1=1") } else { String::new() };
             let mut inputs = vec![(own.clone(), format!("{variable}=${{A}}\n{member}"))];
             for value in ["${other}", "${?A}", "\"{{ a }}\"", "\"${A}\""] {
                 inputs.push((format!("{own}\nother.a = 1\n{section} = {value}"), member.clone()));
@@ -58,7 +59,7 @@ fn an_unknown_section_is_an_error_even_if_one_of_its_members_is_set() {
             for (conf, env) in inputs {
                 let result = try_import(&[("emqx.conf", &conf), ("a.env", &env)], false);
                 let error = result.err().map(|it| it.to_string()).unwrap_or_default();
-                assert!(error.contains(section), "{conf}\n{env}\n{error}");
+                assert!(error.replace(".1.", ".").contains(section), "{conf}\n{env}\n{error}");
             }
         }
     }
@@ -112,6 +113,49 @@ fn a_variable_replaces_a_whole_object() {
         let there = imported(&[("emqx.conf", conf), acl, ("a.env", env)]);
         assert_eq!(json!(there.manifests.acls).to_string().contains("plant"), has_acl, "{env}");
     }
+}
+
+#[test]
+fn a_variable_that_emqx_ignores_replaces_no_access_setting() {
+    for variable in [
+        "AUTHORIZATION__SOURCES__ENABLE",
+        "AUTHENTICATION__ENABLE",
+        "AUTHENTICATION__1__VERIFY_CLAIMS__AUD",
+    ] {
+        let error = error(&[("a.env", format!("EMQX_{variable}=false"))]);
+        assert!(error.contains("a.env:1: EMQX ignores this variable"), "{error}");
+    }
+    let conf = format!(
+        "authentication = [{BUILT_IN}]
+         listeners.ssl.default.ssl_options {{verify = verify_peer, fail_if_no_peer_cert = true}}"
+    );
+    let with = |env| spec(&imported(&[("emqx.conf", &*conf), ("a.env", env)]));
+    assert_eq!(with("EMQX_AUTHENTICATION__1__ENABLED=false"), with("EMQX_NAME=a"));
+}
+
+#[test]
+fn a_variable_that_is_a_word_ends_at_a_comment() {
+    for (value, expected) in [("key#2", "key"), ("k:y#2", "k:y#2")] {
+        let env = format!("EMQX_AUTHENTICATION__1__SECRET={value}");
+        let with = |secret, env: &str| {
+            let conf = format!("authentication = [{{mechanism = jwt, secret = {secret:?}}}]");
+            json!(imported(&[("emqx.conf", &*conf), ("a.env", env)]).manifests.secrets)
+        };
+        assert_eq!(with("other", &env), with(expected, "EMQX_NAME=a"), "{value}");
+    }
+}
+
+#[test]
+fn neither_an_empty_object_nor_a_null_in_braces_removes_an_earlier_files_settings() {
+    let base = (
+        "base.hocon",
+        "authorization.sources = [{type = file}]\nzones.default.mqtt.max_inflight = 1",
+    );
+    let conf = "authorization.sources {}\nzones.default {mqtt = null, mqtt.max_mqueue_len = 100}";
+    let there =
+        imported(&[base, ("emqx.conf", conf), ("acl.conf", r#"{allow, all, all, ["plant"]}."#)]);
+    assert!(json!(there.manifests.acls).to_string().contains("plant"));
+    assert_eq!(spec(&there)["sessions"]["inflightMax"], 1);
 }
 
 #[test]
