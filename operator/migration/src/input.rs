@@ -5,11 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use broker_config::text_decoding::decode;
-use data_encoding::BASE64;
-use serde_json::Value;
 
 use crate::Error;
-use crate::yaml::{documents, is_yaml};
+use crate::base64::embedded_texts;
 
 /// Reads a file of the input by its name.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Vec<u8>, String>;
@@ -82,16 +80,6 @@ pub fn may_deploy(name: &str) -> bool {
         && !name.contains(".log.")
         && (name.ends_with("ml")
             || !name.split('.').any(|part| ["example", "sample", "readme", "dist"].contains(&part)))
-}
-
-/// The strings in a document.
-fn strings(value: &Value) -> Vec<&str> {
-    match value {
-        Value::String(text) => vec![text],
-        Value::Array(items) => items.iter().flat_map(strings).collect(),
-        Value::Object(members) => members.values().flat_map(strings).collect(),
-        _ => Vec::new(),
-    }
 }
 
 /// Whether a name ends with this lower-case suffix, in any case.
@@ -238,20 +226,10 @@ impl<'a> Input<'a> {
     pub fn deployment_files(&self, has: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
         self.names().filter(move |name| {
             may_deploy(name)
-                && self.text(name).is_ok_and(|text| {
-                    has(&text) || self.base64_texts(name, &text).iter().any(|it| has(it))
-                })
+                && self
+                    .text(name)
+                    .is_ok_and(|text| has(&text) || embedded_texts(&text).any(|it| has(&it)))
         })
-    }
-
-    /// Decodes a manifest's strings, which may be wrapped, and the words of any file.
-    fn base64_texts(&self, name: &str, text: &str) -> Vec<String> {
-        let is_manifest = is_yaml(name) || has_suffix(name, ".json");
-        let all = if is_manifest { documents(self, name).unwrap_or_default() } else { Vec::new() };
-        let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"+/=".contains(it));
-        let values = all.iter().flat_map(strings).chain(words);
-        let bytes = |value: &str| String::from_iter(value.split_whitespace()).into_bytes();
-        values.filter_map(|value| BASE64.decode(&bytes(value)).ok()).map(decode).collect()
     }
 
     /// Checks that the `others` have the same text as `name`, so that it does not matter which is in use.

@@ -2,6 +2,7 @@
 //! except for key generation.
 
 mod backup;
+pub mod base64;
 mod error;
 mod input;
 mod manifests;

@@ -2,6 +2,7 @@
 //! have EMQX's default, which admits every client and allows every topic.
 
 use operator_migration::Difference::Wider;
+use operator_migration::base64::embedded_texts;
 use operator_migration::{Input, Location, NodeValue, Plan, may_deploy};
 
 use super::deployment::Deployment;
@@ -64,7 +65,14 @@ pub(super) fn unread_variables(
         gaps.extend(change.map(|it| format!("{name} {it}")));
         let is_read = read.iter().any(|it| it == name);
         let is_copy = || read.iter().any(|it| input.text(it).is_ok_and(|own| own == text));
-        if has_access_section(&text) && !is_read && !is_copy() {
+        let restricts = |text: String| {
+            has_access_section(&text)
+                || restricting(&text).any(|(_, name, _)| !variables.contains_key(name))
+        };
+        if !is_read
+            && (has_access_section(&text) || embedded_texts(&text).any(restricts))
+            && !is_copy()
+        {
             gaps.push(name.to_owned());
         }
         for (number, word, value) in restricting(&text) {

@@ -42,6 +42,7 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
         &mut |_: &str, at: &Location, _| Err(at.error("a variable cannot include a file"));
     let mut parser = Parser { rest: text.trim(), at: at.clone(), include };
     let plain = Node::new(NodeValue::Text(text.to_owned()), at.clone());
+    parser.skip(true);
     match parser.rest.chars().next() {
         Some(first @ ('{' | '[' | '"')) => {
             match parser.value(0).and_then(|value| parser.end(value)) {
@@ -53,7 +54,8 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
         }
         _ => {
             // A word is valid HOCON, also before a comment.
-            parser.rest = parser.rest.split('#').next().unwrap_or_default().trim_end();
+            let end = ["#", "//"].iter().filter_map(|it| parser.rest.find(it)).min();
+            parser.rest = parser.rest[..end.unwrap_or(parser.rest.len())].trim_end();
             let is_word = parser.rest.starts_with(|it: char| it.is_ascii_alphabetic())
                 && parser
                     .rest
@@ -351,7 +353,7 @@ fn without_indent(text: &str) -> String {
 }
 
 /// The position that a key such as `1` addresses in an array.
-fn index(key: &str) -> Option<usize> {
+pub(super) fn index(key: &str) -> Option<usize> {
     key.parse::<usize>().ok()?.checked_sub(1)
 }
 

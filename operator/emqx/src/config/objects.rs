@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64;
+use operator_migration::base64;
 use operator_migration::yaml::{documents, is_yaml, scalar};
 use operator_migration::{Error, Input, Location};
 use serde_json::Value;
@@ -63,9 +63,8 @@ fn decode(kind: &str, object: &Value) -> Entries {
     let mut entries = Entries::new();
     for (field, is_encoded) in fields {
         for (key, value) in object[field].as_object().into_iter().flatten() {
-            let Some(bytes) = value.as_str().map(str::as_bytes) else { continue };
-            let content =
-                if *is_encoded { BASE64.decode(bytes).ok() } else { Some(bytes.to_vec()) };
+            let Some(text) = value.as_str() else { continue };
+            let content = if *is_encoded { base64::decode(text) } else { Some(text.into()) };
             entries.extend(content.map(|content| (key.clone(), content)));
         }
     }

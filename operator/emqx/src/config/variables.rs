@@ -7,7 +7,7 @@ use operator_migration::{
     DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, is_secret_reference,
 };
 
-use super::hocon::{merge, nested, parse_value, replacing};
+use super::hocon::{index, merge, nested, parse_value, replacing};
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -134,15 +134,30 @@ pub(super) fn uses_default(text: &str, variables: &Variables) -> bool {
     })
 }
 
-/// Rejects a path to an access setting that EMQX's schema lacks, since it would replace that setting.
-fn check_path(path: &[String]) -> Result<(), &'static str> {
+/// Whether a path continues into an array without a position.
+fn lacks_position(node: &Node, path: &[String]) -> bool {
+    let Some((key, rest)) = path.split_first() else { return false };
+    let child = match (&node.value, index(key)) {
+        (NodeValue::List(_), None) => return true,
+        (NodeValue::List(items), Some(at)) => items.get(at),
+        (NodeValue::Map(members), _) => members.get(key),
+        _ => None,
+    };
+    child.is_some_and(|child| lacks_position(child, rest))
+}
+
+/// Rejects a path that EMQX's schema lacks, if it would replace other settings.
+fn check_path(config: &Node, path: &[String]) -> Result<(), &'static str> {
+    const POSITION: &str = "add the item's position, as in EMQX_AUTHENTICATION__1__BACKEND";
     match Vec::from_iter(path.iter().map(String::as_str))[..] {
-        ["authentication", key, ..] | ["authorization", "sources", key, ..]
-            if key.parse::<u32>().is_err() =>
-        {
-            Err("add the item's position, as in EMQX_AUTHENTICATION__1__BACKEND")
-        }
         ["authentication", _, "verify_claims", _, ..] => Err("set VERIFY_CLAIMS as a whole"),
+        // These are arrays even if no file says so.
+        ["authentication", key, ..] | ["authorization", "sources", key, ..]
+            if index(key).is_none() =>
+        {
+            Err(POSITION)
+        }
+        _ if lacks_position(config, path) => Err(POSITION),
         _ => Ok(()),
     }
 }
@@ -162,7 +177,7 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
         if path.len() > DEPTH_MAX {
             return Err(at.error(format!("the variable's name has more than {DEPTH_MAX} parts")));
         }
-        check_path(&path).map_err(|advice| {
+        check_path(config, &path).map_err(|advice| {
             at.error(format!("EMQX ignores this variable: remove it, or {advice}"))
         })?;
         let value = match value.as_ref().filter(|it| !is_secret_reference(it)) {

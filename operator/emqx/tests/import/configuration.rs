@@ -105,7 +105,10 @@ spec:
 ---
 kind: Secret
 metadata: {name: users}
-stringData: {all.json: '[{"user_id": "pump", "password": "pw"}]'}
+data:
+  all.json: |
+    W3sidXNlcl9pZCI6ICJwdW1wIiwg
+    InBhc3N3b3JkIjogInB3In1d
 "#;
     let there = imported(&[("emqx.yaml", yaml)]);
     assert_fields(
@@ -218,6 +221,16 @@ fn a_restricting_variable_in_an_unread_file_keeps_the_cluster_closed() {
                 && !public_text(&there).contains("override.yaml:1")
         );
         assert_says(&there, Unsupported, &["override.yaml:2 EMQX_AUTHENTICATION__1__BACKEND"]);
+    }
+}
+
+#[test]
+fn a_restriction_in_an_unread_secret_keeps_the_cluster_closed() {
+    for text in ["authorization {\n no_match = deny\n}", "EMQX_AUTHORIZATION__NO_MATCH=deny"] {
+        let secret = format!("data: {{a: {}}}", data_encoding::BASE64.encode(text.as_bytes()));
+        let there = imported(&[("emqx.conf", ""), ("secret.yaml", &secret)]);
+        assert!(spec(&there)["authentication"][0].is_null(), "{text}");
+        assert_says(&there, Unsupported, &["secret.yaml"]);
     }
 }
 

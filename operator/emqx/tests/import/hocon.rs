@@ -103,6 +103,7 @@ fn a_variable_replaces_a_whole_object() {
         ("EMQX_AUTHORIZATION__SOURCES__1__TYPE=file", false),
         ("EMQX_AUTHORIZATION__SOURCES__1={type = file}", true),
         ("EMQX_AUTHORIZATION={no_match = deny}", true),
+        ("EMQX_AUTHORIZATION='# why\n{no_match = deny}'", true),
         ("EMQX_AUTHORIZATION__SOURCES__1__ENABLE=null", true),
         // EMQX ignores a variable that names no setting.
         (
@@ -120,9 +121,13 @@ fn a_variable_that_emqx_ignores_replaces_no_access_setting() {
     for variable in [
         "AUTHORIZATION__SOURCES__ENABLE",
         "AUTHENTICATION__ENABLE",
+        "EXHOOK__SERVERS__ENABLE",
         "AUTHENTICATION__1__VERIFY_CLAIMS__AUD",
     ] {
-        let error = error(&[("a.env", format!("EMQX_{variable}=false"))]);
+        let error = error(&[
+            ("emqx.conf", "exhook.servers = [{}]"),
+            ("a.env", &format!("EMQX_{variable}=false")),
+        ]);
         assert!(error.contains("a.env:1: EMQX ignores this variable"), "{error}");
     }
     let conf = format!(
@@ -135,7 +140,7 @@ fn a_variable_that_emqx_ignores_replaces_no_access_setting() {
 
 #[test]
 fn a_variable_that_is_a_word_ends_at_a_comment() {
-    for (value, expected) in [("key#2", "key"), ("k:y#2", "k:y#2")] {
+    for (value, expected) in [("key#2", "key"), ("key//2", "key"), ("k://y#2", "k://y#2")] {
         let env = format!("EMQX_AUTHENTICATION__1__SECRET={value}");
         let with = |secret, env: &str| {
             let conf = format!("authentication = [{{mechanism = jwt, secret = {secret:?}}}]");
