@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 
 use broker_config::TemplatePurpose;
 use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
-use operator_migration::{
-    AclRule, Audience, Error, Input, Location, NodeValue, Plan, RuleTopic, Setting,
-};
+use operator_migration::{AclRule, Audience, Error, Location, NodeValue, Plan, RuleTopic, Setting};
 use serde_json::json;
 
 use super::acl_rule::{Rule, Who, parse_file};
 use super::acl_translation::{self, Clients};
 use super::providers::{has_login_acls, has_provider};
-use super::{http, is_acl_file};
+use super::{acl_files, http, is_acl_file};
 use crate::config::container_path;
 use crate::erlang::Term;
 use crate::remote::Remote;
@@ -74,28 +72,6 @@ fn database_rules(source: &Source<'_>) -> Result<Vec<Rule>, Error> {
     Ok(rules.into_iter().map(|(_, rule)| rule).collect())
 }
 
-/// The names and texts of the input's ACL files.
-fn acl_files<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a str, String)> {
-    let names = input.names().filter(|name| name.contains("acl") || name.contains(".conf"));
-    names.filter_map(|name| Some((name, input.text(name).ok().filter(|text| is_acl_file(text))?)))
-}
-
-/// Finds the ACL file. One that matches only by its name must be the input's only one, because a
-/// deployment that the import does not know may install another.
-fn find_acl_file(source: &Source<'_>, path: &str) -> Result<Option<String>, Error> {
-    let Some(name) = source.find(path)? else { return Ok(None) };
-    let (input, full) = (&source.input, container_path(path, ""));
-    let is_certain = source.has_mount_for(path)
-        || input.main.as_ref() == Some(&name)
-        || !input.is_mount_point(&full) && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
-    // An unreadable file gets its own error.
-    input.text(&name)?;
-    if !is_certain {
-        input.check_same(&name, acl_files(input).map(|(other, _)| other))?;
-    }
-    Ok(Some(name))
-}
-
 /// The chain when the configuration names no source.
 fn default_steps<'a>(
     source: &Source<'_>,
@@ -108,10 +84,10 @@ fn default_steps<'a>(
         .clone()
         .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
     let rules = match named
-        .map_or_else(|| find_acl_file(source, DEFAULT_FILE), |name| Ok(Some(name)))?
+        .map_or_else(|| acl_files::find(source, DEFAULT_FILE), |name| Ok(Some(name)))?
     {
         Some(name) => file_rules(source, &name)?,
-        None if let Some(other) = acl_files(&source.input).next() => {
+        None if let Some(other) = acl_files::all(&source.input).next() => {
             let text = "These ACL files were not read. If EMQX uses one, copy it to etc/acl.conf and import again";
             plan.report.about(Unsupported, text, other.0);
             return Ok(vec![Step::Unknown(sources, "Add acl.conf to the input")]);
@@ -151,7 +127,7 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
             "file" if inline.is_set() => {
                 Ok(parse_file(inline.text_or("")?, inline.location(), false)?)
             }
-            "file" => match find_acl_file(source, setting.get("path").text_or(DEFAULT_FILE)?)? {
+            "file" => match acl_files::find(source, setting.get("path").text_or(DEFAULT_FILE)?)? {
                 Some(name) => Ok(file_rules(source, &name)?),
                 None => Err("Add the ACL file to the input"),
             },

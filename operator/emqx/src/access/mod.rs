@@ -1,5 +1,6 @@
 //! Translates authentication and authorisation.
 
+mod acl_files;
 mod acl_rule;
 mod acl_translation;
 mod api_keys;
