@@ -54,6 +54,8 @@ struct Source<'a> {
     config: Node,
     /// Whether the input has the node's own configuration, so that an absent setting has its default.
     is_complete: bool,
+    /// The configuration and deployment files that were parsed.
+    read: BTreeSet<String>,
     /// The directory of the export's tables.
     tables: Option<String>,
     /// The files that were matched to a configured path only by its end.

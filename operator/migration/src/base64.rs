@@ -11,13 +11,22 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
 
 /// Decodes each word and each block of lines that is Base64. The text may be a template or a
 /// script, so it is not parsed.
-pub fn embedded_texts(text: &str) -> impl Iterator<Item = String> + use<> {
+#[must_use]
+pub fn embedded_texts(text: &str) -> Vec<String> {
     let is_other = |next: char| !next.is_ascii_alphanumeric() && !"+/=".contains(next);
-    let lines = Vec::from_iter(text.lines().map(str::trim));
-    let blocks = lines.split(|line| line.contains(is_other)).map(<[_]>::concat);
     // A quoted string escapes its line ends, and may continue after a backslash.
-    let joined = lines.join("\n").replace("\\\n", "").replace("\\r", "").replace("\\n", "");
-    let words = joined.split(is_other).filter_map(decode);
-    let values = words.chain(blocks.filter_map(|it| decode(&it))).filter(|it| !it.is_empty());
-    Vec::from_iter(values).into_iter().map(text_decoding::decode)
+    let joined = String::from_iter(text.split("\\\n").map(str::trim_start));
+    let joined = joined.replace("\\r", "").replace("\\n", "");
+    let block_indent = |line: &str| {
+        (!line.trim().contains(is_other)).then(|| line.len() - line.trim_start().len())
+    };
+    let lines = Vec::from_iter(joined.lines());
+    let blocks =
+        lines.chunk_by(|a, b| block_indent(a).is_some_and(|it| block_indent(b) == Some(it)));
+    let mut values = Vec::new();
+    for block in blocks {
+        let text = String::from_iter(block.iter().map(|line| line.trim()));
+        values.extend(text.split(is_other).filter(|word| !word.is_empty()).filter_map(decode));
+    }
+    values.into_iter().map(text_decoding::decode).collect()
 }

@@ -228,7 +228,7 @@ impl<'a> Input<'a> {
             may_deploy(name)
                 && self
                     .text(name)
-                    .is_ok_and(|text| has(&text) || embedded_texts(&text).any(|it| has(&it)))
+                    .is_ok_and(|text| has(&text) || embedded_texts(&text).iter().any(|it| has(it)))
         })
     }
 

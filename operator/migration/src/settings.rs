@@ -37,6 +37,23 @@ pub enum NodeValue {
     Map(IndexMap<String, Node>),
 }
 
+impl NodeValue {
+    /// Whether it is a variable, unparsed text or an array, which may stand for an object's members.
+    #[must_use]
+    pub fn may_hide_members(&self) -> bool {
+        match self {
+            Self::Map(_) => false,
+            // Some settings are an object or a word, such as `none`.
+            Self::Text(text) => {
+                text.trim_end_matches('=').contains(['{', '[', '=', ' '])
+                    || is_variable(text.as_bytes())
+            }
+            Self::List(items) => !items.is_empty(),
+            Self::Unresolved(_) => true,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     Unread,
@@ -324,18 +341,10 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// Fails if a variable, unparsed text or array stands where an object was expected, since the
-    /// import has then assumed the defaults of all its members.
+    /// Fails if the import has assumed the defaults of members that a value may hide.
     pub(crate) fn check_objects(&self) -> Result<(), Error> {
         let Some(node) = self.node else { return Ok(()) };
-        let may_hide_members = match &node.value {
-            NodeValue::Map(_) => false,
-            // Some settings are an object or a word, such as `none`.
-            NodeValue::Text(text) => text.starts_with(['{', '[']) || is_variable(text.as_bytes()),
-            NodeValue::List(items) => !items.is_empty(),
-            NodeValue::Unresolved(_) => true,
-        };
-        if may_hide_members && node.read_as.get() == Some(Shape::Object) {
+        if node.value.may_hide_members() && node.read_as.get() == Some(Shape::Object) {
             return Err(self.error("must be one section of settings: write them in its place"));
         }
         self.children().iter().try_for_each(Self::check_objects)

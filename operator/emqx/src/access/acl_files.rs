@@ -1,6 +1,7 @@
 //! Finds the ACL file that EMQX uses.
 
-use operator_migration::{Error, Input};
+use operator_migration::Difference::Wider;
+use operator_migration::{Error, Input, Plan, file_name};
 
 use super::is_acl_file;
 use crate::Source;
@@ -14,16 +15,54 @@ pub(super) fn all<'a>(input: &'a Input<'_>) -> impl Iterator<Item = (&'a str, St
 
 /// Finds the ACL file. One that matches only by its name must be the input's only one, because a
 /// deployment that the import does not know may install another.
-pub(super) fn find(source: &Source<'_>, path: &str) -> Result<Option<String>, Error> {
+pub(super) fn find(
+    source: &Source<'_>,
+    path: &str,
+    plan: &mut Plan<'_>,
+) -> Result<Option<String>, Error> {
     let Some(name) = source.find(path)? else { return Ok(None) };
     let (input, full) = (&source.input, container_path(path, ""));
     let is_certain = source.has_mount_for(path)
         || input.main.as_ref() == Some(&name)
         || !input.is_mount_point(&full) && name.rsplit('/').take(2).eq(full.rsplit('/').take(2));
     // An unreadable file gets its own error.
-    input.text(&name)?;
+    let text = input.text(&name)?;
     if !is_certain {
         input.check_same(&name, all(input).map(|(other, _)| other))?;
     }
+    // A named file excludes its alternatives.
+    if input.main.is_none() {
+        note_replacements(source, &full, &text, plan);
+    }
     Ok(Some(name))
+}
+
+/// Reports the unread deployment files that name the ACL file, if the input has other rules for them
+/// to install.
+fn note_replacements(source: &Source<'_>, path: &str, used: &str, plan: &mut Plan<'_>) {
+    let names_it = |text: &str| code(text).any(|line| line.contains(file_name(path)));
+    let has_other_rules = |text: &str| is_acl_file(text) && !has_same_rules(text, used);
+    if source.input.deployment_files(has_other_rules).next().is_none() {
+        return;
+    }
+    // The service's Dockerfile has become a mount, or a volume hides its copy.
+    let is_read = |name: &str| {
+        source.read.contains(name)
+            || file_name(name) == "Dockerfile" && source.input.is_mounted(path)
+    };
+    for name in source.input.deployment_files(names_it).filter(|name| !is_read(name)) {
+        let advice = "These files may install another of the input's ACL files. Keep only the one that EMQX uses";
+        plan.report.about(Wider, advice, name);
+    }
+}
+
+/// The trimmed lines that are neither empty nor comments.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['%', '#']))
+}
+
+/// Whether a text, such as a ConfigMap, has the rules of an ACL file and no others.
+fn has_same_rules(text: &str, acl: &str) -> bool {
+    let [text, acl] = [text, acl].map(|it| Vec::from_iter(code(it)).join("\n"));
+    text.split_once(&acl).is_some_and(|(before, after)| !is_acl_file(before) && !is_acl_file(after))
 }

@@ -84,7 +84,7 @@ fn default_steps<'a>(
         .clone()
         .filter(|name| source.input.text(name).is_ok_and(|it| is_acl_file(&it)));
     let rules = match named
-        .map_or_else(|| acl_files::find(source, DEFAULT_FILE), |name| Ok(Some(name)))?
+        .map_or_else(|| acl_files::find(source, DEFAULT_FILE, plan), |name| Ok(Some(name)))?
     {
         Some(name) => file_rules(source, &name)?,
         None if let Some(other) = acl_files::all(&source.input).next() => {
@@ -127,10 +127,12 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
             "file" if inline.is_set() => {
                 Ok(parse_file(inline.text_or("")?, inline.location(), false)?)
             }
-            "file" => match acl_files::find(source, setting.get("path").text_or(DEFAULT_FILE)?)? {
-                Some(name) => Ok(file_rules(source, &name)?),
-                None => Err("Add the ACL file to the input"),
-            },
+            "file" => {
+                match acl_files::find(source, setting.get("path").text_or(DEFAULT_FILE)?, plan)? {
+                    Some(name) => Ok(file_rules(source, &name)?),
+                    None => Err("Add the ACL file to the input"),
+                }
+            }
             "built_in_database" if source.table("emqx_acl").is_some() => {
                 Ok(database_rules(source)?)
             }

@@ -2,8 +2,7 @@
 //! have EMQX's default, which admits every client and allows every topic.
 
 use operator_migration::Difference::Wider;
-use operator_migration::base64::embedded_texts;
-use operator_migration::{Input, Location, NodeValue, Plan, may_deploy};
+use operator_migration::{Input, Location, NodeValue, Plan, base64, may_deploy};
 
 use super::deployment::Deployment;
 use super::variables::Variables;
@@ -48,11 +47,11 @@ pub(super) fn gaps(
 pub(super) fn unread_variables(
     source: &Source<'_>,
     variables: &Variables,
-    read: &[String],
     plan: &mut Plan<'_>,
 ) -> Vec<String> {
-    let (input, mut gaps) = (&source.input, Vec::new());
+    let (input, read, mut gaps) = (&source.input, &source.read, Vec::new());
     let has_dashboard = read.iter().any(|name| name.ends_with("cluster.hocon"));
+    let is_copy = |text: &str| read.iter().any(|it| input.text(it).is_ok_and(|own| own == text));
     // The tables of an export hold only data.
     let may_set = |name: &&str| may_deploy(name) && !name.contains("/mnesia/");
     for name in input.names().filter(may_set) {
@@ -63,19 +62,16 @@ pub(super) fn unread_variables(
         // Without the dashboard's file, what a script has added is unknown.
         let change = RUNTIME_CHANGES.iter().find(|it| !has_dashboard && text.contains(*it));
         gaps.extend(change.map(|it| format!("{name} {it}")));
-        let is_read = read.iter().any(|it| it == name);
-        let is_copy = || read.iter().any(|it| input.text(it).is_ok_and(|own| own == text));
-        let restricts = |text: String| {
-            has_access_section(&text)
-                || restricting(&text).any(|(_, name, _)| !variables.contains_key(name))
-        };
-        if !is_read
-            && (has_access_section(&text) || embedded_texts(&text).any(restricts))
-            && !is_copy()
-        {
+        let is_read = read.contains(name);
+        let encoded = if is_read { Vec::new() } else { base64::embedded_texts(&text) };
+        let mut texts = encoded.iter().chain([&text]);
+        if !is_read && texts.any(|it| has_access_section(it) && !is_copy(it) || has_chart_key(it)) {
             gaps.push(name.to_owned());
         }
-        for (number, word, value) in restricting(&text) {
+        // An encoded variable has no line in the file.
+        let in_secrets = encoded.iter().flat_map(|it| restricting(it));
+        let in_secrets = in_secrets.map(|(_, word, value)| (0, word, value));
+        for (number, word, value) in restricting(&text).chain(in_secrets) {
             let own = variables.get(word).map(|(value, _)| value.as_deref());
             let setting =
                 source.config.root().get(&word["EMQX_".len()..].replace("__", ".").to_lowercase());
@@ -83,13 +79,16 @@ pub(super) fn unread_variables(
                 Some(NodeValue::Text(text)) => Some(text),
                 _ => None,
             });
+            let is_used = |value| {
+                used.is_some_and(|it| it == value || base64::decode(value) == Some(it.into()))
+            };
             // A named file excludes its alternatives.
             let value = value.filter(|_| !is_read && input.main.is_none());
             let at = Location::of(name).plus(number);
             match value {
                 None if own.is_some() => {}
-                Some(_) if value == used => {}
-                Some(_) if used.is_some() && word.starts_with("EMQX_AUTH") => {
+                Some(value) if is_used(value) => {}
+                Some(_) if used.is_some() && setting.path().starts_with("auth") => {
                     plan.note_line(Wider, overrides::ADVICE, &at);
                 }
                 _ => gaps.push(format!("{at} {word}")),
@@ -97,6 +96,20 @@ pub(super) fn unread_variables(
         }
     }
     gaps
+}
+
+fn is_restricting(variable: &str) -> bool {
+    let variable = variable.to_ascii_uppercase();
+    RESTRICTING.iter().any(|it| variable.starts_with(it))
+}
+
+/// Whether the values of EMQX's chart have a restricting key that the chart turns into a variable.
+fn has_chart_key(text: &str) -> bool {
+    let variable = |line: &str| {
+        let key = line.trim_start_matches([' ', '"']).trim_start_matches("emqx.");
+        format!("EMQX_{}", key.replace('.', "__"))
+    };
+    text.contains("emqxConfig") && text.lines().any(|line| is_restricting(&variable(line)))
 }
 
 /// Whether a text, such as a template or a ConfigMap, has EMQX's section `authentication` or
@@ -127,7 +140,7 @@ fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> 
             let value = rest.trim_start_matches(['"', '\'']).strip_prefix(['=', ':']);
             let value = value.map(|it| it.trim_matches([' ', '"', '\'', '\\', ',']));
             let value = value.filter(|it| !it.is_empty() && !it.contains("${"));
-            RESTRICTING.iter().any(|it| name.starts_with(it)).then_some((number, name, value))
+            is_restricting(name).then_some((number, name, value))
         })
     })
 }

@@ -1,7 +1,7 @@
 //! Parses EMQX's dialect of HOCON. Libraries for HOCON keep no line numbers, and read includes from
 //! any path.
 
-use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue, is_variable};
+use operator_migration::{DEPTH_MAX, Error, Location, Node, NodeValue};
 
 /// The text of the unresolved value that stands for `null` until [`remove_nulls`].
 const NULL: &str = "null";
@@ -52,18 +52,17 @@ pub(super) fn parse_value(text: &str, at: &Location) -> Result<Node, Error> {
                 Err(error) => Err(error),
             }
         }
-        _ => {
-            // A word is valid HOCON, also before a comment.
-            let end = ["#", "//"].iter().filter_map(|it| parser.rest.find(it)).min();
-            parser.rest = parser.rest[..end.unwrap_or(parser.rest.len())].trim_end();
-            let is_word = parser.rest.starts_with(|it: char| it.is_ascii_alphabetic())
-                && parser
-                    .rest
-                    .chars()
-                    .all(|it| it.is_ascii_alphanumeric() || "_.@%-|".contains(it));
-            if is_word { parser.value(0) } else { Ok(plain) }
-        }
+        _ => word(parser.rest).map_or(Ok(plain), |word| Parser { rest: word, ..parser }.value(0)),
     }
+}
+
+/// The word that a variable's value consists of, apart from a comment. Such a value is HOCON.
+pub(super) fn word(text: &str) -> Option<&str> {
+    let end = ["#", "//"].iter().filter_map(|it| text.find(it)).min();
+    let word = text[..end.unwrap_or(text.len())].trim();
+    let is_word = word.starts_with(|it: char| it.is_ascii_alphabetic())
+        && word.chars().all(|it| it.is_ascii_alphanumeric() || "_.@%-|".contains(it));
+    is_word.then_some(word)
 }
 
 /// Makes [`merge`] replace the earlier value with this one, even if both are objects.
@@ -82,6 +81,7 @@ pub(super) fn merge(base: &mut Node, new: Node) {
         NodeValue::Map(members) if !members.contains_key(REPLACES) => members,
         _ => return *base = new,
     };
+    let may_hide_members = base.value.may_hide_members();
     match &mut base.value {
         NodeValue::List(items) if is_indexed => {
             let mut members =
@@ -114,7 +114,7 @@ pub(super) fn merge(base: &mut Node, new: Node) {
         }
         // It may be an object, whose other members would remain.
         NodeValue::Unresolved(text) if text != NULL => text.clear(),
-        NodeValue::Text(text) if is_variable(text.as_bytes()) => {
+        NodeValue::Text(_) if may_hide_members => {
             base.value = NodeValue::Unresolved(String::new());
         }
         // What `base` has overridden in earlier files stays overridden.

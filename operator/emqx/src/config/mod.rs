@@ -163,15 +163,15 @@ pub(crate) fn load<'a>(
         Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
     let config = reader.layers(&layers, inline, is_alone, plan)?;
     check_chains(&config.root())?;
-    let mut read = reader.read;
+    let read = reader.read;
     read.iter()
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
-    read.extend(files);
+    let read = read.into_iter().chain(files).collect();
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
     let mut source =
-        Source { input, config, is_complete: false, tables, guesses: Default::default() };
+        Source { input, config, is_complete: false, read, tables, guesses: Default::default() };
     if !is_alone {
-        gaps.extend(completeness::unread_variables(&source, &variables, &read, plan));
+        gaps.extend(completeness::unread_variables(&source, &variables, plan));
     }
     gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
     source.is_complete = has_node && gaps.is_empty();
@@ -254,6 +254,7 @@ impl Reader<'_> {
         // A substitution has the value of the files, even if a variable overrides that setting.
         resolve(&mut config, self.variables);
         variables::apply(self.variables, &mut config)?;
+        variables::note_comments(self.variables, plan);
         for path in OVERRIDES.iter().filter(|_| !is_alone) {
             if let Some(name) = self.input.find(&format!("{HOME}/{path}"), |_| true)? {
                 hocon::merge(&mut config, self.file(&name, 0)?);

@@ -38,7 +38,8 @@ const FILES: [&str; 4] = ["acl.conf", "emqx.conf", ".hocon", "ctl conf"];
 
 /// Whether the text names a file or variable that can restrict access.
 pub(super) fn names_settings(text: &str) -> bool {
-    RESTRICTING.iter().chain(&FILES).any(|it| text.contains(it))
+    let upper = text.to_ascii_uppercase();
+    RESTRICTING.iter().any(|it| upper.contains(it)) || FILES.iter().any(|it| text.contains(it))
 }
 
 /// Whether a command names such settings, itself or in one of the input's scripts.

@@ -3,11 +3,12 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use operator_migration::Difference::Different;
 use operator_migration::{
-    DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, is_secret_reference,
+    DEPTH_MAX, EXPANSION_BYTES_MAX, Error, Location, Node, NodeValue, Plan, is_secret_reference,
 };
 
-use super::hocon::{index, merge, nested, parse_value, replacing};
+use super::hocon::{index, merge, nested, parse_value, replacing, word};
 
 /// Environment variables by name. A value is `None` if it is not in the input.
 pub(super) type Variables = BTreeMap<String, (Option<String>, Location)>;
@@ -187,4 +188,15 @@ pub(super) fn apply(variables: &Variables, config: &mut Node) -> Result<(), Erro
         merge(config, nested(path, replacing(value)));
     }
     Ok(())
+}
+
+/// Reports the values that end at a comment, which may be an accident in a secret.
+pub(super) fn note_comments(variables: &Variables, plan: &mut Plan<'_>) {
+    let is_cut = |value: &str| word(value).is_some_and(|it| it != value.trim());
+    for (name, (value, at)) in variables {
+        if name.starts_with("EMQX_") && value.as_deref().is_some_and(is_cut) {
+            let text = "EMQX ends these values at # or //, and so does the import. Replace a secret that is then too short";
+            plan.report.about(Different, text, format!("{at} {name}"));
+        }
+    }
 }

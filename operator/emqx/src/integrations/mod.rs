@@ -135,11 +135,14 @@ fn publication(
         "payload": (!payload.is_empty() && (parameters.get("payload").is_set() || selects(query, &payload))).then_some(payload),
     });
     // If a row's fields depend on the message, a missing `retain` would make it a dead letter.
-    let retain = if selects(query, "${_unselected}") { "false" } else { retain };
+    let may_lack_retain = selects(query, "${_unselected}") && !query.has_alias("retain");
     for (key, default, unselected) in [("qos", qos, json!(0)), ("retain", retain, json!(false))] {
         let text = template(parameters.get(key).text_or(default)?);
         match serde_json::from_str::<Value>(&text) {
             Ok(value) => message[key] = value,
+            Err(_) if may_lack_retain && key == "retain" && text == default => {
+                message[key] = unselected
+            }
             Err(_) if selects(query, &text) => message[format!("{key}From")] = text.into(),
             Err(_) => message[key] = unselected,
         }

@@ -235,6 +235,49 @@ fn a_restriction_in_an_unread_secret_keeps_the_cluster_closed() {
 }
 
 #[test]
+fn an_unread_variable_counts_in_any_spelling() {
+    for text in [
+        "docker run -e EMQX_authorization__no_match=deny",
+        "emqxConfig:\n  emqx.authorization.no_match: deny",
+        "emqxConfig:\n  AUTHORIZATION__NO_MATCH: deny",
+    ] {
+        let there = imported(&[("emqx.conf", ""), ("deploy", text)]);
+        assert!(spec(&there)["authentication"][0].is_null(), "{text}");
+    }
+}
+
+#[test]
+fn a_secret_stops_the_import_only_if_it_has_another_value() {
+    let conf = "authorization.no_match = allow";
+    let encode = |text: &str| data_encoding::BASE64.encode(text.as_bytes());
+    let with = |entry: String| try_import(&[("emqx.conf", conf), ("secret.yaml", &entry)], false);
+    assert!(with(format!("a.env: {}", encode("EMQX_AUTHORIZATION__NO_MATCH=deny"))).is_err());
+    for entry in [
+        format!("EMQX_AUTHORIZATION__NO_MATCH: {}", encode("allow")),
+        format!("a: {}", encode(conf)),
+    ] {
+        assert_eq!(spec(&with(entry).unwrap())["authentication"][0]["acceptAll"], true);
+    }
+}
+
+#[test]
+fn an_unread_deployment_that_may_install_other_acl_rules_stops_the_import() {
+    let used = "%% All\n{allow, all}.";
+    let mount = ("prod/values.yaml", "mountPath: /opt/emqx/etc/acl.conf");
+    let with = |other: &str, more: &[_]| {
+        let files = [("etc/emqx.conf", ""), ("etc/acl.conf", used), ("prod/rules.yaml", other)];
+        try_import(&[&files, more].concat(), false).err().map(|it| it.to_string())
+    };
+    let stricter = "{deny, all, all, [\"a\"]}.\n  {allow, all}.";
+    let encoded = data_encoding::BASE64.encode(stricter.as_bytes());
+    for other in [format!("a: |\n  {stricter}"), format!("a: {encoded}")] {
+        assert!(with(&other, &[mount]).is_some_and(|it| it.contains(mount.0)), "{other}");
+        assert_eq!(with(&other, &[]), None);
+    }
+    assert_eq!(with("a: |\n  {allow, all}.\nb: 1", &[mount]), None);
+}
+
+#[test]
 fn a_default_expiry_does_not_become_a_limit_for_messages_with_their_own() {
     let conf = "mqtt.message_expiry_interval = 2s\nretainer.msg_expiry_interval = 2s";
     let there = imported(&[("emqx.conf", conf)]);

@@ -53,7 +53,7 @@ fn an_unknown_section_is_an_error_even_if_one_of_its_members_is_set() {
         for has_member in [false, true] {
             let member = if has_member { format!("{variable}__1=1") } else { String::new() };
             let mut inputs = vec![(own.clone(), format!("{variable}=${{A}}\n{member}"))];
-            for value in ["${other}", "${?A}", "\"{{ a }}\"", "\"${A}\""] {
+            for value in ["${other}", "${?A}", "\"{{ a }}\"", "\"a = 1\"", "\"${A}\""] {
                 inputs.push((format!("{own}\nother.a = 1\n{section} = {value}"), member.clone()));
             }
             for (conf, env) in inputs {
@@ -144,9 +144,11 @@ fn a_variable_that_is_a_word_ends_at_a_comment() {
         let env = format!("EMQX_AUTHENTICATION__1__SECRET={value}");
         let with = |secret, env: &str| {
             let conf = format!("authentication = [{{mechanism = jwt, secret = {secret:?}}}]");
-            json!(imported(&[("emqx.conf", &*conf), ("a.env", env)]).manifests.secrets)
+            imported(&[("emqx.conf", &*conf), ("a.env", env)])
         };
-        assert_eq!(with("other", &env), with(expected, "EMQX_NAME=a"), "{value}");
+        let (there, direct) = (with("other", &env), with(expected, "EMQX_NAME=a"));
+        assert_eq!(json!(there.manifests.secrets), json!(direct.manifests.secrets), "{value}");
+        assert_eq!(there.report.render(9).contains("ends these values"), value != expected);
     }
 }
 

@@ -124,6 +124,11 @@ fn each_action_has_its_own_defaults() {
         &action("SELECT * FROM \"t\"", REPUBLISH),
         &json!({"/republish/qosFrom": "${qos}", "/republish/retainFrom": null}),
     );
+    // The dashboard writes the default.
+    let explicit = r#"{function = republish, args {topic = out, retain = "${retain}"}}"#;
+    let retain = |sql| action(sql, explicit)["republish"]["retainFrom"].take();
+    assert_eq!(retain("FOREACH payload.all FROM \"t\""), json!(null));
+    assert_eq!(retain("SELECT *, flags.retain AS retain FROM \"t\""), "${retain}");
 }
 
 #[test]

@@ -95,6 +95,7 @@ fn restrictions_that_were_not_read_stop_the_import_or_are_reported() {
             ("values.json", format!(r#"{{"config": "{}"}}"#, xml.replace('<', "\\u003c"))),
             ("secret.yaml", format!("data:\n  config.xml: {encoded}")),
             ("wrapped.yaml.j2", format!("a: |\n  {}\nb: {{{{ c }}}}", lines.join("\n  "))),
+            ("apply.sh", format!("a: |\n  {}\nEOF", lines.join("\n  "))),
             ("quoted.yaml", format!("a: \"{}\"", lines.join("\\n\\\n  "))),
             ("secret.json", format!(r#"{{"a": "{}"}}"#, lines.join("\\n"))),
             ("config.xml.template", xml.clone()),
