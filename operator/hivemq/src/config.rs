@@ -156,7 +156,7 @@ fn has_other_value(setting: &Setting<'_>, first: &mut Option<String>) -> bool {
 fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let mqtt = config.get("mqtt");
     let packet = mqtt.get("packets.max-packet-size");
-    plan.limit_packets(packet.number()?.unwrap_or(256 << 20), &packet);
+    plan.limit_packets(packet.number()?.filter(|it| *it > 0).unwrap_or(256 << 20), &packet);
     plan.limit_client_ids(&config.get("restrictions.max-client-id-length"))?;
     plan.limit_queues(50, mqtt.get("queued-messages.max-queue-size").number()?.unwrap_or(1_000));
     let strategy = mqtt.get("queued-messages.strategy");

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use broker_config::text_decoding::decode;
 
-use crate::Error;
-use crate::base64::embedded_texts;
+use crate::{Error, embedded};
 
 /// Reads a file of the input by its name.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<Vec<u8>, String>;
@@ -222,13 +221,13 @@ impl<'a> Input<'a> {
         self.only(names().filter(|name| Some(common(name)) == best))
     }
 
-    /// The files that [`may_deploy`], and whose text satisfies `has`, also as the Base64 of a Secret.
+    /// The files that [`may_deploy`], and whose own or [`embedded`] text satisfies `has`.
     pub fn deployment_files(&self, has: impl Fn(&str) -> bool) -> impl Iterator<Item = &str> {
         self.names().filter(move |name| {
             may_deploy(name)
-                && self
-                    .text(name)
-                    .is_ok_and(|text| has(&text) || embedded_texts(&text).iter().any(|it| has(it)))
+                && self.text(name).is_ok_and(|text| {
+                    has(&text) || embedded::texts(self, name, &text).iter().any(|it| has(it))
+                })
         })
     }
 

@@ -2,7 +2,7 @@
 //! except for key generation.
 
 mod backup;
-pub mod base64;
+pub mod embedded;
 mod error;
 mod input;
 mod manifests;

@@ -47,7 +47,7 @@ fn note_replacements(source: &Source<'_>, path: &str, used: &str, plan: &mut Pla
     }
     // The service's Dockerfile has become a mount, or a volume hides its copy.
     let is_read = |name: &str| {
-        source.read.contains(name)
+        source.input.text(name).is_ok_and(|text| source.has_read(&text))
             || file_name(name) == "Dockerfile" && source.input.is_mounted(path)
     };
     for name in source.input.deployment_files(names_it).filter(|name| !is_read(name)) {

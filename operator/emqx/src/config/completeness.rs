@@ -2,7 +2,7 @@
 //! have EMQX's default, which admits every client and allows every topic.
 
 use operator_migration::Difference::Wider;
-use operator_migration::{Input, Location, NodeValue, Plan, base64, may_deploy};
+use operator_migration::{Input, Location, NodeValue, Plan, embedded, may_deploy};
 
 use super::deployment::Deployment;
 use super::variables::Variables;
@@ -18,6 +18,9 @@ pub(super) const RESTRICTING: [&str; 6] = [
     "EMQX_ZONES__",
     "EMQX_EXHOOK__",
 ];
+
+/// Stands for a value that is assigned, but not shown. It equals no other.
+const UNKNOWN: &str = "\0";
 
 /// What a script can use to change the access settings of a running node.
 const RUNTIME_CHANGES: [&str; 3] = ["api/v5/auth", "ctl conf load", "ctl data import"];
@@ -51,7 +54,6 @@ pub(super) fn unread_variables(
 ) -> Vec<String> {
     let (input, read, mut gaps) = (&source.input, &source.read, Vec::new());
     let has_dashboard = read.iter().any(|name| name.ends_with("cluster.hocon"));
-    let is_copy = |text: &str| read.iter().any(|it| input.text(it).is_ok_and(|own| own == text));
     // The tables of an export hold only data.
     let may_set = |name: &&str| may_deploy(name) && !name.contains("/mnesia/");
     for name in input.names().filter(may_set) {
@@ -63,9 +65,11 @@ pub(super) fn unread_variables(
         let change = RUNTIME_CHANGES.iter().find(|it| !has_dashboard && text.contains(*it));
         gaps.extend(change.map(|it| format!("{name} {it}")));
         let is_read = read.contains(name);
-        let encoded = if is_read { Vec::new() } else { base64::embedded_texts(&text) };
+        let encoded = if is_read { Vec::new() } else { embedded::texts(input, name, &text) };
         let mut texts = encoded.iter().chain([&text]);
-        if !is_read && texts.any(|it| has_access_section(it) && !is_copy(it) || has_chart_key(it)) {
+        if !is_read
+            && texts.any(|it| has_access_section(it) && !source.has_read(it) || has_chart_key(it))
+        {
             gaps.push(name.to_owned());
         }
         // An encoded variable has no line in the file.
@@ -80,7 +84,9 @@ pub(super) fn unread_variables(
                 _ => None,
             });
             let is_used = |value| {
-                used.is_some_and(|it| it == value || base64::decode(value) == Some(it.into()))
+                used.is_some_and(|it| {
+                    it == value || embedded::decode_base64(value) == Some(it.into())
+                })
             };
             // A named file excludes its alternatives.
             let value = value.filter(|_| !is_read && input.main.is_none());
@@ -88,7 +94,7 @@ pub(super) fn unread_variables(
             match value {
                 None if own.is_some() => {}
                 Some(value) if is_used(value) => {}
-                Some(_) if used.is_some() && setting.path().starts_with("auth") => {
+                Some(_) if used.is_some() && decides_access(setting.path()) => {
                     plan.note_line(Wider, overrides::ADVICE, &at);
                 }
                 _ => gaps.push(format!("{at} {word}")),
@@ -96,6 +102,10 @@ pub(super) fn unread_variables(
         }
     }
     gaps
+}
+
+fn decides_access(path: &str) -> bool {
+    ["auth", "ssl_options.verify", "fail_if_no_peer_cert"].iter().any(|it| path.contains(it))
 }
 
 fn is_restricting(variable: &str) -> bool {
@@ -129,18 +139,36 @@ fn has_access_section(text: &str) -> bool {
 fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> {
     let is_code =
         |(_, line): &(_, &str)| line.contains("EMQX_") && !line.trim_start().starts_with("//");
-    (1..).zip(text.lines()).filter(is_code).flat_map(|(number, line)| {
-        let code = line.split('#').next().unwrap_or(line);
-        code.match_indices("EMQX_").filter_map(move |(start, _)| {
-            let rest = &code[start..];
-            let (name, rest) = rest.split_at(
-                rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')
-                    .unwrap_or(rest.len()),
-            );
-            let value = rest.trim_start_matches(['"', '\'']).strip_prefix(['=', ':']);
-            let value = value.map(|it| it.trim_matches([' ', '"', '\'', '\\', ',']));
-            let value = value.filter(|it| !it.is_empty() && !it.contains("${"));
-            is_restricting(name).then_some((number, name, value))
-        })
-    })
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or(line));
+    let next_lines = lines.clone().skip(1).chain([""]);
+    (1..).zip(lines).zip(next_lines).filter(move |(line, _)| is_code(line)).flat_map(
+        |((number, code), next)| {
+            code.match_indices("EMQX_").filter_map(move |(start, _)| {
+                let (before, rest) = code.split_at(start);
+                let (name, rest) = rest.split_at(
+                    rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')
+                        .unwrap_or(rest.len()),
+                );
+                let value = match before.trim_end_matches([' ', '"', '\'', ':']).ends_with("name") {
+                    true => {
+                        Some(entry_value(rest).or_else(|| entry_value(next)).unwrap_or(UNKNOWN))
+                    }
+                    false => assigned(rest).filter(|it| !it.is_empty() && !it.contains("${")),
+                };
+                is_restricting(name).then_some((number, name, value))
+            })
+        },
+    )
+}
+
+/// The value at the start of the text that follows a name.
+fn assigned(text: &str) -> Option<&str> {
+    let value = text.trim_start_matches(['"', '\'']).strip_prefix(['=', ':'])?;
+    Some(value.trim_matches([' ', '"', '\'', '\\', ',']))
+}
+
+/// The `value` that follows the `name` of an entry in a container's `env`.
+fn entry_value(text: &str) -> Option<&str> {
+    let rest = text.trim_start_matches([' ', '"', '\'', ',']).strip_prefix("value")?;
+    assigned(rest.split('}').next()?)
 }

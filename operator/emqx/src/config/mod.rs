@@ -317,6 +317,11 @@ fn resolve(config: &mut Node, variables: &Variables) {
 }
 
 impl Source<'_> {
+    /// Whether a file with this text was parsed.
+    pub(crate) fn has_read(&self, text: &str) -> bool {
+        self.read.iter().any(|name| self.input.text(name).is_ok_and(|own| own == text))
+    }
+
     /// A protocol setting. Listeners use the default zone, which overrides the global section.
     pub(crate) fn mqtt(&self, key: &str) -> Setting<'_> {
         let root = self.config.root();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use operator_migration::base64;
+use operator_migration::embedded::decode_base64;
 use operator_migration::yaml::{documents, is_yaml, scalar};
 use operator_migration::{Error, Input, Location};
 use serde_json::Value;
@@ -64,7 +64,7 @@ fn decode(kind: &str, object: &Value) -> Entries {
     for (field, is_encoded) in fields {
         for (key, value) in object[field].as_object().into_iter().flatten() {
             let Some(text) = value.as_str() else { continue };
-            let content = if *is_encoded { base64::decode(text) } else { Some(text.into()) };
+            let content = if *is_encoded { decode_base64(text) } else { Some(text.into()) };
             entries.extend(content.map(|content| (key.clone(), content)));
         }
     }

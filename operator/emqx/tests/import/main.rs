@@ -14,6 +14,7 @@ mod integrations;
 mod report;
 mod resource;
 mod tls;
+mod unread_files;
 mod users;
 
 use std::collections::BTreeMap;

@@ -21,6 +21,15 @@ const CONFIG: &str = r#"<?xml version="1.0"?>
 </hivemq>"#;
 
 #[test]
+fn a_packet_size_of_zero_is_the_default() {
+    let limit = |config: &str| {
+        spec(&imported(&[("config.xml", config)]))["brokerConfig"]["mqtt"]["packet_bytes_max"]
+            .take()
+    };
+    assert_eq!(limit(&CONFIG.replace("2048", "0")), limit("<hivemq/>"));
+}
+
+#[test]
 fn listeners_and_limits_are_carried_over_however_the_file_was_saved() {
     let there = imported(&[("config.xml", CONFIG)]);
     let spec = spec(&there);
