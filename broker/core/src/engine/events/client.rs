@@ -86,10 +86,13 @@ impl Engine {
             self.emit_of_connection(Event::Connected, id, stamp, fields);
         }
         self.details.forget_packet(id);
-        if self.config.mqtt.emqx_compatibility
-            && let Some(announcement) = self.client_announcement(now, id, "connected", terms())
-        {
-            self.announce_client(now, announcement);
+        if self.config.mqtt.emqx_compatibility {
+            let mut fields = terms();
+            // EMQX's event has seconds, but its topic has milliseconds.
+            fields["expiry_interval"] = json!(u64::from(expiry) * 1_000);
+            if let Some(announcement) = self.client_announcement(now, id, "connected", fields) {
+                self.announce_client(now, announcement);
+            }
         }
     }
 

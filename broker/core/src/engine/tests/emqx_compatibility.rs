@@ -96,6 +96,17 @@ fn client_topics_exist_only_with_the_switch_and_keep_the_client_id_in_one_level(
 }
 
 #[test]
+fn the_connected_topic_has_the_session_expiry_in_milliseconds() {
+    let config = EngineConfig::default().with(|it| it.mqtt.emqx_compatibility = true);
+    let mut rig = Rig::with(config, open_policy());
+    let backend = rig.client("backend");
+    rig.subscribe(backend, CLIENTS, AtMostOnce);
+    rig.connect(returning("device"));
+    let got = rig.received(backend).concat();
+    assert!(got.contains(":3600000"), "{got}");
+}
+
+#[test]
 fn a_client_cannot_forge_a_client_topic() {
     let config = EngineConfig::default().with(|it| it.mqtt.emqx_compatibility = true);
     let acls = [(AclType::PublishClientSend, "$SYS/#", true)];
