@@ -1,6 +1,7 @@
 //! Finds the ACL file that EMQX uses.
 
 use operator_migration::Difference::Wider;
+use operator_migration::yaml::is_yaml;
 use operator_migration::{Error, Input, Plan, file_name};
 
 use super::is_acl_file;
@@ -45,9 +46,13 @@ fn note_replacements(source: &Source<'_>, path: &str, used: &str, plan: &mut Pla
     if source.input.deployment_files(has_other_rules).next().is_none() {
         return;
     }
+    // A copy of a Compose file mounts the files beside it.
+    let is_copy =
+        |name: &str| !is_yaml(name) && source.input.text(name).is_ok_and(|it| source.has_read(&it));
     // The service's Dockerfile has become a mount, or a volume hides its copy.
     let is_read = |name: &str| {
-        source.input.text(name).is_ok_and(|text| source.has_read(&text))
+        source.read.contains(name)
+            || is_copy(name)
             || file_name(name) == "Dockerfile" && source.input.is_mounted(path)
     };
     for name in source.input.deployment_files(names_it).filter(|name| !is_read(name)) {

@@ -1,7 +1,7 @@
 //! Decides whether the input has all of a node's settings. Only then can an absent one be assumed to
 //! have EMQX's default, which admits every client and allows every topic.
 
-use operator_migration::Difference::Wider;
+use operator_migration::Difference::{Different, Wider};
 use operator_migration::{Input, Location, NodeValue, Plan, embedded, may_deploy};
 
 use super::deployment::Deployment;
@@ -18,9 +18,6 @@ pub(super) const RESTRICTING: [&str; 6] = [
     "EMQX_ZONES__",
     "EMQX_EXHOOK__",
 ];
-
-/// Stands for a value that is assigned, but not shown. It equals no other.
-const UNKNOWN: &str = "\0";
 
 /// What a script can use to change the access settings of a running node.
 const RUNTIME_CHANGES: [&str; 3] = ["api/v5/auth", "ctl conf load", "ctl data import"];
@@ -43,6 +40,15 @@ pub(super) fn gaps(
     let is_missing = |target: &&str| input.mounted(target).is_none_or(|name| !input.has(&name));
     gaps.extend(input.mount_points().filter(is_override).filter(is_missing).map(str::to_owned));
     gaps
+}
+
+/// Reports the other deployments in the input, of which the import reads none.
+pub(super) fn note_other_deployments(source: &Source<'_>, plan: &mut Plan<'_>) {
+    let deploys = |text: &str| ["/opt/emqx/", "emqxConfig"].iter().any(|it| text.contains(it));
+    for name in source.input.deployment_files(deploys).filter(|it| !source.read.contains(*it)) {
+        let text = "These files may also configure EMQX. If production runs with other files than the ones that were read, import those";
+        plan.report.about(Different, text, name);
+    }
 }
 
 /// Reports the restricting variables and sections in files that the import has not parsed. Returns those that are
@@ -83,18 +89,20 @@ pub(super) fn unread_variables(
                 Some(NodeValue::Text(text)) => Some(text),
                 _ => None,
             });
-            let is_used = |value| {
+            let is_used = |value: &str| {
                 used.is_some_and(|it| {
-                    it == value || embedded::decode_base64(value) == Some(it.into())
+                    it == value
+                        || it == value.replace("$$", "$")
+                        || embedded::decode_base64(value) == Some(it.into())
                 })
             };
             // A named file excludes its alternatives.
-            let value = value.filter(|_| !is_read && input.main.is_none());
+            let is_rival = !is_read && input.main.is_none();
             let at = Location::of(name).plus(number);
             match value {
-                None if own.is_some() => {}
-                Some(value) if is_used(value) => {}
-                Some(_) if used.is_some() && decides_access(setting.path()) => {
+                _ if own.is_some() && (!is_rival || value.is_none()) => {}
+                Some(value) if is_rival && is_used(value) => {}
+                Some(_) if is_rival && used.is_some() && decides_access(setting.path()) => {
                     plan.note_line(Wider, overrides::ADVICE, &at);
                 }
                 _ => gaps.push(format!("{at} {word}")),
@@ -149,12 +157,10 @@ fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> 
                     rest.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')
                         .unwrap_or(rest.len()),
                 );
-                let value = match before.trim_end_matches([' ', '"', '\'', ':']).ends_with("name") {
-                    true => {
-                        Some(entry_value(rest).or_else(|| entry_value(next)).unwrap_or(UNKNOWN))
-                    }
-                    false => assigned(rest).filter(|it| !it.is_empty() && !it.contains("${")),
-                };
+                // An empty value stands for one that is elsewhere.
+                let of_entry =
+                    || entry_value(rest).or_else(|| entry_value(next)).unwrap_or_default();
+                let value = assigned(rest).or_else(|| before.contains("name").then(of_entry));
                 is_restricting(name).then_some((number, name, value))
             })
         },
@@ -163,12 +169,14 @@ fn restricting(text: &str) -> impl Iterator<Item = (usize, &str, Option<&str>)> 
 
 /// The value at the start of the text that follows a name.
 fn assigned(text: &str) -> Option<&str> {
-    let value = text.trim_start_matches(['"', '\'']).strip_prefix(['=', ':'])?;
+    let value = text.trim_start_matches([' ', '"', '\'']).strip_prefix(['=', ':'])?;
     Some(value.trim_matches([' ', '"', '\'', '\\', ',']))
 }
 
 /// The `value` that follows the `name` of an entry in a container's `env`.
 fn entry_value(text: &str) -> Option<&str> {
     let rest = text.trim_start_matches([' ', '"', '\'', ',']).strip_prefix("value")?;
-    assigned(rest.split('}').next()?)
+    // In flow style, the entry's brace follows the value.
+    let end = rest.rfind('}').filter(|_| rest.matches('}').count() > rest.matches('{').count());
+    assigned(&rest[..end.unwrap_or(rest.len())])
 }

@@ -172,6 +172,7 @@ pub(crate) fn load<'a>(
         Source { input, config, is_complete: false, read, tables, guesses: Default::default() };
     if !is_alone {
         gaps.extend(completeness::unread_variables(&source, &variables, plan));
+        completeness::note_other_deployments(&source, plan);
     }
     gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
     source.is_complete = has_node && gaps.is_empty();

@@ -1,6 +1,6 @@
 //! Files of the input that the import does not parse, but that a deployment may use.
 
-use operator_migration::Difference::Unsupported;
+use operator_migration::Difference::{Different, Unsupported};
 use serde_json::json;
 
 use crate::*;
@@ -103,6 +103,37 @@ fn an_unread_workload_stops_the_import_only_if_its_variable_has_another_value() 
                 assert_eq!(stops(&text), value == "true", "{text}");
             }
         }
-        assert!(stops(&format!("- name: {name}\n  valueFrom: {{secretKeyRef: {{key: a}}}}")));
+        for unknown in [
+            format!("- name: {name}\n  valueFrom: {{secretKeyRef: {{key: a}}}}"),
+            format!("{name}: ${{OTHER}}"),
+            format!("set {{ name = \"{name}\"\n value = \"true\" }}"),
+        ] {
+            assert!(stops(&unknown), "{unknown}");
+        }
     }
+}
+
+#[test]
+fn another_env_file_stops_the_import_only_if_it_changes_an_access_setting() {
+    let environment = json!({"EMQX_AUTHORIZATION__NO_MATCH": "${A}", "EMQX_LOG__X": "${B}"});
+    let compose = json!({"services": {"a": {"image": "emqx", "environment": environment}}});
+    for (other, stops) in [("A=deny", true), ("A=allow\nB=2", false)] {
+        let files = [
+            ("compose.yaml", &*compose.to_string()),
+            (".env", "A=allow\nB=1"),
+            (".env.prod", other),
+        ];
+        let result = try_import(&files, false);
+        assert_eq!(result.is_err_and(|it| it.to_string().contains(".env.prod")), stops, "{other}");
+    }
+}
+
+#[test]
+fn another_deployment_is_reported_and_its_acl_file_stops_the_import() {
+    let compose = "services: {a: {image: emqx, volumes: ['./acl.conf:/opt/emqx/etc/acl.conf']}}";
+    let files =
+        [("compose.yaml", compose), ("acl.conf", "{allow, all}."), ("prod/compose.yaml", compose)];
+    assert_says(&imported(&files), Different, &["prod/compose.yaml"]);
+    let error = error(&[&files[..], &[("prod/acl.conf", "{deny, all}.")]].concat());
+    assert!(error.contains("prod/compose.yaml"), "{error}");
 }
