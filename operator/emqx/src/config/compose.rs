@@ -4,16 +4,14 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use operator_migration::Difference::{Different, Wider};
+use operator_migration::Difference::Different;
 use operator_migration::yaml::{Lines, environment, list, scalar};
-use operator_migration::{
-    EXPANSION_BYTES_MAX, Error, Input, Location, Plan, beside, file_name, may_deploy,
-};
+use operator_migration::{EXPANSION_BYTES_MAX, Error, Input, Location, Plan, beside, file_name};
 use serde_json::Value;
 
 use super::deployment::{Deployment, note_unread};
-use super::overrides;
 use super::variables::{Variables, interpolate, read_env_file, uses_default};
+use super::{env_files, overrides};
 
 const DEFAULTS: &str = "These variables have their defaults. If production sets other values, put them in .env and import again";
 
@@ -100,34 +98,6 @@ fn mounted_files(file: &str, service: &Value, document: &Value) -> Vec<(String, 
     files
 }
 
-/// Reports the env files with which `docker compose --env-file` would give other access settings.
-fn note_other_env_files(
-    input: &Input<'_>,
-    service: &Value,
-    project: &Variables,
-    plan: &mut Plan<'_>,
-) {
-    let variables =
-        environment(service).into_iter().filter(|(name, _)| overrides::names_settings(name));
-    let mut texts = Vec::from_iter(variables.filter_map(|(_, value)| value));
-    let volumes = list(&service["volumes"]).map(Value::to_string);
-    texts.extend(volumes.filter(|it| it.contains("/etc")));
-    texts.extend(list(&service["env_file"]).map(Value::to_string));
-    let room = Cell::new(EXPANSION_BYTES_MAX);
-    let is_env_file = |name: &&str| may_deploy(name) && file_name(name).contains(".env");
-    for name in input.names().filter(is_env_file) {
-        let own = read_env_file(name, &input.text(name).unwrap_or_default(), &Variables::new());
-        let other = project.clone().into_iter().chain(own).collect();
-        let differs = |text: &String| {
-            let used = interpolate(text, project, false, &room);
-            used.is_some() && used != interpolate(text, &other, false, &room)
-        };
-        if texts.iter().any(differs) {
-            plan.report.about(Wider, overrides::ADVICE, name);
-        }
-    }
-}
-
 pub(super) fn read(
     input: &mut Input<'_>,
     file: &str,
@@ -142,7 +112,6 @@ pub(super) fn read(
         None => Variables::new(),
     };
     project.insert("PWD".to_owned(), (Some(".".to_owned()), Location::of(file)));
-    note_other_env_files(input, service, &project, plan);
     let room = Cell::new(EXPANSION_BYTES_MAX);
     let expand = |value: &str| interpolate(value, &project, false, &room);
     let (mut variables, mut gaps) = (Variables::new(), Vec::new());
@@ -170,6 +139,7 @@ pub(super) fn read(
         }
         variables.insert(name, (expand(&value), at));
     }
+    env_files::note_alternatives(input, file, service, &project, &read_files, plan);
     let copies = overrides::dockerfile(input, file, &service["build"], plan);
     gaps.extend(copies.is_none().then(|| lines.of("build")));
     let (mut files, volumes) = (copies.unwrap_or_default(), volumes(service, expand));

@@ -4,6 +4,7 @@ mod completeness;
 mod compose;
 mod conflicts;
 mod deployment;
+mod env_files;
 mod hocon;
 mod objects;
 mod overrides;

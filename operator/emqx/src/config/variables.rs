@@ -79,7 +79,7 @@ fn quoted(text: &str) -> Option<(String, usize)> {
     None
 }
 
-/// Replaces `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. `None` if a value is unknown.
+/// Replaces `$NAME`, `${NAME}`, `${NAME:-DEFAULT}` and `${NAME:+OTHER}`. `None` if a value is unknown.
 ///
 /// Docker passes an env file on as it is, so `is_lenient` keeps an unknown lower-case name, such
 /// as EMQX's `${username}`.
@@ -108,6 +108,12 @@ pub(super) fn interpolate(
                 text = rest.strip_prefix('$').unwrap_or(rest);
             }
             Some(Some("")) if modifier.starts_with(":-") => made += default?,
+            Some(value) if modifier.trim_start_matches(':').starts_with('+') => {
+                if !value?.is_empty() || modifier.starts_with('+') {
+                    made +=
+                        modifier.split_once('+').map(|it| it.1).filter(|it| !it.contains('$'))?;
+                }
+            }
             Some(value) => {
                 room.set(room.get().checked_sub(value?.len())?);
                 made += value?;

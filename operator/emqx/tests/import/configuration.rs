@@ -208,6 +208,15 @@ fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
 }
 
 #[test]
+fn a_compose_alternative_replaces_the_value_of_a_variable_that_is_set() {
+    let compose = "services: {a: {image: emqx, environment: ['EMQX_MQTT__MAX_INFLIGHT=1${A:+2}']}}";
+    for (env, expected) in [("A=9", 12), ("A=", 1)] {
+        let there = imported(&[("compose.yaml", compose), (".env", env)]);
+        assert_eq!(spec(&there)["sessions"]["inflightMax"], expected);
+    }
+}
+
+#[test]
 fn a_default_expiry_does_not_become_a_limit_for_messages_with_their_own() {
     let conf = "mqtt.message_expiry_interval = 2s\nretainer.msg_expiry_interval = 2s";
     let there = imported(&[("emqx.conf", conf)]);

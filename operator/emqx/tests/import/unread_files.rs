@@ -115,16 +115,27 @@ fn an_unread_workload_stops_the_import_only_if_its_variable_has_another_value() 
 
 #[test]
 fn another_env_file_stops_the_import_only_if_it_changes_an_access_setting() {
-    let environment = json!({"EMQX_AUTHORIZATION__NO_MATCH": "${A}", "EMQX_LOG__X": "${B}"});
-    let compose = json!({"services": {"a": {"image": "emqx", "environment": environment}}});
-    for (other, stops) in [("A=deny", true), ("A=allow\nB=2", false)] {
-        let files = [
-            ("compose.yaml", &*compose.to_string()),
-            (".env", "A=allow\nB=1"),
-            (".env.prod", other),
-        ];
-        let result = try_import(&files, false);
-        assert_eq!(result.is_err_and(|it| it.to_string().contains(".env.prod")), stops, "{other}");
+    let variables = ["EMQX_AUTHORIZATION__NO_MATCH=${A:-deny}", "EMQX_LOG__X=${B}"];
+    for (key, value) in [("environment", json!(variables)), ("env_file", json!("node"))] {
+        let compose = json!({"services": {"a": {"image": "emqx", key: value}}}).to_string();
+        let node = if key == "env_file" { variables.join("\n") } else { String::new() };
+        let files = [("compose.yaml", &*compose), ("node", &node), (".env", "A=allow\nB=1")];
+        assert_says(&imported(&files), Different, &["Access settings have values from"]);
+        for (name, text, stops) in [
+            (".env.prod", "A=deny", true),
+            ("env/production", "A=deny", true),
+            (".env.prod", "B=2", true),
+            (".env.prod", "A=allow\nB=2", false),
+            ("web/.env", "B=2", false),
+            (".env.template", "A=", false),
+        ] {
+            let result = try_import(&[&files[..], &[(name, text)]].concat(), false);
+            assert_eq!(
+                result.is_err_and(|it| it.to_string().contains(name)),
+                stops,
+                "{name} {text}"
+            );
+        }
     }
 }
 
