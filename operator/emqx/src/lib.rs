@@ -54,6 +54,8 @@ struct Source<'a> {
     config: Node,
     /// Whether the input has the node's own configuration, so that an absent setting has its default.
     is_complete: bool,
+    /// EMQX's major version, if an image or an export shows it.
+    version: Option<u32>,
     /// The configuration and deployment files that were parsed.
     read: BTreeSet<String>,
     /// The directory of the export's tables.

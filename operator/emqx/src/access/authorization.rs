@@ -157,6 +157,30 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
     Ok(steps)
 }
 
+/// The value of `no_match`, whose default is `allow` only before EMQX 6.
+fn allows_unmatched(
+    source: &Source<'_>,
+    section: &Setting<'_>,
+    plan: &mut Plan<'_>,
+) -> Result<bool, Error> {
+    let no_match = section.get("no_match");
+    // Without the node's configuration, it is unknown whether the default applies.
+    if no_match.is_set() || !source.is_complete {
+        return Ok(no_match.one_of(&["deny", "allow"])? == "allow");
+    }
+    let text = match source.version {
+        Some(..6) => return Ok(true),
+        Some(_) => {
+            "authorization.no_match is deny, the default of EMQX 6 and of the image tag latest. If you run EMQX 5, put its version in the tag"
+        }
+        None => {
+            "authorization.no_match is allow, the default of EMQX 5. If you run EMQX 6, set it to deny and import again"
+        }
+    };
+    plan.report.add(Different, text);
+    Ok(source.version.is_none())
+}
+
 /// Makes every identity provider ask the service. Returns whether that is possible.
 fn add_service(
     source: &Source<'_>,
@@ -384,12 +408,7 @@ pub(super) fn add(
         has_rules: false,
         has_service: false,
     };
-    // Without the node's configuration, it is unknown whether the default applies.
-    let default = if source.is_complete { "allow" } else { "deny" };
-    let no_match = section
-        .get("no_match")
-        .parsed("allow or deny", |it| ["deny", "allow"].iter().position(|own| *own == it))?;
-    let (mut allows_rest, mut is_over) = (no_match.map_or(default == "allow", |it| it == 1), false);
+    let (mut allows_rest, mut is_over) = (allows_unmatched(source, &section, plan)?, false);
     for step in &steps {
         match step {
             Step::Unknown(setting, _) if chain.is_overridden_by(setting, is_over, plan) => {

@@ -15,7 +15,11 @@ fn restricting_texts(input: &Input<'_>, service: &Value, env_files: &[String]) -
     let variables = environment(service).into_iter().filter(|(name, _)| names_settings(name));
     let mut texts =
         Vec::from_iter(variables.map(|(name, value)| value.unwrap_or(format!("${name}"))));
-    texts.extend(list(&service["volumes"]).map(Value::to_string).filter(|it| it.contains("/etc")));
+    texts.extend(
+        list(&service["volumes"])
+            .map(Value::to_string)
+            .filter(|it| ["/etc", "/opt/emqx/data"].iter().any(|dir| it.contains(dir))),
+    );
     texts.extend(list(&service["env_file"]).map(Value::to_string));
     for text in env_files.iter().filter_map(|name| input.text(name).ok()) {
         texts.extend(text.lines().filter(|line| names_settings(line)).map(str::to_owned));

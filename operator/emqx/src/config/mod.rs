@@ -11,6 +11,7 @@ mod overrides;
 mod paths;
 mod resource;
 mod variables;
+mod version;
 
 use operator_migration::Difference::{Different, Note, Unsupported};
 use operator_migration::yaml::is_yaml;
@@ -151,17 +152,16 @@ pub(crate) fn load<'a>(
     let in_export =
         exported.as_ref().map(|dir| format!("{dir}/cluster.hocon")).filter(|it| input.has(it));
     let found = [layers[0].clone(), layers[1].clone().or(in_export.clone()), layers[2].clone()];
-    let mut gaps = completeness::gaps(&input, &deployment, &found);
+    let gaps = completeness::gaps(&input, &deployment, &found);
     // An export may have only some sections, so it does not replace the file.
     layers.insert(2, in_export);
     let Deployment { variables, config: inline, image, service, files, .. } = deployment;
-    let version = image
-        .rsplit_once(':')
-        .and_then(|(_, tag)| tag.trim_start_matches('v').split_once('.')?.0.parse::<u32>().ok());
-    check_version(version.is_some_and(|major| major < 5), deployed.as_deref())?;
+    let tagged = version::of_image(&image);
+    check_version(tagged.is_some_and(|major| major < 5), deployed.as_deref())?;
+    let version = version::find(&input, &image, exported.as_deref());
     read.extend(deployed);
     let mut reader =
-        Reader { input: &input, variables: &variables, read, is_version_known: version.is_some() };
+        Reader { input: &input, variables: &variables, read, is_version_known: tagged.is_some() };
     let config = reader.layers(&layers, inline, is_alone, plan)?;
     check_chains(&config.root())?;
     let read = reader.read;
@@ -169,15 +169,33 @@ pub(crate) fn load<'a>(
         .for_each(|name| plan.report.about(Note, "These configuration files were read", name));
     let read = read.into_iter().chain(files).collect();
     let tables = exported.map(|dir| format!("{dir}/mnesia"));
-    let mut source =
-        Source { input, config, is_complete: false, read, tables, guesses: Default::default() };
-    if !is_alone {
-        gaps.extend(completeness::unread_variables(&source, &variables, plan));
-        completeness::note_other_deployments(&source, plan);
+    let mut source = Source {
+        input,
+        config,
+        is_complete: false,
+        version,
+        read,
+        tables,
+        guesses: Default::default(),
+    };
+    source.is_complete =
+        is_complete(&source, gaps, (!is_alone).then_some(&variables), plan) && has_node;
+    Ok((source, service))
+}
+
+/// Reports the `gaps`. With the `variables` that were read, it looks for more in the other files.
+fn is_complete(
+    source: &Source<'_>,
+    mut gaps: Vec<String>,
+    variables: Option<&Variables>,
+    plan: &mut Plan<'_>,
+) -> bool {
+    if let Some(variables) = variables {
+        gaps.extend(completeness::unread_variables(source, variables, plan));
+        completeness::note_other_deployments(source, plan);
     }
     gaps.iter().for_each(|item| plan.report.about(Unsupported, GAPS, item));
-    source.is_complete = has_node && gaps.is_empty();
-    Ok((source, service))
+    gaps.is_empty()
 }
 
 fn find_layers(

@@ -42,8 +42,13 @@ pub(crate) fn table(rows: &str) -> Vec<u8> {
 
 /// An export with these tables, whose built-in database has the users and their rules.
 pub(crate) fn archive(tables: &[(&str, Vec<u8>)]) -> Vec<u8> {
+    archive_of("5.8.0", CONF, tables)
+}
+
+pub(crate) fn archive_of(version: &str, conf: &str, tables: &[(&str, Vec<u8>)]) -> Vec<u8> {
     let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));
-    let files = [("META.hocon", "version = \"5.8.0\""), ("cluster.hocon", CONF)];
+    let meta = format!("edition = ce\nversion = {version:?}");
+    let files = [("META.hocon", &*meta), ("cluster.hocon", conf)];
     let files = files.map(|(name, text)| (name.to_owned(), text.as_bytes()));
     for (name, content) in
         files.into_iter().chain(tables.iter().map(|(name, it)| (format!("mnesia/{name}"), &it[..])))

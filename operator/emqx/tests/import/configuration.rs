@@ -194,7 +194,7 @@ fn a_deployment_whose_settings_are_missing_gets_no_default_that_allows() {
         ("extends: {file: base.yaml, service: a}", [false, false]),
     ] {
         let compose = format!(
-            "{{services: {{a: {{image: emqx, {service}}}}}, configs: {{main: {{file: closed.conf}}}}}}"
+            "{{services: {{a: {{image: emqx:5.8, {service}}}}}, configs: {{main: {{file: closed.conf}}}}}}"
         );
         // An unread file with these sections would close the cluster by itself.
         let closed = if service.starts_with("configs") { closed } else { "" };
@@ -214,6 +214,29 @@ fn a_compose_alternative_replaces_the_value_of_a_variable_that_is_set() {
         let there = imported(&[("compose.yaml", compose), (".env", env)]);
         assert_eq!(spec(&there)["sessions"]["inflightMax"], expected);
     }
+}
+
+#[test]
+fn unmatched_topics_are_denied_by_default_since_emqx_6() {
+    let images =
+        ["emqx:5", "r:5000/emqx:5.8.0", "emqx/emqx-enterprise:6.0.0", "emqx:latest", "emqx"];
+    for (image, allows) in images.into_iter().zip([true, true, false, false, false]) {
+        let compose = format!("services: {{a: {{image: '{image}'}}}}");
+        let there = imported(&[("compose.yaml", &*compose), ("etc/acl.conf", "")]);
+        assert_eq!(
+            spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow",
+            allows,
+            "{image}"
+        );
+    }
+    for (version, allows) in [("5.8.0", true), ("6.0.0", false)] {
+        let export = ("emqx-export-1.tar.gz", archive::archive_of(version, "", &[]));
+        let there =
+            try_import(&[("emqx.conf", Vec::new()), ("acl.conf", Vec::new()), export], false)
+                .unwrap();
+        assert_eq!(spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow", allows);
+    }
+    assert_says(&imported(&[("emqx.conf", "")]), Different, &["If you run EMQX 6"]);
 }
 
 #[test]
