@@ -20,6 +20,8 @@ fn restricting_texts(input: &Input<'_>, service: &Value, env_files: &[String]) -
             .map(Value::to_string)
             .filter(|it| ["/etc", "/opt/emqx/data"].iter().any(|dir| it.contains(dir))),
     );
+    // The version determines the defaults.
+    texts.push(service["image"].to_string());
     texts.extend(list(&service["env_file"]).map(Value::to_string));
     for text in env_files.iter().filter_map(|name| input.text(name).ok()) {
         texts.extend(text.lines().filter(|line| names_settings(line)).map(str::to_owned));

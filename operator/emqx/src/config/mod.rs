@@ -158,7 +158,7 @@ pub(crate) fn load<'a>(
     let Deployment { variables, config: inline, image, service, files, .. } = deployment;
     let tagged = version::of_image(&image);
     check_version(tagged.is_some_and(|major| major < 5), deployed.as_deref())?;
-    let version = version::find(&input, &image, exported.as_deref());
+    let version = version::find(&input, &image, exported.as_deref(), plan);
     read.extend(deployed);
     let mut reader =
         Reader { input: &input, variables: &variables, read, is_version_known: tagged.is_some() };

@@ -1,9 +1,19 @@
 //! Finds EMQX's major version, which determines its defaults.
 
-use operator_migration::Input;
+use operator_migration::Difference::Wider;
+use operator_migration::{Input, Plan};
 
+/// Words of the restrictions that EMQX 6 has added.
+const NEW_RESTRICTIONS: [&[&str]; 3] = [
+    &["security_profile", "hardened"],
+    &["namespace_as_mountpoint"],
+    &["default_listener_address"],
+];
+
+/// A tag without a dot, such as a date, may be a project's own.
 fn major(version: &str) -> Option<u32> {
-    version.trim_start_matches('v').split(['.', '-']).next()?.parse().ok()
+    let major = version.trim_start_matches('v').split(['.', '-']).next()?.parse().ok()?;
+    (version.contains('.') || (5..10).contains(&major)).then_some(major)
 }
 
 fn tag(image: &str) -> &str {
@@ -16,11 +26,29 @@ pub(super) fn of_image(image: &str) -> Option<u32> {
     major(tag(image))
 }
 
-/// The later of the image's and the export's. Without either, the tag `latest` is at least 6.
-pub(super) fn find(input: &Input<'_>, image: &str, export: Option<&str>) -> Option<u32> {
+/// The later of the image's and the export's, where the tag `latest` counts as 6. Also reports what
+/// shows that EMQX may have restrictions which the import does not know.
+pub(super) fn find(
+    input: &Input<'_>,
+    image: &str,
+    export: Option<&str>,
+    plan: &mut Plan<'_>,
+) -> Option<u32> {
     let meta = export.and_then(|dir| input.text(&format!("{dir}/META.hocon")).ok());
     let of_export = meta
         .and_then(|it| major(it.split_once("version")?.1.split('"').find(|it| it.contains('.'))?));
-    let is_latest = !image.is_empty() && tag(image) == "latest";
-    of_export.max(of_image(image)).or(is_latest.then_some(6))
+    let version = of_export.max(of_image(image));
+    let advice = "The import does not know the restrictions that EMQX 6 has added, such as the hardened profile and namespaces. Compare the result with your settings";
+    if let Some(major @ 6..) = version {
+        plan.report.about(Wider, advice, format!("EMQX {major}"));
+    }
+    let has_one = |text: &str| {
+        let text = text.to_ascii_lowercase();
+        let mut lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', '%']));
+        lines.any(|line| {
+            NEW_RESTRICTIONS.iter().any(|words| words.iter().all(|it| line.contains(it)))
+        })
+    };
+    input.deployment_files(has_one).for_each(|name| plan.report.about(Wider, advice, name));
+    version.max((!image.is_empty() && tag(image) == "latest").then_some(6))
 }

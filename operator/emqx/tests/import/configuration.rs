@@ -222,7 +222,7 @@ fn unmatched_topics_are_denied_by_default_since_emqx_6() {
         ["emqx:5", "r:5000/emqx:5.8.0", "emqx/emqx-enterprise:6.0.0", "emqx:latest", "emqx"];
     for (image, allows) in images.into_iter().zip([true, true, false, false, false]) {
         let compose = format!("services: {{a: {{image: '{image}'}}}}");
-        let there = imported(&[("compose.yaml", &*compose), ("etc/acl.conf", "")]);
+        let there = try_import(&[("compose.yaml", &*compose), ("etc/acl.conf", "")], true).unwrap();
         assert_eq!(
             spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow",
             allows,
@@ -232,11 +232,28 @@ fn unmatched_topics_are_denied_by_default_since_emqx_6() {
     for (version, allows) in [("5.8.0", true), ("6.0.0", false)] {
         let export = ("emqx-export-1.tar.gz", archive::archive_of(version, "", &[]));
         let there =
-            try_import(&[("emqx.conf", Vec::new()), ("acl.conf", Vec::new()), export], false)
+            try_import(&[("emqx.conf", Vec::new()), ("acl.conf", Vec::new()), export], true)
                 .unwrap();
         assert_eq!(spec(&there)["policy"]["defaultAccess"]["publish"] == "Allow", allows);
     }
     assert_says(&imported(&[("emqx.conf", "")]), Different, &["If you run EMQX 6"]);
+}
+
+#[test]
+fn emqx_6_stops_the_import_because_its_restrictions_are_unknown() {
+    for file in [
+        ("compose.yaml", "services: {a: {image: 'emqx/emqx:6.3.1'}}"),
+        ("emqx.env", "EMQX_SECURITY_PROFILE=hardened"),
+        ("base.hocon", "mqtt.namespace_as_mountpoint = true"),
+        ("base.hocon", "node.default_listener_address = loopback"),
+    ] {
+        assert!(error(&[("emqx.conf", ""), file]).contains("EMQX 6 has added"), "{file:?}");
+    }
+    let compose = ("compose.yaml", "services: {a: {image: 'emqx:${V}'}}");
+    assert!(error(&[compose, (".env", "V=5.8.6"), (".env.prod", "V=6.3.2")]).contains(".env.prod"));
+    for tag in ["v1", "20260901"] {
+        imported(&[compose, (".env", &format!("V={tag}"))]);
+    }
 }
 
 #[test]
