@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::tls::host_names;
 use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
-use operator_pki::CertificateFacts;
+use operator_pki::{CertificateFacts, with_complete_chains};
 use serde_json::{Value, json};
 
 use crate::units::parse_millis;
@@ -290,8 +290,14 @@ fn add_client_ca(
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
     let setting = listener.get("ssl_options.cacertfile");
+    let is_partial = listener
+        .get("ssl_options.partial_chain")
+        .value()
+        .is_some_and(|it| !matches!(it, NodeValue::Text(text) if text == "false"));
+    // Dunlin trusts an intermediate without its root, whereas EMQX by default does not.
     let pem =
-        source.pem(&setting)?.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
+        source.pem(&setting)?.map(|pem| if is_partial { pem } else { with_complete_chains(&pem) });
+    let pem = pem.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
     if !plan.adopts_other_ca(pem.as_deref()) {
         plan.client_ca = plan.client_ca.take().or(pem.clone());
     }
@@ -300,6 +306,8 @@ fn add_client_ca(
         (ClientCertificates::Login, Some(pem)) => {
             by_ca.entry(pem).or_default().push(name.to_owned());
             let text = "These listeners require a certificate, whose Common Name is the username. Clients must send that username or none, and it must not be an MqttUser's";
+            plan.report.about(Different, text, listener.describe());
+            let text = "Of several Common Names, only the first is the username, whereas EMQX joins them. Such devices share a username, and their bans and rules miss them: set certificates.identity, and rename those";
             plan.report.about(Different, text, listener.describe());
         }
         (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}

@@ -109,6 +109,21 @@ pub(crate) fn is_signed_by(pem: &[u8], issuer: &[u8]) -> Result<bool, String> {
             || leaf.verify_signature(Some(key)).is_ok()))
 }
 
+/// The certificates of a bundle that chain to a self-signed one in it, in their order.
+#[must_use]
+pub fn with_complete_chains(bundle: &str) -> String {
+    let all = Vec::from_iter(bundle.split_inclusive("-----END CERTIFICATE-----"));
+    let signs = |issuer: usize, at: usize| {
+        is_signed_by(all[at].as_bytes(), all[issuer].as_bytes()) == Ok(true)
+    };
+    let (mut issuers, mut rest): (Vec<_>, Vec<_>) = (0..all.len()).partition(|at| signs(*at, *at));
+    while let Some(issuer) = issuers.pop() {
+        issuers.extend(rest.extract_if(.., |at| signs(issuer, *at)));
+    }
+    let is_kept = |(at, part): &(usize, &&str)| !rest.contains(at) || part.trim().is_empty();
+    all.iter().enumerate().filter(is_kept).map(|(_, part)| *part).collect()
+}
+
 /// Whether the first certificate of `pem` may sign others.
 pub(crate) fn is_authority(pem: &[u8]) -> Result<bool, String> {
     let der = first_certificate(pem)?;

@@ -1,6 +1,6 @@
 //! Server and client certificates.
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use crate::*;
 
@@ -51,6 +51,29 @@ fn a_certificate_that_is_the_only_credential_brings_its_own_ca() {
     );
     let secret = spec["authentication"][0]["certificates"]["caSecretRef"]["name"].as_str().unwrap();
     assert_eq!(there.manifests.secrets[secret]["ca.crt"], ca.as_bytes());
+}
+
+#[test]
+fn an_intermediate_is_trusted_only_with_its_root() {
+    let chain = |name: &str| {
+        let parameters = |name: &str| {
+            let mut parameters = CertificateParams::default();
+            parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            parameters.distinguished_name.push(DnType::CommonName, name);
+            parameters
+        };
+        let [key, own] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let root = parameters(name).self_signed(&key).unwrap().pem();
+        let issuer = Issuer::new(parameters(name), key);
+        [root, parameters("intermediate").signed_by(&own, &issuer).unwrap().pem()]
+    };
+    let ([root, own], [_, foreign]) = (chain("devices"), chain("public"));
+    let conf = "mqtt.peer_cert_as_username = cn
+        listeners.ssl.default.ssl_options {verify = verify_peer, cacertfile = a.crt}";
+    let there = imported(&[("emqx.conf", conf), ("a.crt", &format!("{own}{foreign}{root}"))]);
+    let bundle = there.manifests.secrets.values().find_map(|it| it.get("ca.crt")).unwrap();
+    assert_eq!(String::from_utf8_lossy(bundle), own + &root);
+    assert_says(&there, operator_migration::Difference::Different, &["Of several Common Names"]);
 }
 
 #[test]
