@@ -3,12 +3,9 @@
 use operator_migration::Difference::Wider;
 use operator_migration::{Input, Plan};
 
-/// Words of the restrictions that EMQX 6 has added.
-const NEW_RESTRICTIONS: [&[&str]; 3] = [
-    &["security_profile", "hardened"],
-    &["namespace_as_mountpoint"],
-    &["default_listener_address"],
-];
+/// The settings of the restrictions that EMQX 6 has added.
+const NEW_RESTRICTIONS: [&str; 3] =
+    ["emqx_security_profile", "namespace_as_mountpoint", "default_listener_address"];
 
 /// A tag without a dot, such as a date, may be a project's own.
 fn major(version: &str) -> Option<u32> {
@@ -45,9 +42,7 @@ pub(super) fn find(
     let has_one = |text: &str| {
         let text = text.to_ascii_lowercase();
         let mut lines = text.lines().filter(|line| !line.trim_start().starts_with(['#', '%']));
-        lines.any(|line| {
-            NEW_RESTRICTIONS.iter().any(|words| words.iter().all(|it| line.contains(it)))
-        })
+        lines.any(|line| NEW_RESTRICTIONS.iter().any(|it| line.contains(it)))
     };
     input.deployment_files(has_one).for_each(|name| plan.report.about(Wider, advice, name));
     version.max((!image.is_empty() && tag(image) == "latest").then_some(6))

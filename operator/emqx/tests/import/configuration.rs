@@ -244,6 +244,7 @@ fn emqx_6_stops_the_import_because_its_restrictions_are_unknown() {
     for file in [
         ("compose.yaml", "services: {a: {image: 'emqx/emqx:6.3.1'}}"),
         ("emqx.env", "EMQX_SECURITY_PROFILE=hardened"),
+        ("pod.yaml", "- name: EMQX_SECURITY_PROFILE\n  value: hardened"),
         ("base.hocon", "mqtt.namespace_as_mountpoint = true"),
         ("base.hocon", "node.default_listener_address = loopback"),
     ] {
