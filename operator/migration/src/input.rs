@@ -67,15 +67,16 @@ pub fn file_name(path: &str) -> &str {
 }
 
 /// Whether a file could start a broker or set its variables. Only documents, examples, logs,
-/// backups, ignore files and archives cannot.
+/// backups, ignore files, archives and EMQX's tables cannot.
 #[must_use]
 pub fn may_deploy(name: &str) -> bool {
     const OTHERS: [&str; 14] = [
         ".md", ".adoc", ".rst", ".html", ".pdf", ".log", ".gz", ".tgz", ".zip", ".jar", ".bak",
         ".orig", "~", "ignore",
     ];
-    let name = file_name(name).to_ascii_lowercase();
-    !OTHERS.iter().any(|end| name.ends_with(end))
+    let (is_table, name) = (name.contains("/mnesia/"), file_name(name).to_ascii_lowercase());
+    !is_table
+        && !OTHERS.iter().any(|end| name.ends_with(end))
         && !name.contains(".log.")
         && (name.ends_with("ml")
             || !name.split('.').any(|part| ["example", "sample", "readme", "dist"].contains(&part)))

@@ -60,9 +60,7 @@ pub(super) fn unread_variables(
 ) -> Vec<String> {
     let (input, read, mut gaps) = (&source.input, &source.read, Vec::new());
     let has_dashboard = read.iter().any(|name| name.ends_with("cluster.hocon"));
-    // The tables of an export hold only data.
-    let may_set = |name: &&str| may_deploy(name) && !name.contains("/mnesia/");
-    for name in input.names().filter(may_set) {
+    for name in input.names().filter(|name| may_deploy(name)) {
         let Ok(text) = input.text(name) else {
             gaps.push(name.to_owned());
             continue;

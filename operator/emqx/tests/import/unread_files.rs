@@ -140,6 +140,12 @@ fn another_env_file_stops_the_import_only_if_it_changes_an_access_setting() {
 }
 
 #[test]
+fn the_data_in_a_table_is_not_searched_for_settings() {
+    let table = ("data/mnesia/retained.DCD", "namespace_as_mountpoint /opt/emqx/");
+    assert!(!imported(&[("emqx.conf", ""), table]).report.render(9).contains(table.0));
+}
+
+#[test]
 fn another_deployment_is_reported_and_its_acl_file_stops_the_import() {
     let compose = "services: {a: {image: emqx, volumes: ['./acl.conf:/opt/emqx/etc/acl.conf']}}";
     let files =
