@@ -357,6 +357,7 @@ spec:
                                 enum:
                                   - "CommonName"
                                   - "LastCommonName"
+                                  - "AllCommonNames"
                                   - "DNS"
                                   - "URI"
                                   - "Email"

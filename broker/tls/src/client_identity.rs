@@ -41,6 +41,10 @@ fn candidates(field: CertificateField, certificate: &CertificateDer<'_>) -> Vec<
     match field {
         CertificateField::CommonName => common().collect(),
         CertificateField::LastCommonName => common().rev().collect(),
+        CertificateField::AllCommonNames => {
+            let all: Option<Vec<_>> = common_names(certificate).into_iter().collect();
+            Vec::from_iter(all.map(|names| names.join(",")))
+        }
         // A wildcard identifies no single client.
         CertificateField::Dns => {
             dns_names(certificate).into_iter().filter(|name| !name.contains('*')).collect()

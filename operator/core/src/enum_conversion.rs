@@ -46,7 +46,9 @@ same_variants! {
     latest::TemplateMethod => TemplateMethod { Post, Get }
     extension::OnFailure => OnHookFailure { Refuse, Continue }
     integration::WhenFull => WhenFull { DropOldest, DropNewest }
-    latest::CertificateField => CertificateField { CommonName, LastCommonName, Dns, Uri, Email }
+    latest::CertificateField => CertificateField {
+        CommonName, LastCommonName, AllCommonNames, Dns, Uri, Email
+    }
     remote::TlsMode => TlsMode { VerifyFull, VerifyCa, Require, Disable }
     rule::HttpMethod => HttpMethod { Post, Put, Patch, Get, Delete }
     schema::Compatibility => Compatibility {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::tls::host_names;
 use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
-use operator_pki::{CertificateFacts, with_complete_chains};
+use operator_pki::{CertificateFacts, with_complete_chains, with_intermediates};
 use serde_json::{Value, json};
 
 use crate::units::parse_millis;
@@ -242,8 +242,8 @@ fn add_server_certificate(
     listener: &Setting<'_>,
     plan: &mut Plan<'_>,
 ) -> Result<(), Error> {
-    let [certificate, key] =
-        ["certfile", "keyfile"].map(|key| listener.get("ssl_options").get(key));
+    let [certificate, key, bundle] =
+        ["certfile", "keyfile", "cacertfile"].map(|key| listener.get("ssl_options").get(key));
     if !certificate.is_set() {
         return Ok(());
     }
@@ -271,6 +271,7 @@ fn add_server_certificate(
         [certificate, key].iter().for_each(|setting| plan.note(Unsupported, text, setting));
         return Ok(());
     };
+    let pem = with_intermediates(&pem, &source.pem(&bundle)?.unwrap_or_default(), plan.options.now);
     let name = plan.secret(
         &format!("server-{}", facts.serial_number),
         [("tls.crt", pem.into()), ("tls.key", key_pem.into())],
@@ -307,8 +308,6 @@ fn add_client_ca(
             by_ca.entry(pem).or_default().push(name.to_owned());
             let text = "These listeners require a certificate, whose Common Name is the username. Clients must send that username or none, and it must not be an MqttUser's";
             plan.report.about(Different, text, listener.describe());
-            let text = "Of several Common Names, only the first is the username, whereas EMQX joins them. Such devices share a username, and their bans and rules miss them: set certificates.identity, and rename those";
-            plan.report.about(Different, text, listener.describe());
         }
         (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}
         _ => {
@@ -325,7 +324,7 @@ fn add_certificate_provider(pem: String, listeners: &[String], plan: &mut Plan<'
     let provider = json!({
         "name": format!("certificates-{}", listeners[0]),
         "listeners": listeners,
-        "certificates": {"caSecretRef": {"name": secret}},
+        "certificates": {"caSecretRef": {"name": secret}, "identity": {"field": "AllCommonNames"}},
     });
     plan.push("authentication", provider);
 }

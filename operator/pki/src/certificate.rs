@@ -109,10 +109,32 @@ pub(crate) fn is_signed_by(pem: &[u8], issuer: &[u8]) -> Result<bool, String> {
             || leaf.verify_signature(Some(key)).is_ok()))
 }
 
+/// Splits PEM text after each certificate.
+fn blocks(pem: &str) -> impl Iterator<Item = &str> {
+    pem.split_inclusive("-----END CERTIFICATE-----")
+}
+
+/// Appends the intermediates that `chain` lacks from `bundle`, apart from expired ones.
+#[must_use]
+pub fn with_intermediates(chain: &str, bundle: &str, now: Timestamp) -> String {
+    let signs =
+        |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
+    let is_current =
+        |pem: &str| CertificateFacts::from_pem(pem.as_bytes()).is_ok_and(|it| it.not_after > now);
+    let mut rest = Vec::from_iter(blocks(bundle).filter(|it| is_current(it) && !signs(it, it)));
+    let mut last = blocks(chain).filter(|it| is_current(it)).last().unwrap_or_default();
+    let mut chain = chain.to_owned();
+    while let Some(at) = rest.iter().position(|issuer| signs(issuer, last)) {
+        last = rest.remove(at);
+        chain = format!("{}\n{}\n", chain.trim_end(), last.trim());
+    }
+    chain
+}
+
 /// The certificates of a bundle that chain to a self-signed one in it, in their order.
 #[must_use]
 pub fn with_complete_chains(bundle: &str) -> String {
-    let all = Vec::from_iter(bundle.split_inclusive("-----END CERTIFICATE-----"));
+    let all = Vec::from_iter(blocks(bundle));
     let signs = |issuer: usize, at: usize| {
         is_signed_by(all[at].as_bytes(), all[issuer].as_bytes()) == Ok(true)
     };

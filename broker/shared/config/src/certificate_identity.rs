@@ -27,6 +27,8 @@ pub enum CertificateField {
     CommonName,
     /// A Common Name, searching from the last, which is the most specific in Active Directory.
     LastCommonName,
+    /// All Common Names, joined with commas as in EMQX.
+    AllCommonNames,
     /// A DNS name in the Subject Alternative Name, in lower case.
     Dns,
     /// A URI in the Subject Alternative Name, such as a SPIFFE ID.

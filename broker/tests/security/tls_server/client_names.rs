@@ -1,6 +1,8 @@
 //! Selection of the username from a certificate's names.
 
-use broker_config::CertificateField::{CommonName, Dns, Email, LastCommonName, Uri};
+use broker_config::CertificateField::{
+    AllCommonNames, CommonName, Dns, Email, LastCommonName, Uri,
+};
 use broker_config::{CertificateIdentity, CertificateUsername};
 use broker_tls::{SearchFields, username};
 use rustls::pki_types::CertificateDer;
@@ -22,11 +24,15 @@ fn the_first_name_of_the_field_that_matches_the_pattern_is_the_user_name() {
     let names = "DNS:*.a.example,DNS:One.A.example,DNS:two.b.example,email:Ann+x@A.example,\
                  URI:spiffe://a/b,URI:urn:dev:7";
     let many = certificate("/CN=Devices/CN=pump-7", "0x800", names);
+    let unprintable = certificate("'/CN=Devices/CN=a\tb'", "0x2000", "DNS:a");
     let workload = certificate("/", "0x2000", "URI:spiffe://a/ns/b");
     for (certificate, field, pattern, expected) in [
         (&many, CommonName, None, Some("Devices")),
         (&many, CommonName, Some("pump-*"), Some("7")),
         (&many, LastCommonName, None, Some("pump-7")),
+        (&many, AllCommonNames, None, Some("Devices,pump-7")),
+        (&unprintable, AllCommonNames, None, None),
+        (&workload, AllCommonNames, None, None),
         (&many, Dns, None, Some("one.a.example")),
         (&many, Dns, Some("*.B.example"), Some("two")),
         (&many, Dns, Some("*.c.example"), None),

@@ -178,6 +178,8 @@ pub enum CertificateField {
     CommonName,
     /// A Common Name, searching from the last, which is the most specific in Active Directory.
     LastCommonName,
+    /// All Common Names, joined with commas as in EMQX.
+    AllCommonNames,
     /// A DNS name in the Subject Alternative Name, in lower case.
     #[serde(rename = "DNS")]
     Dns,

@@ -11,6 +11,26 @@ fn authority() -> (String, String) {
     (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem())
 }
 
+/// A root, its intermediate, an expired issue of that, and a server's certificate and key, as PEM.
+fn chain(name: &str) -> [String; 5] {
+    let parameters = |name: &str, year| {
+        let mut parameters = CertificateParams::default();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.distinguished_name.push(DnType::CommonName, name);
+        parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+        parameters
+    };
+    let [root_key, own_key, server_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let root = parameters(name, 2100).self_signed(&root_key).unwrap().pem();
+    let issuer = Issuer::new(parameters(name, 2100), root_key);
+    let [current, expired] = [2100, 2020]
+        .map(|year| parameters("intermediate", year).signed_by(&own_key, &issuer).unwrap().pem());
+    let issuer = Issuer::new(parameters("intermediate", 2100), own_key);
+    let server = CertificateParams::new(["mqtt.example.com".to_owned()]).unwrap();
+    let server = server.signed_by(&server_key, &issuer).unwrap().pem();
+    [root, current, expired, server, server_key.serialize_pem()]
+}
+
 #[test]
 fn a_listener_never_accepts_a_certificate_that_it_rejected() {
     let ((a, key), (b, _)) = (authority(), authority());
@@ -51,29 +71,37 @@ fn a_certificate_that_is_the_only_credential_brings_its_own_ca() {
     );
     let secret = spec["authentication"][0]["certificates"]["caSecretRef"]["name"].as_str().unwrap();
     assert_eq!(there.manifests.secrets[secret]["ca.crt"], ca.as_bytes());
+    let identity = &spec["authentication"][0]["certificates"]["identity"];
+    assert_eq!(identity, &json!({"field": "AllCommonNames"}));
 }
 
 #[test]
 fn an_intermediate_is_trusted_only_with_its_root() {
-    let chain = |name: &str| {
-        let parameters = |name: &str| {
-            let mut parameters = CertificateParams::default();
-            parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            parameters.distinguished_name.push(DnType::CommonName, name);
-            parameters
-        };
-        let [key, own] = [(); 2].map(|()| KeyPair::generate().unwrap());
-        let root = parameters(name).self_signed(&key).unwrap().pem();
-        let issuer = Issuer::new(parameters(name), key);
-        [root, parameters("intermediate").signed_by(&own, &issuer).unwrap().pem()]
-    };
-    let ([root, own], [_, foreign]) = (chain("devices"), chain("public"));
+    let ([root, own, ..], [_, foreign, ..]) = (chain("devices"), chain("public"));
     let conf = "mqtt.peer_cert_as_username = cn
         listeners.ssl.default.ssl_options {verify = verify_peer, cacertfile = a.crt}";
     let there = imported(&[("emqx.conf", conf), ("a.crt", &format!("{own}{foreign}{root}"))]);
     let bundle = there.manifests.secrets.values().find_map(|it| it.get("ca.crt")).unwrap();
     assert_eq!(String::from_utf8_lossy(bundle), own + &root);
-    assert_says(&there, operator_migration::Difference::Different, &["Of several Common Names"]);
+}
+
+#[test]
+fn a_server_certificate_gets_its_current_intermediate_from_the_ca_file() {
+    let ([root, own, expired, server, key], [_, foreign, ..]) = (chain("public"), chain("devices"));
+    let conf = "listeners.ssl.default.ssl_options {certfile = a.crt, keyfile = a.key, cacertfile = ca.crt}";
+    let whole = format!("{server}{own}");
+    for (certificate, bundle, expected) in [
+        (server.as_str(), format!("{root}{foreign}{expired}{own}"), &whole),
+        (server.trim_end(), own.clone(), &whole),
+        (&whole, format!("{own}{root}"), &whole),
+        (&server, foreign.clone(), &server),
+    ] {
+        let files =
+            [("emqx.conf", conf), ("a.crt", certificate), ("a.key", &key), ("ca.crt", &bundle)];
+        let there = imported(&files);
+        let chain = there.manifests.secrets.values().find_map(|it| it.get("tls.crt")).unwrap();
+        assert_eq!(&String::from_utf8_lossy(chain), expected);
+    }
 }
 
 #[test]
