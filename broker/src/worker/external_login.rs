@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker_certificates::name::{common_name, subject_name};
+use broker_certificates::name::{joined_common_names, subject_name};
 use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest};
 use broker_logins::{Permissions, Placeholders, ProviderRequest};
 use broker_policy::external_user::{in_realm, mounted};
@@ -117,7 +117,7 @@ impl Worker {
                 "proto_name",
                 Some(if request.version.is_v31() { "MQIsdp" } else { "MQTT" }.to_owned()),
             ),
-            ("cert_common_name", certificate.and_then(common_name).map(|it| it.to_string())),
+            ("cert_common_name", certificate.and_then(joined_common_names)),
             ("cert_subject", certificate.and_then(subject_name).map(|it| it.to_string())),
         ];
         Some(Arc::new(

@@ -19,8 +19,8 @@ use broker_tls::{ExternalCertificate, NoDataReceived, username, valid_from};
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
 const HANDSHAKE_RECORD: u8 = 22;
 
-/// WebSocket subprotocols, the one that is preferred first.
-const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
+/// WebSocket subprotocols, in order of preference. The last three are EMQX's.
+const SUBPROTOCOLS: [&str; 5] = ["mqtt", "mqttv3.1", "mqtt-v5", "mqtt-v3.1.1", "mqtt-v3"];
 
 /// The handshake result: the transport and the client's certificate identity.
 type Greeted = (Transport, ConnectionOrigin, Option<Box<ExternalCertificate>>);

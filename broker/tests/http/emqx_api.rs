@@ -41,6 +41,11 @@ fn a_backend_publishes_with_its_login_and_its_acls_apply() {
     assert!(answer.status() == 403 && results[2]["id"].is_string(), "{results}");
     assert_eq!(device.message().1, b"t");
     assert_eq!(device.message_before_ping(), None, "an invalid bulk request publishes nothing");
+
+    let retained = json!({"topic": "kept", "payload": "x", "qos": 1, "retain": true});
+    check(&curl.post(PUBLISH, &retained.to_string()), 202, "");
+    device.subscribe("kept", 0);
+    next(&mut device, |it| assert!(it.retain && it.payload == b"x"));
 }
 
 #[test]

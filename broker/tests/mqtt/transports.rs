@@ -135,8 +135,9 @@ fn a_websocket_must_offer_mqtt() {
     let tcp = || connect_tcp(address(&node.places[2])).unwrap();
     assert_eq!(upgrade(tcp(), Some("chat")).err(), Some(400));
     assert_eq!(upgrade(tcp(), None).err(), Some(400));
-    let (_, chosen) = upgrade(tcp(), Some("mqttv3.1")).ok().unwrap();
-    assert_eq!(chosen, "mqttv3.1");
+    for other in ["mqttv3.1", "mqtt-v3", "mqtt-v3.1.1", "mqtt-v5"] {
+        assert_eq!(upgrade(tcp(), Some(other)).ok().unwrap().1, other);
+    }
     // A non-HTTP connection is closed without affecting the others.
     let mut stranger = Client::Plain(tcp());
     stranger.send(&connect("stranger", Some("pump"), b"secret", true));

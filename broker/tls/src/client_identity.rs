@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_certificates::CertificateFields;
 use broker_certificates::hosts::{dns_names, names};
-use broker_certificates::name::{client_name, common_names, subject_name};
+use broker_certificates::name::{client_name, common_names, joined_common_names, subject_name};
 use broker_config::{CertificateField, CertificateIdentity, CertificateUsername};
 use rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
@@ -41,10 +41,7 @@ fn candidates(field: CertificateField, certificate: &CertificateDer<'_>) -> Vec<
     match field {
         CertificateField::CommonName => common().collect(),
         CertificateField::LastCommonName => common().rev().collect(),
-        CertificateField::AllCommonNames => {
-            let all: Option<Vec<_>> = common_names(certificate).into_iter().collect();
-            Vec::from_iter(all.map(|names| names.join(",")))
-        }
+        CertificateField::AllCommonNames => Vec::from_iter(joined_common_names(certificate)),
         // A wildcard identifies no single client.
         CertificateField::Dns => {
             dns_names(certificate).into_iter().filter(|name| !name.contains('*')).collect()

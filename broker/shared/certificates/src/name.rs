@@ -87,6 +87,13 @@ pub fn client_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     common_names(certificate).into_iter().next()?
 }
 
+/// The [`common_names`] joined with commas, as in EMQX; `None` if one of them is unusable.
+#[must_use]
+pub fn joined_common_names(certificate: &CertificateDer<'_>) -> Option<String> {
+    let names: Vec<_> = common_names(certificate).into_iter().collect::<Option<_>>()?;
+    Some(names.join(","))
+}
+
 /// The only one of the [`common_names`]; `None` if there are several. Brokers and administrators
 /// need an unambiguous name.
 #[must_use]

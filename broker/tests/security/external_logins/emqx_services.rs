@@ -2,9 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
-use broker_config::{HttpAuthorization, HttpTemplate, RawProvider};
+use broker_config::{
+    Authentication, ClientCertificates, HttpAuthorization, HttpTemplate, RawProvider,
+};
 use mqtt_client::{Message, Options, QoS, Session};
+use rcgen::{DnType, KeyPair};
 use serde_json::{Value, json};
+use test_kit::certificates::{ALWAYS, Ca, named};
 use test_servers::Web;
 
 use super::{broker, code, log_in, may_publish, source};
@@ -95,6 +99,30 @@ fn the_services_get_the_requests_that_emqx_would_send() {
     let asked = |action, topic| json!({"user": "ann", "action": action, "topic": topic, "qos": "1", "retain": "false", "site": "north"});
     let login = json!({"user": "ann", "password": "pw", "clientId": "ann", "ip": "127.0.0.1"});
     assert_eq!(service.take(), [login, asked("publish", "a/allow"), asked("subscribe", "b/allow")]);
+}
+
+#[test]
+fn a_service_gets_all_common_names_of_a_certificate() {
+    let (service, ca, dir) =
+        (Service::start(), Ca::root("Directory"), tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("ca.crt"), &ca.pem).unwrap();
+    let mut provider = service.provider(false);
+    let body = json!({"password": "${password}", "name": "${cert_common_name}"});
+    provider.http_template.as_mut().unwrap().body = Some(body.to_string().as_str().into());
+    let brokers = Broker::cluster_with(1, |raw| {
+        raw.authentication = vec![provider.clone()];
+        raw.tls.as_mut().unwrap().client_ca = Some(dir.path().join("ca.crt"));
+        raw.listeners[1].authentication = vec![Authentication::Password];
+        raw.listeners[1].client_certificates = Some(ClientCertificates::Required);
+    });
+    brokers[0].until_feature_level(9);
+    let mut params = named("Users", &[], ALWAYS);
+    params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "ann");
+    let leaf = ca.certify(&params, &KeyPair::generate().unwrap());
+    let device = brokers[0].pki.showing(leaf.chain, leaf.key);
+    let mut client = Client::secure(brokers[0].process.listener("secure"), &device);
+    assert_eq!(client.connect("a", Some("ann"), b"pw"), 0);
+    assert_eq!(service.take(), [json!({"password": "pw", "name": "Users,ann"})]);
 }
 
 #[test]
