@@ -184,6 +184,21 @@ spec:
                         - "Json"
                         - "Influx"
                       type: "string"
+                    querySecretRef:
+                      description: "Appended to each request's query, percent-encoded: `key=VALUE`; default key: `query`."
+                      properties:
+                        "key":
+                          description: "The key within the Secret."
+                          maxLength: 253
+                          type: "string"
+                        name:
+                          description: "The name of the Secret."
+                          maxLength: 253
+                          minLength: 1
+                          type: "string"
+                      required:
+                        - "name"
+                      type: "object"
                     "tls":
                       default:
                         mode: "VerifyFull"

@@ -379,3 +379,17 @@ async fn a_last_error_is_removed_once_no_broker_reports_it() {
     world.until("the error is removed", |world| !has_error(world)).await;
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_secret_query_reaches_only_brokers_that_know_it() {
+    let (world, running) = pipeline(8);
+    put_secret(&world, "hook", &[("query", "key=4711")]);
+    apply(&world, "sink/hook", "http: {url: 'https://hook', querySecretRef: {name: hook}}");
+    until(&world, "sink/hook", "Ready", "BrokersTooOld").await;
+    assert_eq!(record(&world, "sink/hook"), Value::Null);
+    world.brokers.set_feature_level(9);
+    push(&world, "upgraded").await;
+    let has_query = |world: &World| reads(world, "sink/hook", "/http/query/file", "key=4711");
+    world.until("the brokers have the query", has_query).await;
+    running.stop().await;
+}

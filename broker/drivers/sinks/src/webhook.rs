@@ -33,6 +33,12 @@ pub(crate) struct Webhook {
 
 struct Service(Endpoint);
 
+/// What the sink adds to every request, from the current contents of its files.
+struct Common {
+    headers: HeaderMap,
+    query: Option<String>,
+}
+
 impl Webhook {
     pub(crate) fn new(config: &HttpSink, spec: &SinkSpec) -> Result<Self> {
         let link = Link::new(Service(Endpoint::new(&config.url, &config.tls)?), spec);
@@ -48,9 +54,8 @@ impl Webhook {
         self.config.json_array || self.config.lines.is_some()
     }
 
-    /// Builds the sink's headers from the current contents of their files.
-    async fn headers(&self) -> Result<HeaderMap> {
-        let HttpSink { username, password, bearer_token, .. } = &self.config;
+    async fn common(&self) -> Result<Common> {
+        let HttpSink { username, password, bearer_token, query, .. } = &self.config;
         let mut headers = HeaderMap::new();
         if let Some(username) = optional_secret(username.as_ref()).await? {
             let password = optional_secret(password.as_ref()).await?.unwrap_or_default();
@@ -66,7 +71,15 @@ impl Webhook {
             let value = secret(value).await?.parse().map_err(|e| Failure::from(e).at(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);
         }
-        Ok(headers)
+        let query = optional_secret(query.as_ref()).await?.map(|it| it.to_string());
+        // An invalid query must not make every message a dead letter.
+        if query
+            .as_ref()
+            .is_some_and(|it| it.contains('#') || format!("/?{it}").parse::<Uri>().is_err())
+        {
+            return Err(Failure::Source("the sink's query is invalid: percent-encode it".into()));
+        }
+        Ok(Common { headers, query })
     }
 
     /// Sends the requests sequentially.
@@ -74,14 +87,14 @@ impl Webhook {
         &self,
         items: &[Item<'_>],
         calls: &[&HttpRequest],
-        headers: &HeaderMap,
+        common: &Common,
     ) -> Vec<Outcome> {
         let runs = bisect::runs(calls, |a, b| {
             self.is_batched() && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
         });
         let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
-            match self.request(items, calls, headers) {
+            match self.request(items, calls, common) {
                 Ok(request) => evaluate(self.send(request).await?, calls[0].is_path_fixed),
                 Err(failure) => Ok(Outcome::refused(failure.text())),
             }
@@ -107,7 +120,7 @@ impl Webhook {
         &self,
         items: &[Item<'_>],
         calls: &[&HttpRequest],
-        common: &HeaderMap,
+        common: &Common,
     ) -> Result<Request<Bytes>> {
         let first = calls[0];
         let (body, content_type) = if self.config.json_array {
@@ -123,12 +136,13 @@ impl Webhook {
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, content_type.parse()?);
         }
-        headers.extend(common.clone());
+        headers.extend(common.headers.clone());
         for (name, value) in &first.headers {
             let value = HeaderValue::from_bytes(value).map_err(|e| Failure::from(e).at(name))?;
             headers.insert(name.parse::<HeaderName>()?, value);
         }
-        let target = join(self.link.pool.protocol().0.target(), &first.path);
+        let target =
+            join(self.link.pool.protocol().0.target(), &first.path, common.query.as_deref());
         let mut request =
             Request::builder().method(first.method.as_str()).uri(target).body(body.into())?;
         *request.headers_mut() = headers;
@@ -139,7 +153,7 @@ impl Webhook {
 impl Driver for Webhook {
     fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            self.headers().await?;
+            self.common().await?;
             self.link.send(None).await.map(drop)
         })
     }
@@ -151,12 +165,12 @@ impl Driver for Webhook {
     ) -> BoxFuture<'a, Result<Vec<Outcome>>> {
         Box::pin(async move {
             let calls = requests!(items, Http);
-            let headers = self.headers().await?;
+            let common = self.common().await?;
             let connections = if ordered || self.is_batched() { 1 } else { self.connections_max };
             let share = items.len().div_ceil(connections);
             let mut shares = Vec::new();
             for (items, calls) in items.chunks(share).zip(calls.chunks(share)) {
-                shares.push(self.send_all(items, calls, &headers));
+                shares.push(self.send_all(items, calls, &common));
             }
             Ok(join_all(shares).await.concat())
         })
@@ -214,12 +228,14 @@ fn evaluate(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
     }
 }
 
-/// Appends an action's path and query to those of the sink's URL.
-fn join(base: &Uri, suffix: &str) -> String {
+/// Appends an action's path and query to those of the sink's URL, and then the sink's `secret` query.
+fn join(base: &Uri, suffix: &str, secret: Option<&str>) -> String {
     let (path, query) = suffix.split_once('?').map_or((suffix, None), |(p, q)| (p, Some(q)));
     let start = if path.is_empty() { base.path() } else { base.path().trim_end_matches('/') };
     let mut target = format!("{start}{path}");
-    for (mark, query) in ["?", "&"].into_iter().zip(base.query().into_iter().chain(query)) {
+    for (mark, query) in
+        ["?", "&", "&"].into_iter().zip([base.query(), query, secret].into_iter().flatten())
+    {
         target.extend([mark, query]);
     }
     target

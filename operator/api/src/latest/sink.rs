@@ -77,6 +77,9 @@ pub struct HttpSink {
     /// A token for `Authorization: Bearer`; default key: `token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bearer_token_secret_ref: Option<SecretKeyRef>,
+    /// Appended to each request's query, percent-encoded: `key=VALUE`; default key: `query`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub query_secret_ref: Option<SecretKeyRef>,
     /// Additional request headers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 0, max = 16))]

@@ -177,13 +177,14 @@ fn http(
 ) -> config::HttpSink {
     let credentials = Credentials::new(spec.credentials_secret_ref.as_ref(), files, find);
     let Login { username, password, tls } = credentials.login(&spec.tls, "password");
-    let token = spec.bearer_token_secret_ref.as_ref();
+    let (token, query) = (spec.bearer_token_secret_ref.as_ref(), spec.query_secret_ref.as_ref());
     config::HttpSink {
         url: spec.url.clone(),
         username,
         password,
         tls,
         bearer_token: token.map(|at| from_file(files.key(at, "token", Content::Text))),
+        query: query.map(|at| from_file(files.key(at, "query", Content::Text))),
         json_array: spec.json_array,
         lines: spec.lines.map(|format| match format {
             LineFormat::Influx => config::LineFormat::Influx,

@@ -38,6 +38,9 @@ impl Declared for MqttSink {
         if record.0.http.as_ref().is_some_and(|http| http.lines.is_some()) {
             others.require_level_9("spec.http.lines")?;
         }
+        if record.0.http.as_ref().is_some_and(|http| http.query.is_some()) {
+            others.require_level_9("spec.http.querySecretRef")?;
+        }
         record.0.validate().map(|()| Vec::new()).map_err(invalid)
     }
 

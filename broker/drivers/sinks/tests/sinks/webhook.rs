@@ -111,6 +111,22 @@ async fn a_request_has_the_joined_url_its_key_and_the_present_token() {
 }
 
 #[tokio::test]
+async fn a_secret_query_is_appended_and_an_invalid_one_keeps_the_message_waiting() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let query = Some(Secret::File { file: file.path().into() });
+    let (_web, seen, sink) = start(HttpSink { query, ..HttpSink::default() });
+    let request = [Request::Http(HttpRequest { path: "?c=2".into(), ..call("x") })];
+    for invalid in ["token=a b", "token=a#b"] {
+        std::fs::write(&file, invalid).unwrap();
+        expect(&sink, &request, &["Unavailable…percent-encode"]).await;
+    }
+    std::fs::write(&file, "token=a%20b\n").unwrap();
+    expect(&sink, &request, &[OK]).await;
+    let paths = Vec::from_iter(seen.lock().unwrap().drain(..).map(|(it, _)| it.path));
+    assert_eq!(paths, ["/in/?key=1&c=2&token=a%20b"]);
+}
+
+#[tokio::test]
 async fn a_batch_shares_the_allowed_connections() {
     let (username, password) = (Some("a".into()), Some("b".into()));
     let (_web, seen, sink) = start(HttpSink { username, password, ..HttpSink::default() });

@@ -86,6 +86,7 @@ impl SinkSpec {
         if let Some(http) = &mut self.http {
             let login = [&mut http.username, &mut http.password, &mut http.bearer_token];
             secrets.extend(login.into_iter().flatten().chain(http.headers.values_mut()));
+            secrets.extend(&mut http.query);
         }
         secrets
     }
@@ -278,6 +279,9 @@ pub struct HttpSink {
     pub password: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
     pub bearer_token: Option<Secret>,
+    /// Appended to each request's query, percent-encoded: `key=VALUE`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub query: Option<Secret>,
     /// Whether to batch bodies into one request, as a JSON array.
     pub json_array: bool,
     /// Batches JSON bodies into one request, as lines in this format.
