@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use operator_migration::{Error, Input, Options};
 
 use super::Target;
@@ -168,6 +170,40 @@ pub(super) const TABLE_TARGET: Target = Target {
     bytes_max: 1_024,
 };
 
+/// Imports an export whose tables have one row, which is a term in Erlang's external format.
+pub(super) const EXPORT_TARGET: Target = Target {
+    name: "emqx_export",
+    check: |row| {
+        let length = (row.len() as u32).to_be_bytes();
+        let archive = export(&[TABLE_START, &length, b"bWLA", row].concat());
+        import_all(&[("notes.txt", b"1"), ("emqx-export-1.tar.gz", &archive.unwrap_or_default())]);
+    },
+    seeds: || {
+        let rows: [&[u8]; 7] = [
+            b"h\x05w\x11emqx_authn_mnesiah\x02w\x0bmqtt:globalm\0\0\0\x01am\0\0\0\x02pwm\0\0\0\0w\x04true",
+            b"h\x03w\x08emqx_aclh\x02a\x01m\0\0\0\x01al\0\0\0\x01h\x03w\x04denyw\x03allm\0\0\0\x03a/#j",
+            b"h\x03w\x08emqx_acla\0l\0\0\0\x01h\x04w\x05alloww\x03allw\x07publishh\x02w\x02eqm\0\0\0\x01#j",
+            b"h\x08w\x08emqx_appm\0\0\0\x01nm\0\0\0\x01km\0\0\0\x04saltw\x04truet\0\0\0\0w\x08infinitya\x01",
+            b"h\x06w\x0bemqx_bannedh\x02w\x08clientidm\0\0\0\x01cjm\0\0\0\x01ra\x01w\x08infinity",
+            b"h\x06w\x0bemqx_bannedh\x02w\x0cpeerhost_neth\x03h\x04a\x0aa\0a\0a\0ja\x08jja\x01a\x09",
+            b"h\x04w\x15emqx_retainer_messagejh\x08w\x07messageja\x01m\0\0\0\x01cj\
+              t\0\0\0\x01w\x0apropertiest\0\0\0\x01w\x0eResponse-Topicm\0\0\0\x01rm\0\0\0\x01tm\0\0\0\x01xa\0",
+        ];
+        rows.map(|row| [b"\x83", row].concat()).to_vec()
+    },
+    words: &[
+        b"j",
+        b"a\xff",
+        b"b\xff\xff\xff\xff",
+        b"h\0",
+        b"m\0\0\0\0",
+        b"w\x08peerhost",
+        b"+",
+        b"$",
+    ],
+    bytes_max: 512,
+};
+
 pub(super) const XML_TARGET: Target = Target {
     name: "hivemq_xml",
     check: |input| import("config.xml", input),
@@ -323,6 +359,23 @@ pub(super) const DATA_HUB_TARGET: Target = Target {
 };
 
 const TABLE_START: &[u8] = b"\x01\x02\x03\x04cXM\x0b";
+
+/// An export in which every table has this content.
+fn export(table: &[u8]) -> std::io::Result<Vec<u8>> {
+    let conf =
+        b"authentication = [{backend = built_in_database, password_hash_algorithm.name = plain}]
+        authorization.sources = [{type = built_in_database}]";
+    let tables = ["authn_mnesia", "acl", "app", "banned", "retainer_message"];
+    let tables = tables.map(|name| (format!("mnesia/emqx_{name}"), table));
+    let files = [("META.hocon".to_owned(), &b""[..]), ("cluster.hocon".to_owned(), conf)];
+    let mut builder = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::none()));
+    for (name, content) in files.into_iter().chain(tables) {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(content.len() as u64);
+        builder.append_data(&mut header, format!("export/{name}"), content)?;
+    }
+    builder.into_inner()?.finish()
+}
 
 fn lines(text: &str) -> Vec<Vec<u8>> {
     text.lines().map(|line| line.trim().into()).collect()

@@ -40,6 +40,7 @@ pub const TARGETS: &[Target] = &[
     import::ACL_TARGET,
     import::USERS_TARGET,
     import::TABLE_TARGET,
+    import::EXPORT_TARGET,
     import::COMPOSE_TARGET,
     import::DOCKERFILE_TARGET,
     import::RESOURCE_TARGET,
