@@ -11,13 +11,14 @@ mod integrations;
 mod limits;
 mod listeners;
 mod remote;
+mod server_certificates;
 mod state;
 mod units;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use operator_migration::Difference::{Different, Unsupported, Wider};
+use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
 use operator_migration::{Error, Imported, Input, Node, Options, Plan, Setting};
 
 pub use config::is_source;
@@ -96,6 +97,10 @@ pub fn import(input: Input<'_>, users: &[String], options: Options<'_>) -> Resul
 
 fn is_enabled(setting: &Setting<'_>) -> Result<bool, Error> {
     setting.get("enable").flag(true)
+}
+
+fn note_disabled(setting: &Setting<'_>, plan: &mut Plan<'_>) {
+    plan.note(Translated, "Disabled, and therefore omitted", setting);
 }
 
 /// Whether these TLS options verify the other side's certificate.

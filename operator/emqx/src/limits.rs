@@ -54,7 +54,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     let queued = if is_durable { u64::MAX } else { queued };
     let inflight = mqtt("max_inflight");
     let inflight = plan.clamp(inflight.number()?.unwrap_or(32), 1..=u16::MAX.into(), &inflight);
-    plan.limit_queues(inflight, queued);
+    plan.limit_queues(inflight, queued, &mqtt("max_mqueue_len"));
     plan.note_drops_oldest(&mqtt("max_mqueue_len"));
     if mqtt("mqueue_store_qos0").flag(true)? {
         plan.note(Different, QOS0_ADVICE, &mqtt("mqueue_store_qos0"));

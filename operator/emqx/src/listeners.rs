@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use operator_migration::Difference::{Different, Translated, Unsupported};
-use operator_migration::tls::host_names;
+use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::{ClientCertificates, Error, Listener, NodeValue, Plan, Setting};
-use operator_pki::{CertificateFacts, with_complete_chains, with_intermediates};
+use operator_pki::{CertificateFacts, with_complete_chains, without_expired};
 use serde_json::{Value, json};
 
+use crate::server_certificates::ServerCertificates;
 use crate::units::parse_millis;
-use crate::{Source, is_enabled, verifies_peer};
+use crate::{Source, is_enabled, note_disabled, verifies_peer};
 
-/// EMQX's listener types, with Dunlin's protocol and the port of the listener `default`.
-const TYPES: [(&str, &str, u16); 4] =
+/// A listener type of EMQX, with Dunlin's protocol and the port of the listener `default`.
+type Type = (&'static str, &'static str, u16);
+
+const TYPES: [Type; 4] =
     [("tcp", "mqtt", 1883), ("ssl", "mqtts", 8883), ("ws", "ws", 8083), ("wss", "wss", 8084)];
 
 /// The number of intermediate CAs that brokers accept.
@@ -39,13 +41,9 @@ fn is_listening(listener: &Setting<'_>) -> Result<bool, Error> {
     }
 }
 
-pub(crate) fn add(
-    source: &Source<'_>,
-    service: &Value,
-    plan: &mut Plan<'_>,
-) -> Result<Listeners, Error> {
-    let (root, mut listeners) = (source.config.root(), Listeners::default());
-    let (mut all, mut by_ca) = (Vec::new(), BTreeMap::new());
+/// The configured and the default listeners, each with its type and name.
+fn all<'a>(root: &Setting<'a>) -> Vec<(Type, &'a str, Setting<'a>)> {
+    let mut all = Vec::new();
     for kind @ (name, ..) in TYPES {
         let of_type = root.get("listeners").get(name);
         all.extend(of_type.members().into_iter().map(|(own, setting)| (kind, own, setting)));
@@ -53,9 +51,19 @@ pub(crate) fn add(
     }
     // A configured listener may have taken the port of a default one.
     all.sort_by_key(|(.., setting)| !setting.is_set());
-    for ((kind, protocol, port), name, setting) in all {
+    all
+}
+
+pub(crate) fn add(
+    source: &Source<'_>,
+    service: &Value,
+    plan: &mut Plan<'_>,
+) -> Result<Listeners, Error> {
+    let (root, mut listeners) = (source.config.root(), Listeners::default());
+    let (mut by_ca, mut served) = (BTreeMap::new(), ServerCertificates::default());
+    for ((kind, protocol, port), name, setting) in all(&root) {
         if !is_listening(&setting)? {
-            plan.note(Translated, "Disabled, and therefore omitted", &setting);
+            note_disabled(&setting, plan);
             continue;
         }
         let bind = setting.get("bind");
@@ -67,7 +75,8 @@ pub(crate) fn add(
         let name = if name == "default" { kind.to_owned() } else { format!("{kind}-{name}") };
         let authenticates =
             setting.get("enable_authn").one_of(&["true", "false", "quick_deny_anonymous"])?;
-        let certificates = if kind == "ssl" || kind == "wss" {
+        let is_tls = kind == "ssl" || kind == "wss";
+        let certificates = if is_tls {
             client_certificates(source, &setting, authenticates != "false")?
         } else {
             ClientCertificates::Ignored
@@ -77,7 +86,8 @@ pub(crate) fn add(
             plan.note(Unsupported, "These listeners are omitted", &setting);
             continue;
         }
-        let (has_proxy, limits) = (setting.get("proxy_protocol").flag(false)?, limits(&setting)?);
+        let (has_proxy, limits) =
+            (setting.get("proxy_protocol").flag(false)?, limits(&setting, plan)?);
         let listener = Listener {
             name: &name,
             protocol,
@@ -89,7 +99,9 @@ pub(crate) fn add(
             limits,
         };
         let Some(name) = plan.add_listener(listener, &setting) else { continue };
-        add_server_certificate(source, &setting, plan)?;
+        if is_tls {
+            served.add(source, &setting, plan)?;
+        }
         listeners.needs_username |= authenticates == "quick_deny_anonymous";
         add_client_ca(source, &setting, (&name, certificates), &mut by_ca, plan)?;
         match (certificates, authenticates) {
@@ -102,6 +114,7 @@ pub(crate) fn add(
         }
         note_differences(&setting, certificates, plan)?;
     }
+    served.store(plan);
     by_ca.into_iter().for_each(|(pem, names)| add_certificate_provider(pem, &names, plan));
     note_quic(&root.get("listeners.quic"), plan);
     for listener in plan.spec["listeners"].as_array_mut().into_iter().flatten() {
@@ -120,7 +133,7 @@ fn note_quic(section: &Setting<'_>, plan: &mut Plan<'_>) {
     for (_, listener) in
         section.members().iter().filter(|(_, it)| is_listening(it).is_ok_and(|is| !is))
     {
-        plan.note(Translated, "Disabled, and therefore omitted", listener);
+        note_disabled(listener, plan);
     }
     if section.is_set() {
         plan.note(Unsupported, "Dunlin has no MQTT over QUIC. Move these clients to TLS", section);
@@ -150,17 +163,18 @@ fn note_differences(
     Ok(())
 }
 
-fn limits(listener: &Setting<'_>) -> Result<Value, Error> {
-    let rate = listener.get("max_conn_rate").parsed("a rate such as 1000/s", |text| {
+fn limits(listener: &Setting<'_>, plan: &mut Plan<'_>) -> Result<Value, Error> {
+    let [per_second, total] = ["max_conn_rate", "max_connections"].map(|key| listener.get(key));
+    let rate = per_second.parsed("a rate such as 1000/s", |text| {
         let (count, period) = text.split_once('/').unwrap_or((text, "s"));
         let millis = parse_millis(period).or_else(|| parse_millis(&format!("1{period}")))?;
         let Ok(count) = count.parse::<u64>() else { return (count == "infinity").then_some(0) };
         Some(count.saturating_mul(1_000).div_ceil(millis.max(1)))
     })?;
-    let connections = listener.get("max_connections").number()?.filter(|it| *it <= 10_000_000);
-    Ok(
-        json!({"connections": connections, "connectionsPerSecond": rate.filter(|it| *it <= 1_000_000)}),
-    )
+    let rate = rate.map(|it| plan.clamp(it, 0..=1_000_000, &per_second));
+    let count = total.number()?.filter(|it| *it < u64::MAX);
+    let count = count.map(|it| plan.clamp(it, 0..=10_000_000, &total));
+    Ok(json!({"connections": count, "connectionsPerSecond": rate}))
 }
 
 fn username_field<'a>(source: &'a Source<'_>) -> Result<Option<&'a str>, Error> {
@@ -237,52 +251,6 @@ fn restrictions<'a>(
     ])
 }
 
-fn add_server_certificate(
-    source: &Source<'_>,
-    listener: &Setting<'_>,
-    plan: &mut Plan<'_>,
-) -> Result<(), Error> {
-    let [certificate, key, bundle] =
-        ["certfile", "keyfile", "cacertfile"].map(|key| listener.get("ssl_options").get(key));
-    if !certificate.is_set() {
-        return Ok(());
-    }
-    let pem = source.pem(&certificate)?;
-    let place = certificate.describe();
-    let names = host_names(
-        [(place.as_str(), pem.clone().ok_or_else(|| "it is not in the input".to_owned()))]
-            .into_iter(),
-        &mut plan.report,
-    );
-    for name in names.iter().map(|name| json!(name)) {
-        if !plan.spec["tls"]["subjectAltNames"].as_array().is_some_and(|all| all.contains(&name)) {
-            plan.push("tls.subjectAltNames", name);
-        }
-    }
-    let facts = pem.as_ref().and_then(|pem| CertificateFacts::from_pem(pem.as_bytes()).ok());
-    let names =
-        Vec::from_iter(names.into_iter().filter(|name| name.parse::<std::net::IpAddr>().is_err()));
-    let facts = facts
-        .filter(|it| it.not_after > plan.options.now && !it.names.is_empty() && !names.is_empty());
-    let key_pem =
-        source.pem(&key)?.filter(|pem| pem.contains("PRIVATE KEY") && !pem.contains("ENCRYPTED"));
-    let (Some(facts), Some(pem), Some(key_pem)) = (facts, pem, key_pem) else {
-        let text = "These server certificates are omitted: each needs a DNS name, a future expiry and its unencrypted key in the input. Add them to spec.tls.serverCertificates";
-        [certificate, key].iter().for_each(|setting| plan.note(Unsupported, text, setting));
-        return Ok(());
-    };
-    let pem = with_intermediates(&pem, &source.pem(&bundle)?.unwrap_or_default(), plan.options.now);
-    let name = plan.secret(
-        &format!("server-{}", facts.serial_number),
-        [("tls.crt", pem.into()), ("tls.key", key_pem.into())],
-    );
-    let entry = json!({"secretRef": {"name": name}});
-    if !plan.spec["tls"]["serverCertificates"].as_array().is_some_and(|all| all.contains(&entry)) {
-        plan.push("tls.serverCertificates", entry);
-    }
-    Ok(())
-}
-
 fn add_client_ca(
     source: &Source<'_>,
     listener: &Setting<'_>,
@@ -295,9 +263,9 @@ fn add_client_ca(
         .get("ssl_options.partial_chain")
         .value()
         .is_some_and(|it| !matches!(it, NodeValue::Text(text) if text == "false"));
-    // Dunlin trusts an intermediate without its root, whereas EMQX by default does not.
-    let pem =
-        source.pem(&setting)?.map(|pem| if is_partial { pem } else { with_complete_chains(&pem) });
+    // Unlike EMQX, Dunlin trusts an expired CA, and an intermediate without its root.
+    let pem = source.pem(&setting)?.map(|pem| without_expired(&pem, plan.options.now));
+    let pem = pem.map(|pem| if is_partial { pem } else { with_complete_chains(&pem) });
     let pem = pem.filter(|pem| CertificateFacts::from_pem(pem.as_bytes()).is_ok());
     if !plan.adopts_other_ca(pem.as_deref()) {
         plan.client_ca = plan.client_ca.take().or(pem.clone());
@@ -308,6 +276,8 @@ fn add_client_ca(
             by_ca.entry(pem).or_default().push(name.to_owned());
             let text = "These listeners require a certificate, whose Common Name is the username. Clients must send that username or none, and it must not be an MqttUser's";
             plan.report.about(Different, text, listener.describe());
+            let text = "Expired CAs are omitted. Brokers trust the others until you remove them from the Secret, so remove each after it has expired";
+            plan.note(Different, text, &setting);
         }
         (ClientCertificates::WithPassword, Some(_)) if plan.options.ca.is_some() => {}
         _ => {

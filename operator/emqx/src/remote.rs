@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{Source, verifies_peer};
 
+pub(crate) const TUNING_ADVICE: &str = "Dunlin tunes its own connections, retries and queues";
 /// Settings that only tune a connection.
 const TUNING: [&str; 12] = [
     "pool_size",
@@ -72,11 +73,7 @@ impl Remote<'_> {
             }
         }
         for key in TUNING {
-            plan.note_unused(
-                Different,
-                "Dunlin tunes its own connections, retries and queues",
-                &self.setting.get(key),
-            );
+            plan.note_unused(Different, TUNING_ADVICE, &self.setting.get(key));
         }
         let address =
             self.setting.get("url").or(self.setting.get("server")).or(self.setting.get("endpoint"));

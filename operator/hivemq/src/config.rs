@@ -134,7 +134,14 @@ fn note_tls(tls: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let text = "Java keystores are not read. Convert one with `keytool -importkeystore -deststoretype PKCS12` and `openssl pkcs12 -nodes`, and add it to spec.tls.serverCertificates";
     plan.note_unused(Unsupported, text, &tls.get("keystore"));
     let text = "These listeners accept only client certificates of the cluster's CA. Export your CA from the truststore, and add --ca-certificate and --ca-key";
-    plan.note_unused(Unsupported, text, &tls.get("truststore"));
+    let (kind, advice) = match plan.options.ca {
+        Some(_) => (
+            Different,
+            "Your CA is trusted in place of these truststores. Check that they contain no other CA",
+        ),
+        None => (Unsupported, text),
+    };
+    plan.note_unused(kind, advice, &tls.get("truststore"));
     plan.note_tls_versions(&tls.get("protocols.protocol"));
     let mode = tls.get("client-authentication-mode");
     match client_authentication(tls)? {
@@ -157,8 +164,15 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     let mqtt = config.get("mqtt");
     let packet = mqtt.get("packets.max-packet-size");
     plan.limit_packets(packet.number()?.filter(|it| *it > 0).unwrap_or(256 << 20), &packet);
-    plan.limit_client_ids(&config.get("restrictions.max-client-id-length"))?;
-    plan.limit_queues(50, mqtt.get("queued-messages.max-queue-size").number()?.unwrap_or(1_000));
+    let length = config.get("restrictions.max-client-id-length");
+    plan.limit_client_ids(&length)?;
+    if length.number()?.is_some_and(|it| it < u16::MAX.into()) {
+        let text =
+            "This limit counts bytes instead of characters. Raise it if client IDs are not ASCII";
+        plan.note(Different, text, &length);
+    }
+    let queue = mqtt.get("queued-messages.max-queue-size");
+    plan.limit_queues(50, queue.number()?.unwrap_or(1_000), &queue);
     let strategy = mqtt.get("queued-messages.strategy");
     if strategy.text_or("discard")? != "discard" {
         plan.note_drops_oldest(&strategy);
@@ -194,7 +208,9 @@ fn add_limits(config: &Setting<'_>, plan: &mut Plan<'_>) -> Result<(), Error> {
     for (key, value) in settings.into_iter().filter(|(_, value)| !value.is_null()) {
         plan.set(&format!("brokerConfig.mqtt.{key}"), value);
     }
-    if let Some(count @ 1..=10_000_000) = config.get("restrictions.max-connections").number()? {
+    let connections = config.get("restrictions.max-connections");
+    if let Some(count) = connections.number()?.filter(|it| (1..u64::MAX).contains(it)) {
+        let count = plan.clamp(count, 1..=10_000_000, &connections);
         plan.set("brokerConfig.limits.connections_max", count);
     }
     plan.set("brokerConfig.sessions.subscriptions_max", 1_000_000);

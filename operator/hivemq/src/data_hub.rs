@@ -41,8 +41,10 @@ fn objects(name: &str, text: &str) -> Result<Vec<(Value, Location)>, Error> {
     };
     Ok(all
         .into_iter()
-        .map(|object| (file.plus(line(&object)), object))
-        .map(|(at, object)| (object, at))
+        .map(|object| {
+            let at = file.plus(line(&object));
+            (object, at)
+        })
         .collect())
 }
 

@@ -183,7 +183,7 @@ pub fn import(input: &Input<'_>, options: Options<'_>) -> Result<Imported, Error
     note_declared_subscriptions(input, &mut plan);
     plan.report.add(
         Different,
-        "Sessions, queues and retained messages are not imported. Carry them over through a bridge",
+        "Sessions, queues and retained messages are not imported. Let consumers drain their queues, and copy retained messages through a bridge",
     );
     [config, credentials, extension].iter().try_for_each(|file| plan.note_rest(&file.root()))?;
     plan.finish()

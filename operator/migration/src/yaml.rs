@@ -28,30 +28,71 @@ pub fn documents(input: &Input<'_>, name: &str) -> Result<Vec<Value>, Error> {
         .collect())
 }
 
-/// The first line of each word in a file, since the YAML parser returns no positions.
+/// The lines of the words in a part of a file, since the YAML parser returns no positions.
+#[derive(Clone)]
 pub struct Lines<'a> {
     file: Location,
-    first: BTreeMap<&'a str, usize>,
+    /// The numbers and texts of the part's lines, without comments and blank lines.
+    part: Vec<(usize, &'a str)>,
+    numbers: BTreeMap<&'a str, usize>,
+}
+
+fn indent(line: &str) -> usize {
+    line.len() - line.trim_start_matches([' ', '-']).len()
 }
 
 impl<'a> Lines<'a> {
     /// Indexes the text of a file.
     #[must_use]
     pub fn new(file: &str, text: &'a str) -> Self {
-        let mut first = BTreeMap::new();
-        let lines = (1..).zip(text.lines());
-        for (number, line) in lines.filter(|(_, line)| !line.trim_start().starts_with('#')) {
-            for word in line.split(|it: char| !it.is_alphanumeric() && it != '_') {
-                first.entry(word).or_insert(number);
-            }
-        }
-        Self { file: Location::of(file), first }
+        let has_content = |line: &str| line.trim_start().starts_with(|it| it != '#');
+        let all = (1..).zip(text.lines()).filter(|(_, line)| has_content(line)).collect();
+        Self { file: Location::of(file), part: Vec::new(), numbers: BTreeMap::new() }.prefer(all)
     }
 
-    /// The word's first line, or else the file as a whole.
+    /// Prefers the words of `part`: its outermost keys, and then the first occurrence. Other words
+    /// keep their lines, because an alias can bring them in.
+    fn prefer(&self, part: Vec<(usize, &'a str)>) -> Self {
+        let mut numbers = self.numbers.clone();
+        for (number, line) in part.iter().rev() {
+            let words = line.split(|it: char| !it.is_alphanumeric() && it != '_');
+            numbers.extend(words.map(|word| (word, *number)));
+        }
+        let mut by_depth = part.clone();
+        by_depth.sort_by_key(|(_, line)| indent(line));
+        for (number, line) in by_depth.into_iter().rev() {
+            let key = line[indent(line)..].split_once([':', '=']);
+            numbers.extend(key.map(|(key, _)| (key.trim_matches(['"', '\'']), number)));
+        }
+        Self { file: self.file.clone(), part, numbers }
+    }
+
+    /// Narrows the part to the document of that kind.
+    #[must_use]
+    pub fn in_document(&self, kind: &str) -> Self {
+        let is_kind = |(_, line): &(usize, &str)| {
+            line.strip_prefix("kind:").is_some_and(|it| it.trim_matches([' ', '"', '\'']) == kind)
+        };
+        let mut documents = self.part.split(|(_, line)| line.starts_with("---"));
+        self.prefer(documents.find(|it| it.iter().any(is_kind)).unwrap_or(&self.part).to_vec())
+    }
+
+    /// Narrows the part to the value at a path such as `/spec/config`.
+    #[must_use]
+    pub fn within(&self, pointer: &str) -> Self {
+        pointer.split('/').skip(1).fold(self.clone(), |outer, key| {
+            let number = outer.numbers.get(key);
+            let mut rest = outer.part.iter().copied().skip_while(|(at, _)| Some(at) != number);
+            let Some(first) = rest.next() else { return outer };
+            let block = Vec::from_iter(rest.take_while(|(_, line)| indent(line) > indent(first.1)));
+            outer.prefer(if block.is_empty() { vec![first] } else { block })
+        })
+    }
+
+    /// The word's line, or else the file as a whole.
     #[must_use]
     pub fn of(&self, word: &str) -> Location {
-        self.file.plus(self.first.get(word).copied().unwrap_or(0))
+        self.file.plus(self.numbers.get(word).copied().unwrap_or(0))
     }
 }
 

@@ -114,15 +114,22 @@ fn blocks(pem: &str) -> impl Iterator<Item = &str> {
     pem.split_inclusive("-----END CERTIFICATE-----")
 }
 
+/// A bundle without its expired certificates.
+#[must_use]
+pub fn without_expired(bundle: &str, now: Timestamp) -> String {
+    let is_expired =
+        |pem: &str| CertificateFacts::from_pem(pem.as_bytes()).is_ok_and(|it| it.not_after <= now);
+    blocks(bundle).filter(|it| !is_expired(it)).collect()
+}
+
 /// Appends the intermediates that `chain` lacks from `bundle`, apart from expired ones.
 #[must_use]
 pub fn with_intermediates(chain: &str, bundle: &str, now: Timestamp) -> String {
     let signs =
         |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
-    let is_current =
-        |pem: &str| CertificateFacts::from_pem(pem.as_bytes()).is_ok_and(|it| it.not_after > now);
-    let mut rest = Vec::from_iter(blocks(bundle).filter(|it| is_current(it) && !signs(it, it)));
-    let mut last = blocks(chain).filter(|it| is_current(it)).last().unwrap_or_default();
+    let bundle = without_expired(bundle, now);
+    let mut rest = Vec::from_iter(blocks(&bundle).filter(|it| !signs(it, it)));
+    let mut last = blocks(chain).filter(|it| it.contains("BEGIN CERT")).last().unwrap_or_default();
     let mut chain = chain.to_owned();
     while let Some(at) = rest.iter().position(|issuer| signs(issuer, last)) {
         last = rest.remove(at);

@@ -47,7 +47,9 @@ mod secret_validation;
 pub use adopt::{ForeignRoot, adopt_root};
 pub use ca_loss::{CasInUse, loss_id};
 pub use ca_set::{Authority, AuthorityRequest, ensure_authority};
-pub use certificate::{CertificateFacts, KeyPairPem, with_complete_chains, with_intermediates};
+pub use certificate::{
+    CertificateFacts, KeyPairPem, with_complete_chains, with_intermediates, without_expired,
+};
 pub use chain::{check_client_chain, check_renewed_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
 pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};

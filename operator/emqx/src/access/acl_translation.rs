@@ -94,12 +94,7 @@ fn filter(topic: &Topic) -> (String, bool) {
     let levels = topic.text.split('/').map(|level| match level {
         "${username}" if !topic.is_literal => "%u",
         "${clientid}" if !topic.is_literal => "%c",
-        _ if level.contains("%u")
-            || level.contains("%c")
-            || level.contains("${")
-            || foreign(level).is_some()
-            || is_synonym(level) =>
-        {
+        _ if level.contains("%u") || level.contains("%c") || foreign(level).is_some() => {
             is_exact = false;
             "?"
         }
@@ -115,11 +110,6 @@ fn filter(topic: &Topic) -> (String, bool) {
             false,
         ),
     }
-}
-
-/// Whether an MqttAcl would read the level as another broker's placeholder.
-fn is_synonym(level: &str) -> bool {
-    ["{username}", "{client_id}", "$client-username", "$client-id"].contains(&level)
 }
 
 /// EMQX matches a subscription like a topic name, so a final `+` also matches `#`.

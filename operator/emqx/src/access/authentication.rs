@@ -2,7 +2,7 @@
 
 use broker_config::TemplatePurpose;
 use data_encoding::BASE64;
-use operator_migration::Difference::{Different, Translated, Unsupported, Wider};
+use operator_migration::Difference::{Different, Unsupported, Wider};
 use operator_migration::{Error, Plan, Setting, is_variable};
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use super::{database, http};
 use crate::listeners::Listeners;
 use crate::remote::Remote;
 use crate::units::millis;
-use crate::{Source, is_enabled};
+use crate::{Source, is_enabled, note_disabled};
 
 /// A provider's fields, or what to do instead.
 pub(super) type Provider = Result<Value, &'static str>;
@@ -128,7 +128,7 @@ fn enabled<'a>(root: &Setting<'a>, plan: &mut Plan<'_>) -> Result<Vec<Setting<'a
     for authenticator in root.get("authentication").items() {
         match is_enabled(&authenticator)? {
             true => chain.push(authenticator),
-            false => plan.note(Translated, "Disabled, and therefore omitted", &authenticator),
+            false => note_disabled(&authenticator, plan),
         }
     }
     Ok(chain)

@@ -15,7 +15,7 @@ use crate::config::container_path;
 use crate::erlang::Term;
 use crate::remote::Remote;
 use crate::units::millis;
-use crate::{Source, is_enabled};
+use crate::{Source, is_enabled, note_disabled};
 
 const REDIS_COMES_FIRST: &str = "Dunlin applies the mqtt_acl: hashes, even where an earlier authoriser denies. Delete the hashes, and write MqttAcls";
 const DEFAULT_FILE: &str = "${EMQX_ETC_DIR}/acl.conf";
@@ -111,7 +111,7 @@ fn steps<'a>(source: &'a Source<'_>, plan: &mut Plan<'_>) -> Result<Vec<Step<'a>
     let mut steps = Vec::new();
     for setting in sources.items() {
         if !is_enabled(&setting)? {
-            plan.note(Translated, "Disabled, and therefore omitted", &setting);
+            note_disabled(&setting, plan);
             continue;
         }
         plan.note_unused(

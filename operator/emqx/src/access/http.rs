@@ -99,8 +99,8 @@ pub(super) fn template(
         has_literal: Cell::new(false),
     };
     let url = adapter.text(setting.required("url")?);
-    let body = match (setting.get("body").value(), adapter.json(&setting.get("body"))?) {
-        (_, body @ Value::Object(_)) => body.to_string(),
+    let body = match adapter.json(&setting.get("body"))? {
+        body @ Value::Object(_) => body.to_string(),
         _ => return Err(setting.get("body").error("must be an object")),
     };
     let mut headers = Vec::new();

@@ -101,12 +101,12 @@ fn mounted_files(file: &str, service: &Value, document: &Value) -> Vec<(String, 
 pub(super) fn read(
     input: &mut Input<'_>,
     file: &str,
-    service: &Value,
+    (name, service): (&String, &Value),
     document: &Value,
     plan: &mut Plan<'_>,
 ) -> Result<Deployment, Error> {
     let text = input.text(file)?;
-    let lines = Lines::new(file, &text);
+    let lines = Lines::new(file, &text).within(&format!("/services/{name}"));
     let mut project = match beside(file, ".env").filter(|name| input.has(name)) {
         Some(name) => read_env_file(&name, &input.text(&name)?, &Variables::new()),
         None => Variables::new(),

@@ -81,8 +81,8 @@ pub(super) fn read(
             Err(Location::of(name).error("it has several EMQX resources: import one at a time"))
         }
         (Some(resource), ..) => resource::read(input, name, resource, plan),
-        (.., Some(((service_name, service), document))) => {
-            overrides::compose_files(input, name, service_name, plan);
+        (.., Some((service, document))) => {
+            overrides::compose_files(input, name, service.0, plan);
             compose::read(input, name, service, document, plan)
         }
         _ => Err(Location::of(name)

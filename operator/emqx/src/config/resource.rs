@@ -123,7 +123,8 @@ fn note_unread_fields(spec: &Value, lines: &Lines<'_>, plan: &mut Plan<'_>) {
         ),
     ];
     for (pointer, read) in objects {
-        note_unread(spec.pointer(pointer).unwrap_or(&Value::Null), read, lines, plan);
+        let object = spec.pointer(pointer).unwrap_or(&Value::Null);
+        note_unread(object, read, &lines.within(pointer), plan);
     }
 }
 
@@ -146,10 +147,12 @@ pub(super) fn read(
 ) -> Result<Deployment, Error> {
     let spec = &resource["spec"];
     let (text, core) = (input.text(file)?, &spec["coreTemplate"]["spec"]);
-    let (lines, objects) = (Lines::new(file, &text), Objects::read(input, file, spec)?);
-    let (mut variables, gaps) = environment(&objects, core, &lines);
+    let lines = Lines::new(file, &text).in_document("EMQX").within("/spec");
+    let (core_lines, objects) =
+        (lines.within("/coreTemplate/spec"), Objects::read(input, file, spec)?);
+    let (mut variables, gaps) = environment(&objects, core, &core_lines);
     mount_volumes(input, &objects, file, core);
-    overrides::commands(input, core, &lines, plan);
+    overrides::commands(input, core, &core_lines, plan);
     overrides::replicants(spec, &lines.of("replicantTemplate"), plan);
     let mut keys = String::new();
     for entry in list(&spec["bootstrapAPIKeys"]) {
@@ -182,11 +185,15 @@ pub(super) fn read(
         plan.note_line(
             Translated,
             "The number of brokers, which is 1, or 3 to 15",
-            &lines.of("replicas"),
+            &core_lines.of("replicas"),
         );
     }
     let config = inline_config(file, &text, resource);
-    let service = service(&spec["listenersServiceTemplate"], plan, &lines);
+    let service = service(
+        &spec["listenersServiceTemplate"],
+        plan,
+        &lines.within("/listenersServiceTemplate"),
+    );
     note_unread_fields(spec, &lines, plan);
     let image = scalar(&spec["image"]).unwrap_or_default();
     Ok(Deployment { variables, config, image, service, files: objects.files, gaps })

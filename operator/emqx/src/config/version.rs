@@ -1,7 +1,7 @@
 //! Finds EMQX's major version, which determines its defaults.
 
 use operator_migration::Difference::Wider;
-use operator_migration::{Input, Plan};
+use operator_migration::{Input, Plan, file_name};
 
 /// The settings of the restrictions that EMQX 6 has added.
 const NEW_RESTRICTIONS: [&str; 3] =
@@ -14,8 +14,7 @@ fn major(version: &str) -> Option<u32> {
 }
 
 fn tag(image: &str) -> &str {
-    let name = image.rsplit('/').next().unwrap_or(image);
-    name.split(['@', ':']).nth(1).unwrap_or("latest")
+    file_name(image).split(['@', ':']).nth(1).unwrap_or("latest")
 }
 
 /// The version that an image's tag names.

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Endpoint, Integrations, MQTT_ACTION, endpoint, publication, template};
 use crate::is_enabled;
-use crate::remote::Remote;
+use crate::remote::{Remote, TUNING_ADVICE};
 
 impl Integrations<'_, '_> {
     /// The action with the ID `TYPE:NAME`; `None` if it has no equivalent.
@@ -59,11 +59,7 @@ impl Integrations<'_, '_> {
             _ => json!({"postgresql": remote.sql(self.plan)?}),
         };
         self.plan.add_object("MqttSink", name, sink, endpoint.connector.describe());
-        self.plan.note_unused(
-            Different,
-            "Dunlin tunes its own connections, retries and queues",
-            &endpoint.own.get("resource_opts"),
-        );
+        self.plan.note_unused(Different, TUNING_ADVICE, &endpoint.own.get("resource_opts"));
         Ok(Some(json!({"sink": action})))
     }
 
@@ -82,7 +78,7 @@ impl Integrations<'_, '_> {
         }))
     }
 
-    /// Each action has its own sink, which keeps its constant headers in a Secret.
+    /// Each action has its own sink, which keeps its constant headers and parameters in Secrets.
     fn http_action(
         &mut self,
         Endpoint { name, own, connector, parameters, .. }: &Endpoint<'_>,
@@ -94,16 +90,7 @@ impl Integrations<'_, '_> {
             ),
         };
         let url = connector.required("url")?;
-        let (url, query) = url.split_once('?').unwrap_or((url, ""));
-        let (origin, base) =
-            url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
-        let mut path = match parameters.get("path").text_or("")? {
-            "" => base.to_owned(),
-            path => format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/')),
-        };
-        if !query.is_empty() {
-            path = format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' });
-        }
+        let (origin, path, query) = split_target(url, parameters.get("path").text_or("")?);
         if path.contains("${") {
             let text = "Values in the paths of these actions are percent-encoded, so a topic is one segment, such as a%2Fb. Check that the service decodes it";
             self.plan.report.about(Different, text, own.describe());
@@ -123,15 +110,15 @@ impl Integrations<'_, '_> {
         let constant = constant
             .iter()
             .filter_map(|(key, value)| remote.header(key, value.as_str()?.to_owned(), self.plan));
-        let sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
+        let mut sink = json!({"url": origin, "headers": Vec::from_iter(constant), "tls": remote.tls(url.starts_with("https:"), self.plan)?});
+        if !query.is_empty() {
+            let secret = self.plan.secret(&format!("{name}-query"), [("query", query.into())]);
+            sink["querySecretRef"] = json!({"name": secret});
+        }
         self.plan.add_object("MqttSink", &name, json!({"http": sink}), connector.describe());
-        let text = "The path, query, body and templated headers of these actions are in their MqttRules. Move any token to a Secret in the MqttSink's headers";
+        let text = "The path, body, templated parameters and templated headers of these actions are in their MqttRules. Move any token to a Secret in the MqttSink's headers";
         self.plan.report.about(Different, text, own.describe());
-        self.plan.note_unused(
-            Different,
-            "Dunlin tunes its own connections, retries and queues",
-            &own.get("resource_opts"),
-        );
+        self.plan.note_unused(Different, TUNING_ADVICE, &own.get("resource_opts"));
         Ok(json!({"sink": {
             "name": name,
             "method": parameters.get("method").text_or("post")?.to_ascii_uppercase(),
@@ -140,4 +127,26 @@ impl Integrations<'_, '_> {
             "headers": templated,
         }}))
     }
+}
+
+/// Splits an action's URL into the origin, the path with the templated parameters, and the constant
+/// parameters, which may contain a token.
+fn split_target<'a>(url: &'a str, suffix: &str) -> (&'a str, String, String) {
+    let [(_, query), (suffix, more)] =
+        [url, suffix].map(|it| it.split_once('?').unwrap_or((it, "")));
+    let url = url.split('?').next().unwrap_or(url);
+    let (origin, base) =
+        url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+    let mut path = match suffix {
+        "" => base.to_owned(),
+        path => format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/')),
+    };
+    let is_constant =
+        |pair: &&str| pair.chars().all(|it| it.is_ascii_graphic() && !"\"#<>{".contains(it));
+    let pairs = more.split('&').chain(query.split('&')).filter(|pair| !pair.is_empty());
+    let (constant, templated): (Vec<_>, Vec<_>) = pairs.partition(is_constant);
+    if !templated.is_empty() {
+        path = format!("{path}?{}", templated.join("&"));
+    }
+    (origin, path, constant.join("&"))
 }

@@ -12,7 +12,7 @@ use operator_migration::Difference::{Different, Translated, Unsupported};
 use operator_migration::{Error, NodeValue, Plan, Setting, object_name};
 use serde_json::{Value, json};
 
-use crate::{Source, is_enabled};
+use crate::{Source, is_enabled, note_disabled};
 
 /// An action or source, with its connection. Before EMQX 5.4, a *bridge* has both.
 struct Endpoint<'a> {
@@ -155,7 +155,7 @@ pub(crate) fn add(source: &Source<'_>, plan: &mut Plan<'_>) -> Result<(), Error>
     let mut integrations = Integrations { source, plan, bridged: BTreeSet::new() };
     for (id, rule) in root.get("rule_engine.rules").members() {
         if !is_enabled(&rule)? {
-            integrations.plan.note(Translated, "Disabled, and therefore omitted", &rule);
+            note_disabled(&rule, integrations.plan);
         } else if let Err(advice) =
             integrations.rule(id, &rule).unwrap_or_else(|error| Err(error.to_string()))
         {
@@ -226,7 +226,7 @@ impl Integrations<'_, '_> {
         for key in ["name", "description", "metadata"] {
             self.plan.note_unused(Translated, "Descriptions, which are omitted", &rule.get(key));
         }
-        if sql.contains("$bridges/") {
+        if reads_source(rule) {
             return self.inbound_rule(sql, &listed);
         }
         let query = match Query::parse(sql) {

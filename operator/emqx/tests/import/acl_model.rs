@@ -1,13 +1,14 @@
 //! Property test: imported ACLs never allow what a model of EMQX's authorisation denies.
 
-use broker_policy::Action;
 use broker_policy::external_user::ExternalUser;
+use broker_policy::{Action, Policy};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-use crate::{BUILT_IN, imported, policy};
+use crate::archive::{archive_of, table};
+use crate::{BUILT_IN, policy, try_import};
 
 const BUILT_IN_USERS: [&str; 3] = ["a", "ab", "a/b"];
 const EXTERNAL_USERS: [&str; 3] = ["x", "ax", "b/a"];
@@ -26,6 +27,9 @@ const WHO: [&str; 11] = [
     r#"{'or', [{user, "a"}, {user, "x"}]}"#,
     r#"{'or', [{user, "ab"}, {clientid, "b"}]}"#,
 ];
+/// The keys of the built-in database in the order that EMQX asks, each with its index in [`WHO`].
+const KEYS: [(&str, usize); 4] =
+    [(r#"{2, "b"}"#, 5), (r#"{1, "a"}"#, 1), (r#"{1, "x"}"#, 2), ("0", 0)];
 const ACTIONS: [&str; 5] =
     ["publish", "subscribe", "all", "{publish, [{retain, true}]}", "{all, [{qos, 1}]}"];
 const FILTERS: [&str; 23] = [
@@ -116,13 +120,23 @@ impl Rule {
         if self.filters.is_empty() {
             return format!("{{{permission}, all}}.\n");
         }
-        let filters = self.filters.iter().map(|at| match FILTERS[*at].strip_prefix("eq ") {
+        let (who, action) = (WHO[self.who], ACTIONS[self.action]);
+        format!("{{{permission}, {who}, {action}, [{}]}}.\n", self.topics().join(", "))
+    }
+
+    fn topics(&self) -> Vec<String> {
+        let term = |at: &usize| match FILTERS[*at].strip_prefix("eq ") {
             Some(literal) => format!("{{eq, {literal:?}}}"),
             None => format!("{:?}", FILTERS[*at]),
-        });
-        let (who, action, filters) =
-            (WHO[self.who], ACTIONS[self.action], Vec::from_iter(filters).join(", "));
-        format!("{{{permission}, {who}, {action}, [{filters}]}}.\n")
+        };
+        self.filters.iter().map(term).collect()
+    }
+
+    /// The rule's entries in a row of the built-in database.
+    fn entries(&self) -> Vec<String> {
+        let (permission, action) =
+            (if self.allows { "allow" } else { "deny" }, ACTIONS[self.action]);
+        self.topics().iter().map(|topic| format!("{{{permission}, {action}, {topic}}}")).collect()
     }
 
     fn matches(&self, it: Request<'_>) -> bool {
@@ -175,22 +189,72 @@ fn rules(who: usize, actions: usize, filters: usize) -> impl Strategy<Value = Ve
     vec(rule.prop_map(|(allows, who, action, filters)| Rule { allows, who, action, filters }), 0..7)
 }
 
-/// Calls `check` with each request, and whether EMQX and Dunlin allow it.
-fn compare(
-    rules: &[Rule],
+/// EMQX's authorisers: `acl.conf`, and the built-in database before or after it.
+#[derive(Debug, Clone)]
+struct Authorizers {
+    file: Vec<Rule>,
+    database: Vec<Rule>,
+    is_file_first: bool,
+}
+
+impl Authorizers {
+    fn row(&self, who: usize) -> impl Iterator<Item = &Rule> {
+        self.database.iter().filter(move |rule| rule.who == who && !rule.filters.is_empty())
+    }
+
+    /// All rules, in the order that EMQX tries them.
+    fn rules(&self) -> Vec<&Rule> {
+        let stored = Vec::from_iter(KEYS.iter().flat_map(|(_, who)| self.row(*who)));
+        let file = Vec::from_iter(&self.file);
+        if self.is_file_first { [file, stored] } else { [stored, file] }.concat()
+    }
+
+    fn export(&self) -> Vec<u8> {
+        let rows = KEYS.iter().rev().map(|(key, who)| {
+            let entries = Vec::from_iter(self.row(*who).flat_map(Rule::entries));
+            format!("{{emqx_acl, {key}, [{}]}}.", entries.join(", "))
+        });
+        let mut sources = ["{type = built_in_database}", "{type = file, path = acl.conf}"];
+        sources.rotate_left(self.is_file_first.into());
+        let conf = format!("authorization.sources = [{}]", sources.join(", "));
+        archive_of("5.8.0", &conf, &[("emqx_acl", table(&String::from_iter(rows)))])
+    }
+}
+
+fn authorizers(who: usize, actions: usize, filters: usize) -> impl Strategy<Value = Authorizers> {
+    let database = prop_oneof![Just(Vec::new()), rules(who.min(6), actions.min(3), filters)];
+    (rules(who, actions, filters), database, any::<bool>())
+        .prop_map(|(file, database, is_file_first)| Authorizers { file, database, is_file_first })
+}
+
+fn import(
+    authorizers: &Authorizers,
     no_match: &str,
     (has_database, has_service): (bool, bool),
-    check: impl Fn(Request<'_>, bool, bool),
-) {
+) -> Policy {
     let chain =
         [(has_database, BUILT_IN), (has_service, HTTP)].map(|(has, it)| if has { it } else { "" });
     let conf =
         format!("authentication = [{}]\nauthorization.no_match = {no_match}", chain.join("\n"));
     let users =
         format!("user_id,password\n{}", BUILT_IN_USERS.map(|name| format!("{name},pw\n")).concat());
-    let acl = String::from_iter(rules.iter().map(Rule::text));
-    let policy =
-        policy(&imported(&[("emqx.conf", &conf), ("acl.conf", &acl), ("users.csv", &users)]));
+    let acl = String::from_iter(authorizers.file.iter().map(Rule::text));
+    let mut files: Vec<(_, Vec<u8>)> =
+        vec![("emqx.conf", conf.into()), ("acl.conf", acl.into()), ("users.csv", users.into())];
+    if !authorizers.database.is_empty() {
+        files.push(("emqx-export-1.tar.gz", authorizers.export()));
+    }
+    policy(&try_import(&files, false).unwrap())
+}
+
+/// Calls `check` with each request, and whether EMQX and Dunlin allow it.
+fn compare(
+    authorizers: &Authorizers,
+    no_match: &str,
+    chain @ (has_database, has_service): (bool, bool),
+    check: impl Fn(Request<'_>, bool, bool),
+) {
+    let (policy, rules) = (import(authorizers, no_match, chain), authorizers.rules());
     let external = ExternalUser { source: "web".into(), ..ExternalUser::default() };
     let built_in =
         BUILT_IN_USERS.map(|name| (name, name.into())).into_iter().filter(|_| has_database);
@@ -250,25 +314,25 @@ proptest! {
 
     #[test]
     fn the_result_never_allows_more(
-        rules in rules(WHO.len(), ACTIONS.len(), FILTERS.len()),
+        authorizers in authorizers(WHO.len(), ACTIONS.len(), FILTERS.len()),
         no_match in select(vec!["allow", "deny"]),
         chain in any::<(bool, bool)>(),
     ) {
-        compare(&rules, no_match, chain, |request, there, here| {
-            assert!(there || !here, "{request:?}\n{}", String::from_iter(rules.iter().map(Rule::text)));
+        compare(&authorizers, no_match, chain, |request, there, here| {
+            assert!(there || !here, "{request:?}\n{}", String::from_iter(authorizers.rules().into_iter().map(Rule::text)));
         });
     }
 
     #[test]
     fn ordinary_rules_decide_the_same_about_ordinary_topics(
-        rules in rules(4, 3, 10),
+        authorizers in authorizers(4, 3, 10),
         no_match in select(vec!["allow", "deny"]),
         chain in any::<(bool, bool)>(),
     ) {
-        compare(&rules, no_match, chain, |request, there, here| {
+        compare(&authorizers, no_match, chain, |request, there, here| {
             let has_slash = request.username.contains('/') || request.client_id.contains('/');
             let is_ordinary = !has_slash && !request.topic.contains(['$', '+', '#']);
-            assert!(there == here || !is_ordinary, "{request:?}\n{}", String::from_iter(rules.iter().map(Rule::text)));
+            assert!(there == here || !is_ordinary, "{request:?}\n{}", String::from_iter(authorizers.rules().into_iter().map(Rule::text)));
         });
     }
 }

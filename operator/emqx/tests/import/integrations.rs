@@ -9,7 +9,7 @@ use crate::*;
 
 const CONF: &str = r#"
 connectors {
-  http.hook {url = "http://hook:8080/in?v=1", headers {content-type = "application/x-www-form-urlencoded", Authorization = "Bearer hook-secret"}}
+  http.hook {url = "http://hook:8080/in?key=query-secret&by=${username}&v=1", headers {content-type = "application/x-www-form-urlencoded", Authorization = "Bearer hook-secret"}}
   pgsql.db {server = "db:5432", database = d, username = u, password = db-secret}
   kafka_producer.log {bootstrap_hosts = "k1:9092, k2:9092", authentication {mechanism = scram_sha_256, username = u, password = kafka-secret}}
   redis.cache {parameters {server = "cache:6379", password = redis-secret}}
@@ -56,7 +56,7 @@ fn specs(there: &Imported) -> Value {
 fn rules_bring_their_sinks_and_bridges_and_the_rest_is_reported() {
     let there = imported(&[("emqx.conf", CONF)]);
     let expected = json!({
-        "/MqttRule all/actions/0/sink/path": "/in/${clientid}?v=1",
+        "/MqttRule all/actions/0/sink/path": "/in/${clientid}?by=${username}",
         "/MqttRule all/actions/0/sink/headers/content-type": "application/x-www-form-urlencoded",
         "/MqttRule all/actions/0/sink/body": "${payload}",
         "/MqttRule all/actions/1/sink/statement": "INSERT INTO m (p) VALUES (${payload})",
@@ -79,6 +79,8 @@ fn rules_bring_their_sinks_and_bridges_and_the_rest_is_reported() {
     );
     assert_says(&there, Difference::Different, &["without their MQTT 5 properties"]);
     assert!(!public_text(&there).contains("-secret"));
+    let secret = &specs(&there)["MqttSink http-hook"]["http"]["querySecretRef"]["name"];
+    assert_eq!(there.manifests.secrets[secret.as_str().unwrap()]["query"], b"key=query-secret&v=1");
 }
 
 #[test]

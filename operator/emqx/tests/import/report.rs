@@ -213,3 +213,52 @@ fn a_disabled_quic_listener_and_a_missing_bootstrap_file_are_listed_once() {
         assert_eq!(report.render(99).matches(item).count(), 1, "{item}");
     }
 }
+
+#[test]
+fn a_deployment_setting_has_its_own_line_even_if_its_name_comes_earlier() {
+    let compose = "services:
+  db:
+    restart: always
+    environment: [EMQX_MQTT__MAX_INFLIGHT=1]
+  emqx-1:
+    image: emqx:5.8
+    labels: {restart: weekly}
+    restart: always
+    environment:
+    - EMQX_MQTT__MAX_INFLIGHT=5";
+    let there = imported(&[("compose.yaml", compose)]);
+    assert_says(&there, Different, &["compose.yaml:8 restart"]);
+    assert_says(&there, Translated, &["compose.yaml:10 mqtt.max_inflight"]);
+    let resource = "kind: Deployment
+spec:
+  replicas: 1
+  nodeName: a
+---
+kind: EMQX
+spec:
+  replicantTemplate:
+    spec:
+      nodeName: b
+  coreTemplate:
+    spec:
+      replicas: 3
+      nodeName: c";
+    let there = imported(&[("emqx.yaml", resource)]);
+    assert_says(&there, Different, &["emqx.yaml:10 nodeName", "emqx.yaml:14 nodeName"]);
+    assert_says(&there, Translated, &["emqx.yaml:13"]);
+}
+
+#[test]
+fn a_limit_that_changes_is_different() {
+    for setting in [
+        "listeners.tcp.default.max_connections = 10000001",
+        "listeners.tcp.default.max_conn_rate = 1000001",
+        "mqtt.max_mqueue_len = 31",
+    ] {
+        let report = imported(&[("emqx.conf", setting)]).report.list(Different, usize::MAX);
+        let mut entries = report.lines().filter(|line| line.contains("outside Dunlin's range"));
+        assert!(entries.next().is_some(), "{setting}\n{report}");
+    }
+    let unlimited = "listeners.tcp.default {max_connections = infinity, max_conn_rate = infinity}";
+    assert!(!imported(&[("emqx.conf", unlimited)]).report.render(99).contains("Dunlin's range"));
+}

@@ -13,6 +13,11 @@ fn authority() -> (String, String) {
 
 /// A root, its intermediate, an expired issue of that, and a server's certificate and key, as PEM.
 fn chain(name: &str) -> [String; 5] {
+    chain_until(name, 2100)
+}
+
+/// A [`chain`] whose root expires in that year.
+fn chain_until(name: &str, year: i32) -> [String; 5] {
     let parameters = |name: &str, year| {
         let mut parameters = CertificateParams::default();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -21,7 +26,7 @@ fn chain(name: &str) -> [String; 5] {
         parameters
     };
     let [root_key, own_key, server_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
-    let root = parameters(name, 2100).self_signed(&root_key).unwrap().pem();
+    let root = parameters(name, year).self_signed(&root_key).unwrap().pem();
     let issuer = Issuer::new(parameters(name, 2100), root_key);
     let [current, expired] = [2100, 2020]
         .map(|year| parameters("intermediate", year).signed_by(&own_key, &issuer).unwrap().pem());
@@ -154,4 +159,47 @@ fn a_server_certificate_is_imported_only_if_it_is_current_and_its_key_is_readabl
             assert_says(&there, Difference::Unsupported, &["ssl_options.certfile"]);
         }
     }
+}
+
+#[test]
+fn an_expired_ca_is_omitted_with_the_intermediates_below_it() {
+    let ([root, own, expired, ..], [old_root, below, ..]) =
+        (chain("new"), chain_until("old", 2020));
+    for (is_partial, expected) in [(false, root.clone()), (true, format!("{root}{below}"))] {
+        let conf = format!(
+            "mqtt.peer_cert_as_username = cn
+            listeners.ssl.default.ssl_options {{verify = verify_peer, cacertfile = a.crt, partial_chain = {is_partial}}}"
+        );
+        let bundle = format!("{own}{expired}{root}{old_root}{below}");
+        let there = imported(&[("emqx.conf", &conf), ("a.crt", &bundle)]);
+        let bundle = there.manifests.secrets.values().find_map(|it| it.get("ca.crt")).unwrap();
+        assert_eq!(String::from_utf8_lossy(bundle), format!("{own}{expected}"));
+        assert_says(&there, Difference::Different, &["after it has expired"]);
+    }
+}
+
+#[test]
+fn a_server_certificate_at_the_default_path_is_imported() {
+    let [_, own, _, server, key] = chain("public");
+    let files = [("cert", &server), ("key", &key), ("cacert", &own)]
+        .map(|(name, text)| (format!("etc/certs/{name}.pem"), text.as_str()));
+    let files = files.iter().map(|(name, text)| (name.as_str(), *text));
+    let there = imported(&Vec::from_iter(files.chain([("etc/emqx.conf", "node.name = a")])));
+    let chains = there.manifests.secrets.values().filter_map(|it| it.get("tls.crt"));
+    assert_eq!(Vec::from_iter(chains), [format!("{server}{own}").as_bytes()]);
+}
+
+#[test]
+fn listeners_share_the_longest_chain_and_a_second_certificate_for_a_name_is_reported() {
+    let ([_, own, _, server, key], [.., other, other_key]) = (chain("public"), chain("private"));
+    let conf = "listeners.ssl.default.ssl_options {certfile = a.crt, keyfile = a.key}
+        listeners.wss.default.ssl_options {certfile = a.crt, keyfile = a.key, cacertfile = ca.crt}
+        listeners.wss.other {bind = 9000, ssl_options {certfile = b.crt, keyfile = b.key}}";
+    let files = [("a.crt", &*server), ("a.key", &key), ("b.crt", &other), ("b.key", &other_key)];
+    let there = imported(&[&files[..], &[("emqx.conf", conf), ("ca.crt", &own)]].concat());
+    let entries = &spec(&there)["tls"]["serverCertificates"];
+    let chains = entries.as_array().unwrap().iter().map(|it| it["secretRef"]["name"].as_str());
+    let chains = chains.map(|name| &there.manifests.secrets[name.unwrap()]["tls.crt"]);
+    assert_eq!(Vec::from_iter(chains), [format!("{server}{own}").as_bytes(), other.as_bytes()]);
+    assert_says(&there, Difference::Different, &["share a name", "wss.other.ssl_options.certfile"]);
 }

@@ -36,6 +36,11 @@ fn passwords_keep_working_in_each_scheme_and_weak_ones_get_a_warning() {
             "d0abc28cc97a1eb88e7bd865e61c075c1b7e19fd",
             true,
         ),
+        (
+            "name = pbkdf2, mac_fun = sha256, iterations = 10000, dk_length = 20",
+            "e6243be04e5752032094604e5907629bcbc392e8",
+            false,
+        ),
         ("name = bcrypt", "$2b$04$abcdefghijklmnopqrstuuyvPXIbu7xe6/CED2DzX8z6Si09MlzlW", false),
         ("name = plain, salt_position = suffix", "pw4f1c", false),
     ] {

@@ -3,6 +3,7 @@
 use broker_policy::external_user::ExternalUser;
 use broker_policy::{Action, Policy};
 use operator_migration::Difference::{Different, Translated, Unsupported};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
 use crate::*;
 
@@ -124,6 +125,37 @@ fn client_certificates_need_the_ca_even_without_a_truststore() {
     let mode = "<client-authentication-mode>REQUIRED</client-authentication-mode></tls>";
     let there = imported(&[("config.xml", &CONFIG.replace("</tls>", mode))]);
     assert_says(&there, Unsupported, "--ca-certificate");
+}
+
+#[test]
+fn a_given_ca_replaces_the_truststore() {
+    let (mut parameters, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let (ca, key) = (parameters.self_signed(&key).unwrap().pem(), key.serialize_pem());
+    let tls = "<client-authentication-mode>REQUIRED</client-authentication-mode>
+        <truststore><path>a.jks</path></truststore></tls>";
+    let options = Options { ca: Some((Some(ca.as_bytes()), key.as_bytes())), ..Options::default() };
+    let there = import_with(&[("config.xml", &CONFIG.replace("</tls>", tls))], options).unwrap();
+    let secret = there.manifests.cluster.spec.tls.authority.secret_name.as_ref().unwrap();
+    assert!(there.manifests.secrets[secret].values().any(|it| it == ca.as_bytes()));
+    assert!(!there.report.render(usize::MAX).contains("add --ca-certificate"));
+    assert_says(&there, Different, "in place of these truststores");
+}
+
+#[test]
+fn a_limit_that_changes_is_different() {
+    for (setting, advice) in [
+        (
+            "<mqtt><queued-messages><max-queue-size>49</max-queue-size></queued-messages></mqtt>",
+            "range",
+        ),
+        ("<restrictions><max-connections>10000001</max-connections></restrictions>", "range"),
+        ("<restrictions><max-client-id-length>64</max-client-id-length></restrictions>", "bytes"),
+    ] {
+        let there = imported(&[("config.xml", &format!("<hivemq>{setting}</hivemq>"))]);
+        assert_says(&there, Different, advice);
+        assert!(!there.report.list(Translated, 99).contains("max-"), "{setting}");
+    }
 }
 
 #[test]

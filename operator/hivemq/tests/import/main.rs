@@ -12,11 +12,15 @@ use operator_migration::{Difference, Error, Imported, Input, Options};
 use serde_json::{Value, json};
 
 fn try_import(files: &[(&str, &str)], accepts_wider: bool) -> Result<Imported, Error> {
+    import_with(files, Options { accepts_wider, ..Options::default() })
+}
+
+fn import_with(files: &[(&str, &str)], options: Options<'_>) -> Result<Imported, Error> {
     let files = BTreeMap::from_iter(files.iter().copied());
     let read = |name: &str| Ok(files[name].into());
     let input = Input::new(files.keys().map(|name| (*name).to_owned()), None, &read);
     assert!(operator_hivemq::is_source(&input));
-    let options = Options { name: "h", version: "0.2.0", accepts_wider, ..Options::default() };
+    let options = Options { name: "h", version: "0.2.0", ..options };
     operator_hivemq::import(&input, options)
 }
 

@@ -232,7 +232,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Admits every client under any username, on these listeners or on all.
+    /// Admits every client under any username, on these listeners.
     pub fn accept_all(&mut self, listeners: &[String]) {
         self.push(
             "authentication",
@@ -286,10 +286,10 @@ impl<'a> Plan<'a> {
     }
 
     /// Sets the in-flight window and the queue limit, which includes the window in Dunlin.
-    pub fn limit_queues(&mut self, inflight: u64, queued: u64) {
-        let inflight = inflight.clamp(1, u16::MAX.into());
+    pub fn limit_queues(&mut self, inflight: u64, queued: u64, setting: &Setting<'_>) {
+        let queued = self.clamp(queued, inflight..=100_000_000, setting);
         self.set("sessions.inflightMax", inflight);
-        self.set("sessions.queuedMessagesMax", queued.clamp(inflight, 100_000_000));
+        self.set("sessions.queuedMessagesMax", queued);
     }
 
     /// Reports that the source drops the oldest message of a full queue.
