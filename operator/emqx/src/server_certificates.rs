@@ -3,15 +3,14 @@
 use operator_migration::Difference::{Different, Unsupported};
 use operator_migration::tls::host_names;
 use operator_migration::{Error, Plan, Setting};
-use operator_pki::{CertificateFacts, with_intermediates};
+use operator_pki::{CertificateFacts, SecretData, check_server_chain, with_intermediates};
 use serde_json::json;
 
 use crate::Source;
 
 struct Certificate {
     facts: CertificateFacts,
-    chain: String,
-    key: String,
+    data: SecretData,
 }
 
 /// The certificates so far, in the order of their listeners.
@@ -55,19 +54,22 @@ impl ServerCertificates {
             return Ok(());
         }
         let names = add_names(&certfile, chain.as_ref(), plan);
-        let facts = chain.as_ref().and_then(|it| CertificateFacts::from_pem(it.as_bytes()).ok());
-        let facts = facts.filter(|it| {
-            it.not_after > plan.options.now && !it.names.is_empty() && !names.is_empty()
-        });
-        let key = pem(source, &keyfile, "key.pem")?
-            .filter(|pem| pem.contains("PRIVATE KEY") && !pem.contains("ENCRYPTED"));
-        let (Some(facts), Some(chain), Some(key)) = (facts, chain, key) else {
-            let text = "These server certificates are omitted: each needs a DNS name, a future expiry and its unencrypted key in the input. Add them to spec.tls.serverCertificates";
-            [certfile, keyfile].iter().for_each(|setting| plan.note(Unsupported, text, setting));
-            return Ok(());
-        };
         let bundle = pem(source, &cacertfile, "cacert.pem")?.unwrap_or_default();
-        let chain = with_intermediates(&chain, &bundle, plan.options.now);
+        let chain = with_intermediates(&chain.unwrap_or_default(), &bundle, plan.options.now);
+        let key = pem(source, &keyfile, "key.pem")?.unwrap_or_default();
+        let data = [("tls.crt".to_owned(), chain.into()), ("tls.key".to_owned(), key.into())];
+        let checked = check_server_chain(&data.into(), &[], plan.options.now)
+            .and_then(|data| Ok((CertificateFacts::from_pem(&data["tls.crt"])?, data)));
+        let (facts, data) = match checked {
+            Ok(checked) => checked,
+            Err(reason) => {
+                let text = format!(
+                    "These server certificates are omitted, because spec.tls.serverCertificates would reject their Secret: {reason}"
+                );
+                [certfile, keyfile].iter().for_each(|it| plan.note(Unsupported, &text, it));
+                return Ok(());
+            }
+        };
         let is_same = |it: &Certificate| it.facts.fingerprint == facts.fingerprint;
         let mut earlier = self.0.iter().take_while(|it| !is_same(it));
         if earlier.any(|it| names.iter().any(|name| it.facts.names.contains(name))) {
@@ -75,17 +77,17 @@ impl ServerCertificates {
             plan.note(Different, text, &certfile);
         }
         match self.0.iter_mut().find(|it| is_same(it)) {
-            Some(known) if known.chain.len() < chain.len() => known.chain = chain,
+            Some(known) if known.data["tls.crt"].len() < data["tls.crt"].len() => known.data = data,
             Some(_) => {}
-            None => self.0.push(Certificate { facts, chain, key }),
+            None => self.0.push(Certificate { facts, data }),
         }
         Ok(())
     }
 
     /// Puts each certificate into a Secret that the MqttCluster refers to.
     pub(crate) fn store(self, plan: &mut Plan<'_>) {
-        for Certificate { facts, chain, key } in self.0 {
-            let data = [("tls.crt", chain.into()), ("tls.key", key.into())];
+        for Certificate { facts, data } in self.0 {
+            let data = data.iter().map(|(key, value)| (key.as_str(), value.clone()));
             let name = plan.secret(&format!("server-{}", facts.serial_number), data);
             plan.push("tls.serverCertificates", json!({"secretRef": {"name": name}}));
         }

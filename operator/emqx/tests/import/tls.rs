@@ -133,15 +133,19 @@ fn the_demo_ca_never_replaces_a_missing_one_and_other_guesses_are_reported() {
 }
 
 #[test]
-fn a_server_certificate_is_imported_only_if_it_is_current_and_its_key_is_readable() {
+fn a_server_certificate_is_imported_only_if_it_is_current_and_its_key_is_usable() {
     let conf = "listeners.ssl.default.ssl_options {certfile = a.crt, keyfile = a.key}";
-    for (year, label, is_imported) in
-        [(2100, "PRIVATE", true), (2020, "PRIVATE", false), (2100, "ENCRYPTED PRIVATE", false)]
-    {
+    for (year, label, is_own_key, is_imported) in [
+        (2100, "PRIVATE", true, true),
+        (2020, "PRIVATE", true, false),
+        (2100, "ENCRYPTED PRIVATE", true, false),
+        (2100, "PRIVATE", false, false),
+    ] {
         let mut parameters = CertificateParams::new(["mqtt.example.com".to_owned()]).unwrap();
         parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().unwrap();
         let certificate = parameters.self_signed(&key).unwrap().pem();
+        let key = if is_own_key { key } else { KeyPair::generate().unwrap() };
         let key = key.serialize_pem().replace("PRIVATE", label);
         let there = imported(&[("emqx.conf", conf), ("a.crt", &certificate), ("a.key", &key)]);
         let tls = &spec(&there)["tls"];
