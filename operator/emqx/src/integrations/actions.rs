@@ -132,9 +132,8 @@ impl Integrations<'_, '_> {
 /// Splits an action's URL into the origin, the path with the templated parameters, and the constant
 /// parameters, which may contain a token.
 fn split_target<'a>(url: &'a str, suffix: &str) -> (&'a str, String, String) {
-    let [(_, query), (suffix, more)] =
-        [url, suffix].map(|it| it.split_once('?').unwrap_or((it, "")));
-    let url = url.split('?').next().unwrap_or(url);
+    let (url, query) = url.split_once('?').unwrap_or((url, ""));
+    let (suffix, more) = suffix.split_once('?').unwrap_or((suffix, ""));
     let (origin, base) =
         url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
     let mut path = match suffix {
