@@ -11,7 +11,7 @@
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
 /// The highest level that this broker supports.
-pub const FEATURE_LEVEL_MAX: u16 = 9;
+pub const FEATURE_LEVEL_MAX: u16 = 10;
 
 /// A behaviour that is enabled only once all cluster members support it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
