@@ -7,14 +7,16 @@ TARGET       := $(or $(CARGO_TARGET_DIR),target)
 CARGO        ?= cargo
 # Tools whose checks `make verify` skips: VERIFY_WITHOUT="deny helm".
 VERIFY_WITHOUT ?=
-# How long each fuzz target runs: make fuzz SECONDS=600.
+# How long each fuzz target or soak run lasts: make fuzz SECONDS=600.
 SECONDS ?= 60
 # The number of simulation seeds, and the first seed: make sim SEEDS=1000 SEED=5000.
 SEEDS ?= 1000
 SEED ?= 1
 # The number of faults to inject: make chaos FAULTS=300 SEED=7.
 FAULTS ?= 300
-# A directory of prebuilt binaries for sim, chaos, e2e, deb and bundle: make sim BINARIES=target/debug.
+# The workers per broker, with one soak run for each number: make soak WORKERS=2.
+WORKERS ?= 1,2,32
+# A directory of prebuilt binaries for sim, chaos, soak, e2e, deb and bundle: make sim BINARIES=target/debug.
 BINARIES ?=
 # Where chart and bundle write their archives.
 DIST ?= dist
@@ -41,7 +43,7 @@ OLDEST  := ad1a8324
 # The parts of `make verify`.
 CHECKS := $(addprefix check-,format clippy sdk console without-drivers rustdoc tree compatibility licences charts workflows go)
 
-.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
+.PHONY: $(CHECKS) check-advisories help build build-quick run example-fleet example-pipeline example-bridge example-schemas example-extension example-stream example-migration test test-full test-console screenshot test-tools test-previous test-confined test-long sim model chaos soak fuzz e2e e2e-pki bench bench-instructions bench-micro verify fix docs crds images push images-multiarch push-multiarch arm-test chart bundle deb install-test clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 25
@@ -118,6 +120,10 @@ model: ## compare simulated clusters with the reference model of one broker (SEE
 chaos: ## partition and kill real brokers, and check message delivery (FAULTS=300 SEED=1)
 	$(RELEASE) --bin mqtt-broker --bin dunlin-e2e
 	$(BIN)/dunlin-e2e chaos --binaries $(BIN) --faults $(FAULTS) --seed $(SEED)
+
+soak: ## run the production guide's cluster with careless clients, and check that the others lose nothing (SECONDS=60 WORKERS=1,2,32 SEED=1 ONLY=stalled)
+	$(RELEASE) --bin mqtt-broker --bin mqtt-operator --bin dunlin-e2e
+	$(BIN)/dunlin-e2e soak --binaries $(BIN) --seconds $(SECONDS) --workers $(WORKERS) --seed $(SEED) $(if $(ONLY),--only $(ONLY))
 
 fuzz: ## run each fuzz target for a minute (SECONDS=600), two at a time
 	FUZZ_SECONDS=$(SECONDS) ./e2e/fuzz/fuzz.sh

@@ -1,4 +1,5 @@
-//! `dunlin-e2e`: the scenarios on kind (`make e2e`), the benchmarks (`make bench`), real brokers under faults (`make chaos`).
+//! `dunlin-e2e`: the scenarios on kind (`make e2e`), the benchmarks (`make bench`), real brokers under faults
+//! (`make chaos`) and among careless clients (`make soak`).
 
 use std::process::ExitCode;
 
@@ -22,6 +23,9 @@ enum Command {
     /// Runs real brokers under seeded faults, and checks the clients' history against the delivery
     /// guarantees.
     Chaos(e2e::chaos::ChaosArgs),
+    /// Runs the production guide's cluster with careless clients, and checks that well-behaved
+    /// clients lose nothing and stay connected.
+    Soak(e2e::chaos::soak::SoakArgs),
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -30,6 +34,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Kind(args) => e2e::kind::run(&runtime, &args),
         Command::Bench(args) => runtime.block_on(e2e::bench::run(args))?,
         Command::Chaos(args) => runtime.block_on(e2e::chaos::run(args))?,
+        Command::Soak(args) => runtime.block_on(e2e::chaos::soak::run(args))?,
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

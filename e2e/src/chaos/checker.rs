@@ -97,6 +97,8 @@ pub(super) struct Checker {
     acknowledged_at: Option<u64>,
     is_healed: bool,
     pub(super) counts: Counts,
+    /// The number of refused messages and their flows, by Reason Code.
+    pub(super) refusals: BTreeMap<u8, (u64, BTreeSet<u32>)>,
 }
 
 impl Checker {
@@ -138,10 +140,7 @@ impl Checker {
                 self.counts.acknowledged += 1;
                 self.answer(*flow, *number, PublishOutcome::Acknowledged);
             }
-            Event::Refused { flow, number, .. } => {
-                self.counts.refused += 1;
-                self.answer(*flow, *number, PublishOutcome::Refused);
-            }
+            Event::Refused { flow, number, code } => self.refuse(*flow, *number, *code),
             Event::Received { client, flow, number, .. } => {
                 return self.receive(client, *flow, *number);
             }
@@ -187,6 +186,14 @@ impl Checker {
             self.counts.sent += 1;
             flow.fates.resize(number as usize + 1, PublishOutcome::Open);
         }
+    }
+
+    fn refuse(&mut self, flow: u32, number: u64, code: u8) {
+        self.counts.refused += 1;
+        let (count, flows) = self.refusals.entry(code).or_default();
+        *count += 1;
+        flows.insert(flow);
+        self.answer(flow, number, PublishOutcome::Refused);
     }
 
     fn answer(&mut self, flow: u32, number: u64, fate: PublishOutcome) {
@@ -268,6 +275,15 @@ impl Checker {
     pub(super) fn due(&self) -> usize {
         let unread = usize::from(self.replays.verdict().is_err());
         self.unanswered().count() + self.undelivered().count() + self.wills.due().count() + unread
+    }
+
+    /// The number of acknowledged messages that each receiver lacks, if it lacks any.
+    pub(super) fn missing(&self) -> BTreeMap<String, usize> {
+        let mut missing = BTreeMap::new();
+        for (receiver, ..) in self.undelivered() {
+            *missing.entry(receiver.to_owned()).or_default() += 1;
+        }
+        missing
     }
 
     /// Flows with no acknowledged message sent after the last fault.

@@ -200,3 +200,15 @@ fn a_rule_may_repeat_a_message_but_keeps_it_and_its_id_and_the_promised_order() 
     assert_eq!(broken(1, false, &[(0, 7), (1, 7)]), "one_id");
     assert_eq!(broken(2, false, &[(0, 7), (1, 8), (0, 9)]), "one_id");
 }
+
+#[test]
+fn missing_messages_are_counted_by_receiver_and_refusals_by_code() {
+    let mut checker = Checker::default();
+    let subscriptions = [subscribed("served", None), subscribed("starved", None)];
+    let messages = [sent(0, 0, 1), acknowledged(0, 0), sent(0, 1, 1), refused(0, 1)];
+    for event in subscriptions.iter().chain(&messages).chain(&[received("served", 0, 0)]) {
+        checker.observe(0, event).unwrap();
+    }
+    assert_eq!(checker.missing(), [("starved".to_owned(), 1)].into());
+    assert_eq!(checker.refusals, [(0x83, (1, [0].into()))].into());
+}

@@ -118,7 +118,8 @@ pub(super) struct History {
 struct Inner {
     file: BufWriter<File>,
     checker: Checker,
-    violation: Option<String>,
+    /// The first violation of each rule, in order.
+    violations: Vec<String>,
 }
 
 impl History {
@@ -129,7 +130,7 @@ impl History {
     pub(super) fn create(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("create {}", path.display()))?;
         let file = BufWriter::new(file);
-        let inner = Inner { file, checker: Checker::default(), violation: None };
+        let inner = Inner { file, checker: Checker::default(), violations: Vec::new() };
         Ok(Self { started: Instant::now(), inner: Mutex::new(inner) })
     }
 
@@ -160,7 +161,12 @@ impl History {
 
     /// The first violation.
     pub(super) fn violation(&self) -> Option<String> {
-        self.lock().violation.clone()
+        self.lock().violations.first().cloned()
+    }
+
+    /// The first violation of each rule. A violation names its rule before the first colon.
+    pub(super) fn violations(&self) -> Vec<String> {
+        self.lock().violations.clone()
     }
 
     /// Calls `look` with the locked checker.
@@ -184,7 +190,10 @@ impl History {
 
 impl Inner {
     fn violate(&mut self, what: String) {
-        self.violation.get_or_insert(what);
+        let rule = what.split(':').next();
+        if self.violations.iter().all(|known| known.split(':').next() != rule) {
+            self.violations.push(what);
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod network;
 mod ownership;
 mod random;
 mod run;
+pub mod soak;
 mod wills;
 
 #[cfg(test)]
@@ -61,11 +62,6 @@ pub struct ChaosArgs {
 }
 
 impl ChaosArgs {
-    fn seed(&self) -> u64 {
-        let now = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        self.seed.unwrap_or_else(|| now().map_or(1, |now| now.as_secs() % 1_000_000))
-    }
-
     fn kinds(&self) -> Vec<Kind> {
         let all = Kind::value_variants().iter().copied();
         match self.only.as_slice() {
@@ -80,6 +76,19 @@ impl ChaosArgs {
 /// # Errors
 /// The cluster did not start, or a fault could not be injected.
 pub async fn run(args: ChaosArgs) -> Result<bool> {
+    interruptibly(move |interrupted| run::run(&args, interrupted)).await
+}
+
+/// A seed that differs on each run.
+fn any_seed() -> u64 {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    now.map_or(1, |now| now.as_secs() % 1_000_000)
+}
+
+/// Calls a blocking function with a flag that Ctrl-C and SIGTERM set.
+async fn interruptibly(
+    run: impl FnOnce(&AtomicBool) -> Result<bool> + Send + 'static,
+) -> Result<bool> {
     let interrupted = Arc::<AtomicBool>::default();
     let noted = Arc::clone(&interrupted);
     let (mut interrupt, mut terminate) =
@@ -91,8 +100,7 @@ pub async fn run(args: ChaosArgs) -> Result<bool> {
         }
         noted.store(true, Ordering::Relaxed);
     });
-    let run = move || run::run(&args, &interrupted);
-    tokio::task::spawn_blocking(run).await.context("the run panicked")?
+    tokio::task::spawn_blocking(move || run(&interrupted)).await.context("the run panicked")?
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub(super) fn run(args: &ChaosArgs, interrupted: &AtomicBool) -> Result<bool> {
         println!("{:?}", checker.counts);
         return Ok(verdict(violation));
     }
-    let seed = args.seed();
+    let seed = args.seed.unwrap_or_else(super::any_seed);
     let prefix = format!("{PREFIX}{}-", std::process::id());
     let mut dir = tempfile::Builder::new().prefix(&prefix).tempdir()?;
     dir.disable_cleanup(true);

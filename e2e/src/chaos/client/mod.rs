@@ -3,6 +3,7 @@
 
 mod link;
 mod publisher;
+mod steady;
 mod stream_reader;
 mod subscriber;
 mod takeover;
@@ -20,7 +21,7 @@ use test_kit::stream_checker::Role;
 
 use super::history::{Event, History};
 use super::random::Random;
-use link::Link;
+pub(super) use link::{Link, Transport};
 use stream_reader::Replayer;
 
 /// Publishers; each has a flow of QoS 1 and one of QoS 2.
@@ -53,7 +54,7 @@ pub(super) struct Shared {
 
 impl Shared {
     /// Sleeps, but returns early if the run stops.
-    fn pause(&self, time: Duration) {
+    pub(super) fn pause(&self, time: Duration) {
         let until = Instant::now() + time;
         while Instant::now() < until && !self.is_stopped() && !self.is_healed() {
             std::thread::sleep(RETRY_PAUSE);
@@ -132,7 +133,8 @@ impl Clients {
         self.spawn(move || Replayer::new(&shared, random, role, number).run(only))
     }
 
-    fn spawn(&mut self, run: impl FnOnce() + Send + 'static) -> Result<()> {
+    /// Runs a client on its own thread, which must end when the run stops.
+    pub(super) fn spawn(&mut self, run: impl FnOnce() + Send + 'static) -> Result<()> {
         let thread = std::thread::Builder::new().name("client".to_owned()).spawn(run)?;
         self.threads.push(thread);
         Ok(())

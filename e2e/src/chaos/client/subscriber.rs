@@ -3,10 +3,9 @@
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use mqtt_bench::payload_header::Stamp;
-use mqtt_client::ProtocolVersion::V5;
-use mqtt_client::{Ack, Error, Inbox, Packet, PacketId, QoS, ReasonCode, request};
+use mqtt_client::{Ack, Error, Inbox, Packet, QoS};
 
 use super::link::Link;
 use super::{Identity, Shared, TOPICS, WILLS};
@@ -76,12 +75,7 @@ impl Subscriber<'_> {
             None if self.identity.client == REGISTRAR => vec![TOPICS.into(), format!("{WILLS}#")],
             None => vec![TOPICS.into()],
         };
-        request::subscribe(V5, PacketId::MIN, &filters, QoS::ExactlyOnce, link.output())?;
-        let codes = link.answer()?.suback()?;
-        ensure!(
-            codes.iter().all(|code| code == ReasonCode::GrantedQoS2),
-            "SUBSCRIBE is answered by {codes:?}"
-        );
+        link.subscribe(&filters, QoS::ExactlyOnce)?;
         self.is_subscribed = true;
         let (client, group) = (self.identity.client.clone(), self.group.clone());
         self.identity.shared.history.record(Event::Subscribed { client, group });
@@ -89,7 +83,8 @@ impl Subscriber<'_> {
     }
 }
 
-fn take(
+/// Records and acknowledges a delivery.
+pub(super) fn take(
     packet: &Packet<'_>,
     shared: &Shared,
     client: &str,

@@ -1,0 +1,55 @@
+//! Derives the soak test's manifests from the production guide. Pure.
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+/// The name of the guide's cluster.
+pub(super) const CLUSTER: &str = "fleet";
+/// The stream that consumer groups read, and the first level of its topics.
+pub(super) const STREAM: &str = "jobs";
+
+/// The guide's MqttCluster, these users with access to all topics, and a stream.
+///
+/// Local mode ignores `resources`, so the cluster states the memory budget that a broker derives
+/// from the container limit: three quarters of it. All other limits are those of the guide.
+pub(super) fn from_guide(guide: &str, workers: u8, users: &[String]) -> Result<Vec<Value>> {
+    let block = guide.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
+    let mut cluster: Value = serde_yaml::from_str(block.context("the guide has no manifest")?)?;
+    let limit = cluster["spec"]["resources"]["limits"]["memory"].as_str();
+    let gibibytes = limit.and_then(|limit| limit.strip_suffix("Gi")?.parse::<u64>().ok());
+    let budget =
+        (gibibytes.context("the guide's manifest has no memory limit in Gi")? << 30) / 4 * 3;
+    cluster["metadata"] = json!({"name": CLUSTER});
+    cluster["spec"]["brokerConfig"]["workers"] = workers.into();
+    cluster["spec"]["brokerConfig"]["limits"]["memory_bytes_max"] = budget.into();
+    let version = cluster["apiVersion"].clone();
+    let object = |kind: &str, name: &str, mut spec: Value| {
+        spec["clusterRef"] = json!({"name": CLUSTER});
+        json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec})
+    };
+    let actions = ["Publish", "Subscribe", "Receive", "Replay"];
+    let rules = json!([{"effect": "Allow", "actions": actions, "topics": ["#"]}]);
+    let acl = json!({"subjects": [{"users": {}}], "rules": rules});
+    let stream = json!({"topics": [format!("{STREAM}/#")], "retention": {"bytes": "64Ki"}});
+    let mut all =
+        vec![cluster, object("MqttAcl", "all", acl), object("MqttStream", STREAM, stream)];
+    let login = json!({"authentication": {"password": {}}});
+    all.extend(users.iter().map(|user| object("MqttUser", user, login.clone())));
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guides_cluster_gains_only_its_workers_and_its_memory_budget() {
+        let guide = "Text\n```yaml\nspec: {resources: {limits: {memory: 4Gi}}, replicas: 3}\n```\n";
+        let added = json!({"workers": 32, "limits": {"memory_bytes_max": 3_u64 << 30}});
+        assert_eq!(
+            from_guide(guide, 32, &[]).unwrap()[0]["spec"],
+            json!({"resources": {"limits": {"memory": "4Gi"}}, "replicas": 3, "brokerConfig": added})
+        );
+        assert!(from_guide("```yaml\nspec: {replicas: 3}\n```", 1, &[]).is_err());
+    }
+}

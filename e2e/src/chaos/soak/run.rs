@@ -1,0 +1,164 @@
+//! One soak run: start-up, sampling, the final deliveries and the report.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use mqtt_client::ProtocolVersion::V5;
+
+use super::cluster::Cluster;
+use super::growth::{Usage, still_growing};
+use super::manifests::CLUSTER;
+use super::neighbours::Neighbour;
+use super::{SoakArgs, newcomer};
+use crate::chaos::checker::Checker;
+use crate::chaos::client::{Clients, Shared, Transport};
+use crate::chaos::history::{Event, History};
+
+/// The user of the well-behaved clients.
+const APPLICATION: &str = "application";
+/// Clients give up a connection that is silent for a whole Keep Alive.
+const SILENT_MAX: Duration = Duration::from_secs(30);
+/// The deadline for all responses and deliveries after the last message.
+const ENDS_WITHIN: Duration = Duration::from_secs(60);
+/// In a run of this length, the neighbours reach their limits within the first third.
+const LONG_SECONDS: u64 = 1_800;
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
+/// How many samples of a run are printed, at most.
+const REPORTS: u64 = 12;
+/// The polling interval.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// Runs the test with one number of workers. Returns whether it passed.
+pub(super) fn run(
+    args: &SoakArgs,
+    seed: u64,
+    workers: u8,
+    interrupted: &AtomicBool,
+) -> Result<bool> {
+    let dir = tempfile::Builder::new().prefix("dunlin-soak-").tempdir()?.keep();
+    println!(
+        "seed {seed}, {workers} workers, {} s; history and logs in {}",
+        args.seconds,
+        dir.display()
+    );
+    let outcome = in_dir(args, seed, workers, &dir, interrupted);
+    let has_passed = outcome.as_ref().is_ok_and(Vec::is_empty);
+    // The brokers' data takes gigabytes, so it is never kept.
+    let _ = std::fs::remove_dir_all(if has_passed && !args.keep {
+        dir
+    } else {
+        dir.join("state/data")
+    });
+    outcome?.iter().for_each(|violation| println!("VIOLATION {violation}"));
+    println!(
+        "{} with {workers} workers and seed {seed}",
+        if has_passed { "passed" } else { "FAILED" }
+    );
+    Ok(has_passed)
+}
+
+/// Returns the violations.
+fn in_dir(
+    args: &SoakArgs,
+    seed: u64,
+    workers: u8,
+    dir: &Path,
+    interrupted: &AtomicBool,
+) -> Result<Vec<String>> {
+    let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
+    let cluster = Cluster::start(&args.binaries, dir, workers, &users.collect::<Vec<_>>())?;
+    let shared = Arc::new(Shared {
+        history: History::create(&dir.join("history.jsonl"))?,
+        addresses: cluster.up.endpoints(CLUSTER)?,
+        login: cluster.login(APPLICATION)?,
+        is_healed: AtomicBool::new(false),
+        stop: AtomicBool::new(false),
+    });
+    let tls = Some(Arc::clone(&cluster.tls));
+    let transport = Transport { version: V5, tls, silent_max: SILENT_MAX };
+    let mut clients = Clients::steady(&shared, &transport, seed)?;
+    for habit in &args.only {
+        let login = cluster.login(&habit.name())?;
+        let neighbour = Neighbour::new(*habit, Arc::clone(&shared), transport.clone(), login, seed);
+        clients.spawn(move || neighbour.run())?;
+    }
+    let history = &shared.history;
+    let samples = watch(&cluster, history, args.seconds, interrupted)?;
+    newcomer::arrive(&shared, &transport);
+    shared.is_healed.store(true, Ordering::Relaxed);
+    history.record(Event::Healed);
+    // The checker names whatever is still due at the end.
+    let _ = test_kit::within(ENDS_WITHIN)
+        .every(LOOK)
+        .until("deliveries", || history.look(Checker::due) == 0);
+    history.record(Event::Ended);
+    drop(clients);
+    for (broker, samples) in cluster.brokers.iter().zip(&samples) {
+        let growing = still_growing(samples);
+        if args.seconds >= LONG_SECONDS && !growing.is_empty() {
+            history.violate(format!("levels_off ({}): {}", broker.name, growing.join(", ")));
+        }
+        if let Some(line) = cluster.panic(broker)? {
+            history.violate(format!("{} panicked: {line}", broker.name));
+        }
+    }
+    report(history);
+    history.flush()?;
+    Ok(history.violations())
+}
+
+/// Samples each broker until the time is over or one of them exits.
+fn watch(
+    cluster: &Cluster,
+    history: &History,
+    seconds: u64,
+    interrupted: &AtomicBool,
+) -> Result<Vec<Vec<Usage>>> {
+    let (started, count) = (Instant::now(), seconds.div_ceil(SAMPLE_EVERY.as_secs()));
+    let mut samples = vec![Vec::new(); cluster.brokers.len()];
+    for sample in 1..=count {
+        while started.elapsed() < SAMPLE_EVERY * sample as u32 {
+            ensure!(!interrupted.load(Ordering::Relaxed), "interrupted");
+            std::thread::sleep(LOOK);
+        }
+        let (now, is_printed) =
+            (started.elapsed().as_secs(), (count - sample).is_multiple_of(count.div_ceil(REPORTS)));
+        for (broker, of_broker) in cluster.brokers.iter().zip(&mut samples) {
+            let Some(usage @ [memory, snapshots, disk, descriptors]) = cluster.usage(broker) else {
+                history.violate(format!("{} exited: see its log", broker.name));
+                return Ok(samples);
+            };
+            of_broker.push(usage);
+            if is_printed {
+                let [memory, snapshots, disk] = [memory, snapshots, disk].map(|it| it as f64 / 1e6);
+                println!(
+                    "{now:5} s  {}: memory {memory:.1} MB, snapshots {snapshots:.1} MB, disk {disk:.0} MB, {descriptors} descriptors; {}",
+                    broker.name,
+                    cluster.queues(broker).unwrap_or_else(|error| format!("no metrics: {error}"))
+                );
+            }
+        }
+    }
+    Ok(samples)
+}
+
+fn report(history: &History) {
+    let (counts, missing) = history.look(|checker| (checker.counts, checker.missing()));
+    println!(
+        "well-behaved clients: {} messages sent, {} acknowledged; {} deliveries; longest time without an acknowledgement {:.1} s",
+        counts.sent,
+        counts.acknowledged,
+        counts.received,
+        counts.longest_silence as f64 / 1e6
+    );
+    missing
+        .iter()
+        .for_each(|(receiver, count)| println!("{receiver} lacks {count} acknowledged messages"));
+    for (code, (count, flows)) in history.look(|checker| checker.refusals.clone()) {
+        history
+            .violate(format!("not_refused ({code:#04x}): {count} messages of the flows {flows:?}"));
+    }
+}
