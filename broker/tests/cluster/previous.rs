@@ -230,7 +230,7 @@ fn a_stand_alone_broker_keeps_its_sessions_and_messages_and_can_edit_its_old_rec
 
 #[test]
 fn the_stored_dirs_of_released_stand_alone_brokers_open() {
-    for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832"] {
+    for version in ["8f80ee7", "d37022e", "b0e0da6", "ad1a832", "49588a8"] {
         let broker = Mosquitto::new();
         test_kit::unpack(&format!("{version}-alone"), broker.directory.path());
         takes_up(broker);
@@ -238,7 +238,7 @@ fn the_stored_dirs_of_released_stand_alone_brokers_open() {
 }
 
 #[test]
-fn a_rollback_deletes_the_second_copies_that_its_erasure_would_miss() {
+fn a_single_broker_with_second_copies_is_taken_back_and_keeps_its_users() {
     let Some(previous) = test_kit::previous("mqtt-broker") else { return };
     let mut broker = Broker::start();
     broker.process.stop();
@@ -247,9 +247,8 @@ fn a_rollback_deletes_the_second_copies_that_its_erasure_would_miss() {
     broker.found();
     broker.set_policy(&policy(&["pump"]));
     broker.process.stop();
-    let copies = broker.raw.data_dir.join("queues");
-    assert!(copies.join("entries").exists());
+    assert!(broker.raw.data_dir.join("queues/entries").exists());
     broker.process.binary = previous;
     broker.restart();
-    assert_eq!(std::fs::read_dir(copies).into_iter().flatten().count(), 0);
+    eventually("the user logs in", || broker.try_log_in("pump", "pump"));
 }

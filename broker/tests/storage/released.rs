@@ -209,8 +209,8 @@ fn the_state_and_the_metrics_of_the_previous_version_survive_an_upgrade() {
 }
 
 #[test]
-fn the_stored_data_directories_of_feature_levels_5_to_7_open() {
-    for (commit, level) in [("ad1a832", 5), ("c220a5f", 6), ("9552b96", 7)] {
+fn the_stored_data_directories_of_earlier_feature_levels_open() {
+    for (commit, level) in [("ad1a832", 5), ("c220a5f", 6), ("9552b96", 7), ("49588a8", 9)] {
         let (mut broker, directory) = (Broker::start(), tempfile::tempdir().unwrap());
         broker.process.kill();
         test_kit::unpack(&format!("{commit}-data"), directory.path());

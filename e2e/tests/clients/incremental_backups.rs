@@ -1,10 +1,12 @@
 //! Tests incremental backups of a stream in local mode, on a volume and in a bucket.
 
 use std::ops::Range;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use e2e::backup_manifests::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
+use e2e::subprocess::run;
 use serde_json::{Value, json};
 use test_servers::{Minio, PASSWORD};
 
@@ -14,8 +16,14 @@ use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
 fn put_cluster(site: &Site, from: Value) -> Result<()> {
-    let spec = json!({"version": env!("CARGO_PKG_VERSION"), "replicas": 1, "foundedFrom": from});
+    let spec = json!({"version": "0.3.0", "replicas": 1, "foundedFrom": from});
     site.put("cluster.yaml", cluster_manifest("fleet", spec))
+}
+
+fn put_stream(site: &Site) -> Result<()> {
+    let stream = json!({"clusterRef": {"name": "fleet"}, "topics": [telemetry("kept/#")],
+        "retention": {"bytes": "6500Ki"}});
+    site.put("stream.yaml", manifest("MqttStream", "kept", stream))
 }
 
 /// Each message fills a chunk, and has its own topic.
@@ -35,9 +43,7 @@ fn back_up(up: &LocalUp) -> Result<Value> {
 
 /// Backs up a full stream of 50 messages, and again after it has replaced the oldest.
 async fn two_backups(site: &Site, backup: impl ToString) -> Result<LocalUp> {
-    let stream = json!({"clusterRef": {"name": "fleet"}, "topics": [telemetry("kept/#")],
-        "retention": {"bytes": "6500Ki"}});
-    site.put("stream.yaml", manifest("MqttStream", "kept", stream))?;
+    put_stream(site)?;
     put_cluster(site, json!("New"))?;
     let up = site.up("first")?;
     wait_until_ready(&up)?;
@@ -101,4 +107,49 @@ fn a_volume_drops_erased_messages_and_only_its_own_archives_need_its_packs() -> 
         ctl(&up, &["restore", "--file", &archive.to_string_lossy()])?;
         has_messages(&up, &[(19, true), (20, false), (50, true)])
     })
+}
+
+/// Restores a volume's only archive, whose oldest messages are in packs.
+async fn restores_from(site: &Site, volume: &Path) -> Result<()> {
+    let names = files(volume)?;
+    let [packs, archive] = [".packs", ".backup"]
+        .map(|suffix| names.iter().find(|name| name.ends_with(suffix)).context(suffix));
+    ensure!(files(&volume.join(packs?))?.iter().any(|name| name.ends_with(".pack")));
+    put_stream(site)?;
+    put_cluster(site, json!("Backup"))?;
+    let up = site.up("restored")?;
+    says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
+    ctl(&up, &["restore", "--file", &volume.join(archive?).to_string_lossy()])?;
+    has_messages(&up, &[(0, true), (2, true), (4, true)])
+}
+
+#[test]
+fn the_packs_of_the_previous_version_are_restored() -> Result<()> {
+    let Some(previous) = test_kit::previous("mqtt-operator") else { return Ok(()) };
+    let has_streams = !run(&previous.to_string_lossy(), &["--version"])?.contains(" 0.1.0");
+    if !has_streams {
+        return Ok(());
+    }
+    at_a_site(async |site| {
+        put_stream(site)?;
+        put_cluster(site, json!("New"))?;
+        let up = LocalUp::start(&previous, &site.path("manifests"), &site.path("first"))?;
+        wait_until_ready(&up)?;
+        publish(&Users::of(&up)?, 0..5).await?;
+        let spec = json!({"destination": {"volumeClaim": {"name": "b"}}});
+        site.put("backup.yaml", backup_manifest("nightly", spec))?;
+        says(&up, "mqk", "nightly", &["BackedUp"]).await?;
+        drop(up);
+        std::fs::remove_file(site.path("manifests/backup.yaml"))?;
+        let volume = site.path("first/volumes/b");
+        test_kit::store("packs", &volume);
+        restores_from(site, &volume).await
+    })
+}
+
+#[test]
+fn the_packs_that_were_stored_at_feature_level_9_are_restored() -> Result<()> {
+    let volume = tempfile::tempdir()?;
+    test_kit::unpack("49588a8-packs", volume.path());
+    at_a_site(async |site| restores_from(site, volume.path()).await)
 }

@@ -28,7 +28,7 @@ fn start(directory: &Path, version: &str, module: Option<&Path>) -> Result<Local
 
 #[test]
 fn manifests_that_name_a_released_version_run() -> Result<()> {
-    for version in ["0.1.0", "0.2.0"] {
+    for version in ["0.1.0", "0.2.0", "0.3.0"] {
         let directory = tempfile::tempdir()?;
         let up = start(directory.path(), version, None)?;
         assert_eq!(up.get("mqttcluster", "fleet")?["status"]["version"], env!("CARGO_PKG_VERSION"));

@@ -157,6 +157,11 @@ fn what_was_stored_at_feature_level_5_opens() -> Result<()> {
 }
 
 #[test]
+fn what_was_stored_at_feature_level_9_opens() -> Result<()> {
+    stored_opens("49588a8", true)
+}
+
+#[test]
 fn the_state_backup_and_archive_of_the_previous_version_open() -> Result<()> {
     let previous = test_kit::previous("mqtt-operator");
     let (Some(previous), true) = (previous, test_kit::has(&["curl"])) else { return Ok(()) };
