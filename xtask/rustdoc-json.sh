@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Stands in for `rustdoc --test` in compatibility.sh. It writes the released and the current API of a public library as JSON.
-# Both use the current dependencies.
+# Stands in for `rustdoc --test` in compatibility.sh. It writes a public library's API as JSON, for each baseline and the current tree.
+# All use the current dependencies.
 set -euo pipefail
 flags=(-Z unstable-options --output-format json --document-hidden-items --cap-lints allow)
 while [ $# != 0 ]; do
@@ -14,5 +14,7 @@ done
 [[ $source =~ ^(operator/api|broker/shared/(admin-api|client|mqtt)|sdk/rust)/ ]] || exit 0
 # The JSON output is unstable.
 export RUSTC_BOOTSTRAP=1
-rustdoc "${flags[@]}" --out-dir "$COMPATIBILITY_DIR/old" "$COMPATIBILITY_DIR/release/$source"
+for baseline in "$COMPATIBILITY_DIR"/baselines/*; do
+	rustdoc "${flags[@]}" --out-dir "$baseline/old" "$baseline/release/$source"
+done
 rustdoc "${flags[@]}" --out-dir "$COMPATIBILITY_DIR/new" "$source"

@@ -1,4 +1,4 @@
-//! Compares the public interfaces with those of the previous release. IO: reads files.
+//! Compares the public interfaces with those of a release. IO: reads files.
 //!
 //! `docs/reference/compatibility.md` states the rules. `xtask/compatibility.sh` prepares the input.
 
@@ -89,7 +89,7 @@ pub(crate) fn run(root: &Path, work: &Path) -> Result<()> {
     breaks.retain(|line| !CORRECTED.contains(&line.as_str()));
     ensure!(
         breaks.is_empty(),
-        "these changes break users of the previous release (see docs/reference/compatibility.md):\n{}",
+        "these changes break users of this release (see docs/reference/compatibility.md):\n{}",
         breaks.join("\n")
     );
     Ok(())
