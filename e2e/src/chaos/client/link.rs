@@ -36,8 +36,8 @@ pub(in crate::chaos) struct Transport {
 const UNDER_FAULTS: Transport =
     Transport { version: ProtocolVersion::V5, tls: None, silent_max: Duration::from_secs(4) };
 
-trait Stream: Read + Write + Send {}
-impl<S: Read + Write + Send> Stream for S {}
+trait Stream: Read + Write + Send + Sync {}
+impl<S: Read + Write + Send + Sync> Stream for S {}
 
 /// An established connection.
 pub(in crate::chaos) struct Link {
@@ -50,24 +50,20 @@ pub(in crate::chaos) struct Link {
     /// The send times of unanswered pings.
     pings: VecDeque<Instant>,
     /// The send time of the last answered ping, until the caller takes it.
-    pub(in crate::chaos) answered: Option<Instant>,
+    pub(super) answered: Option<Instant>,
     /// CONNACK's Session Present flag.
-    pub(in crate::chaos) is_session_present: bool,
+    pub(super) is_session_present: bool,
 }
 
 impl Link {
     /// Connects with a persistent session.
-    pub(in crate::chaos) fn open(
-        address: SocketAddr,
-        client_id: &str,
-        login: &Login,
-    ) -> Result<Self> {
+    pub(super) fn open(address: SocketAddr, client_id: &str, login: &Login) -> Result<Self> {
         let session = Session::Resumed { seconds: SESSION_SECONDS };
         Self::open_with(address, Options::new(client_id).session(session), login)
     }
 
     /// Connects with any session and will.
-    pub(in crate::chaos) fn open_with(
+    pub(super) fn open_with(
         address: SocketAddr,
         options: Options<'_>,
         login: &Login,
@@ -110,29 +106,32 @@ impl Link {
         self.connection.output()
     }
 
-    /// Waits for one packet. Later packets stay buffered.
-    pub(in crate::chaos) fn answer(&mut self) -> Result<Frame<'_>> {
+    /// Reads one packet, skipping the PINGRESPs that a paused client gets. Later ones stay buffered.
+    pub(in crate::chaos) fn answer<T>(&mut self, read: fn(Frame<'_>) -> Result<T>) -> Result<T> {
         self.tcp.set_read_timeout(Some(self.silent_max))?;
-        let frame = self.connection.receive()?;
-        self.heard_at = Instant::now();
-        Ok(frame)
+        let asked = Instant::now();
+        loop {
+            ensure!(asked.elapsed() < self.silent_max, "the broker sends only PINGRESP");
+            let frame = self.connection.receive()?;
+            self.heard_at = Instant::now();
+            if !matches!(frame.packet()?, Packet::PingResp) {
+                return read(frame);
+            }
+        }
     }
 
     /// Subscribes, and fails unless every filter is granted at this QoS.
-    pub(in crate::chaos) fn subscribe(
-        &mut self,
-        filters: &[impl AsRef<str>],
-        qos: QoS,
-    ) -> Result<()> {
-        request::subscribe(self.version, PacketId::MIN, filters, qos, self.output())?;
-        let refusal = self.answer()?.suback()?.iter().find(|code| code.as_u8() != qos.as_u8());
+    pub(in crate::chaos) fn subscribe(&mut self, to: &[impl AsRef<str>], qos: QoS) -> Result<()> {
+        request::subscribe(self.version, PacketId::MIN, to, qos, self.output())?;
+        let codes: Vec<_> = self.answer(|frame| Ok(frame.suback()?.iter().collect()))?;
+        let refusal = codes.iter().find(|code| code.as_u8() != qos.as_u8());
         refusal.map_or(Ok(()), |code| bail!("SUBACK {:#04x}", code.as_u8()))
     }
 
     /// Publishes and waits for PUBACK, on a connection without subscriptions. Returns its code.
     pub(in crate::chaos) fn publish(&mut self, message: Message<'_>) -> Result<ReasonCode> {
         request::publish(self.version, PacketId::MIN, message, self.output())?;
-        Ok(self.answer()?.ack()?.reason)
+        self.answer(|frame| Ok(frame.ack()?.reason))
     }
 
     /// Handles the packets that arrive within `wait`, and writes the responses. Pings when idle.

@@ -19,8 +19,8 @@ use crate::chaos::client::{Link, Shared, Transport};
 use crate::chaos::random::Random;
 
 /// The largest payload, just below the default maximum packet size.
-const LARGE: usize = 1_000_000;
-static PAYLOAD: [u8; LARGE] = [0; LARGE];
+pub(super) const LARGE: usize = 1_000_000;
+pub(super) static PAYLOAD: [u8; LARGE] = [0; LARGE];
 const WEEK: Session = Session::Resumed { seconds: 7 * 86_400 };
 /// Sessions that exist before their first message.
 const SLEEPERS: usize = 140;
@@ -60,10 +60,10 @@ impl Habit {
     const fn pace(self) -> (usize, u64, u64) {
         match self {
             Self::RandomIds => (60, 100, 500),
-            Self::Broadcasts | Self::Stalled => (800, 10, 1_000),
-            Self::Retained => (550, 50, 1_000),
-            Self::Delayed => (80, 50, 500),
-            Self::PodGroups => (70, 20, 1_000),
+            Self::Broadcasts | Self::Stalled => (800, 5, 1_000),
+            Self::Retained => (550, 200, 1_000),
+            Self::Delayed => (80, 5, 500),
+            Self::PodGroups => (10, 50, 1_000),
             Self::ForgottenPuback | Self::ReplyTopics | Self::Reconnects => (0, 0, 250),
         }
     }
@@ -109,6 +109,20 @@ impl Neighbour {
         }
     }
 
+    /// Leaves behind the sessions or groups that the habit has accumulated before the run.
+    pub(super) fn accumulate(&self) -> Result<()> {
+        let visits = match self.habit {
+            Habit::RandomIds | Habit::Broadcasts => SLEEPERS,
+            Habit::PodGroups => 60,
+            _ => return Ok(()),
+        };
+        let visit = |first| (first..visits).step_by(QUEUES).try_for_each(|n| self.visit(n));
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..QUEUES).map(|n| scope.spawn(move || visit(n))).collect();
+            threads.into_iter().try_for_each(|it| it.join().map_err(|_| anyhow!("a panic"))?)
+        })
+    }
+
     /// Indulges the habit until publishing stops, and prints a summary.
     pub(super) fn run(mut self) {
         let (rush, quick, slow) = self.habit.pace();
@@ -135,38 +149,23 @@ impl Neighbour {
     fn act(&mut self) -> Result<()> {
         let (round, id) = (self.round, self.random.below(1 << 32));
         match self.habit {
-            Habit::RandomIds if round == 0 => {
-                self.abandon(|n| (format!("mqttjs_{:08x}", id + n), vec!["line/#".to_owned()]))
-            }
             Habit::RandomIds => {
                 let client = format!("mqttjs_{id:08x}");
                 let options = Options::new(&client).session(Session::Kept { seconds: 60 });
                 self.open(V5, id, options)?.subscribe(&["line/#"], AtLeastOnce)?;
                 self.flood("line/camera", 100_000, false)
             }
-            Habit::Broadcasts if round == 0 => self.abandon(|n| {
-                (
-                    format!("meter-{n}"),
-                    vec!["firmware/all".into(), format!("firmware/{}", n % QUEUES)],
-                )
-            }),
-            Habit::Broadcasts => self.flood(&self.audience("firmware", 5), LARGE, false),
+            Habit::Broadcasts => self.flood(&self.audience("image", 5), LARGE, false),
             Habit::Stalled => self.stall(),
             Habit::ForgottenPuback => self.forget(),
             Habit::ReplyTopics => self.request(id),
             Habit::PodGroups => {
                 self.flood(&format!("{STREAM}/new"), 100, false)?;
-                let pod = format!("worker-{id:08x}");
-                let group = format!("$share/{pod}/$stream/{STREAM}/{STREAM}/#");
-                let joined =
-                    self.open(V5, id, Options::new(&pod))?.subscribe(&[group], AtLeastOnce);
-                self.refusals += usize::from(joined.is_err());
+                self.refusals += usize::from(self.visit(id).is_err());
                 Ok(())
             }
             Habit::Retained => self.flood(&format!("cameras/{}", round % 2_000), LARGE, true),
-            Habit::Delayed => {
-                self.flood(&format!("$delayed/{}/timers", 120 + id % 120), LARGE, false)
-            }
+            Habit::Delayed => self.flood(&format!("$delayed/{}/t", 120 + id % 120), LARGE, false),
             Habit::Reconnects => {
                 let client = if self.random.once_in(2) { "" } else { "flapping" };
                 let (qos, properties) = (AtLeastOnce, WillProperties::default());
@@ -179,12 +178,8 @@ impl Neighbour {
 
     fn open(&self, version: ProtocolVersion, node: usize, options: Options<'_>) -> Result<Link> {
         let address = self.shared.addresses[node % self.shared.addresses.len()];
-        Link::open_over(
-            Transport { version, ..self.transport.clone() },
-            address,
-            options,
-            &self.login,
-        )
+        let transport = Transport { version, ..self.transport.clone() };
+        Link::open_over(transport, address, options, &self.login)
     }
 
     fn publisher(&mut self) -> Result<&mut Link> {
@@ -197,8 +192,7 @@ impl Neighbour {
     /// Publishes a message. If it is refused, ever smaller ones take what is left of the limit.
     fn flood(&mut self, topic: &str, bytes: usize, retain: bool) -> Result<()> {
         for part in (0..).take_while(|part| bytes >> part >= 16) {
-            let topic =
-                format!("{topic}{}", if retain { format!("/{part}") } else { String::new() });
+            let topic = if retain { format!("{topic}/{part}") } else { topic.to_owned() };
             let message = Message::new(&topic, &PAYLOAD[..bytes >> part], AtLeastOnce);
             let is_refused = self.publisher()?.publish(Message { retain, ..message })?.is_error();
             self.refusals += usize::from(is_refused);
@@ -211,30 +205,21 @@ impl Neighbour {
 
     /// The topic of all queues in the first rounds, and then that of each queue in turn.
     fn audience(&self, prefix: &str, rounds_for_all: usize) -> String {
-        match self.round.checked_sub(rounds_for_all + 1) {
+        match self.round.checked_sub(rounds_for_all) {
             None => format!("{prefix}/all"),
             Some(round) => format!("{prefix}/{}", round % QUEUES),
         }
     }
 
-    /// Leaves persistent sessions behind, given each one's client ID and filters.
-    fn abandon(&mut self, session: impl Fn(usize) -> (String, Vec<String>) + Sync) -> Result<()> {
-        let Self { shared, transport, login, .. } = &*self;
-        let leave = |n: usize| {
-            let ((client, filters), address) =
-                (session(n), shared.addresses[n % shared.addresses.len()]);
-            let transport = Transport { version: V311, ..transport.clone() };
-            Link::open_over(transport, address, Options::new(&client).session(WEEK), login)?
-                .subscribe(&filters, AtLeastOnce)
+    /// Subscribes as client `n` and leaves, so that its session or its group stays behind.
+    fn visit(&self, n: usize) -> Result<()> {
+        let client = format!("{}-{n:08x}", self.habit.name());
+        let (session, filters) = match self.habit {
+            Habit::RandomIds => (WEEK, vec!["line/#".to_owned()]),
+            Habit::Broadcasts => (WEEK, vec!["image/all".into(), format!("image/{}", n % QUEUES)]),
+            _ => (Session::Clean, vec![format!("$share/{client}/$stream/{STREAM}/{STREAM}/#")]),
         };
-        std::thread::scope(|scope| {
-            let spawn =
-                |first| scope.spawn(move || (first..SLEEPERS).step_by(QUEUES).try_for_each(leave));
-            let threads: Vec<_> = (0..QUEUES).map(spawn).collect();
-            threads
-                .into_iter()
-                .try_for_each(|thread| thread.join().map_err(|_| anyhow!("a panic"))?)
-        })
+        self.open(V311, n, Options::new(&client).session(session))?.subscribe(&filters, AtLeastOnce)
     }
 
     fn stall(&mut self) -> Result<()> {
@@ -245,7 +230,10 @@ impl Neighbour {
             self.consumers.push(link);
         }
         self.consumers[self.round % QUEUES].ping()?;
-        self.flood(&self.audience("video", 32), LARGE, false)
+        // PUBACK does not report what an in-memory session drops, so small messages always follow.
+        let topic = self.audience("video", 10);
+        self.flood(&topic, LARGE, false)?;
+        self.flood(&topic, LARGE >> (1 + self.round % 15), false)
     }
 
     /// Its only consumer, which starts a new persistent session.
@@ -269,9 +257,8 @@ impl Neighbour {
             let message = Message::new("orders", &PAYLOAD[..100], AtLeastOnce);
             request::publish(V5, id, message, publisher.output())?;
         }
-        let codes =
-            (0..BATCH).map(|_| Ok(usize::from(publisher.answer()?.ack()?.reason.is_error())));
-        self.refusals += codes.sum::<Result<usize>>()?;
+        let codes = (0..BATCH).map(|_| publisher.answer(|it| Ok(it.ack()?.reason.is_error())));
+        self.refusals += codes.map(|it| it.map(usize::from)).sum::<Result<usize>>()?;
         let mut has_read = true;
         while std::mem::take(&mut has_read) {
             self.consumers[0].poll(Duration::from_millis(20), |packet, out| {
@@ -295,8 +282,8 @@ impl Neighbour {
         let filters: Vec<_> = (0..50).map(|n| format!("replies/{id:08x}-{n}")).collect();
         let link = self.consumer("replies/all")?;
         request::subscribe(V5, PacketId::MIN, &filters, AtLeastOnce, link.output())?;
-        let refused = link.answer()?.suback()?.iter().filter(|code| code.is_error()).count();
-        self.refusals += refused;
+        let refused = link.answer(|it| Ok(it.suback()?.iter().filter(|it| it.is_error()).count()));
+        self.refusals += refused?;
         Ok(())
     }
 }

@@ -1,10 +1,32 @@
-//! A well-behaved client that arrives after the neighbours have filled the shared limits.
+//! Well-behaved clients that come once, to claim what their own limits allow.
 
-use anyhow::{Result, ensure};
-use mqtt_client::{Message, Options, QoS, Session};
+use anyhow::{Context, Result, ensure};
+use mqtt_client::{Ack, Error, Message, Options, Packet, QoS, Session};
 
 use super::manifests::STREAM;
+use super::neighbours::PAYLOAD;
 use crate::chaos::client::{Link, Shared, Transport};
+
+/// A backend reads nothing until its queue is half full, and must then receive every message.
+pub(super) fn catch_up(shared: &Shared, transport: &Transport) -> Result<()> {
+    const MESSAGES: usize = 32;
+    let open = |client| {
+        Link::open_over(transport.clone(), shared.addresses[0], Options::new(client), &shared.login)
+    };
+    let (mut backend, mut device) = (open("busy-backend")?, open("busy-device")?);
+    backend.subscribe(&["busy"], QoS::AtLeastOnce)?;
+    for _ in 0..MESSAGES {
+        device.publish(Message::new("busy", &PAYLOAD, QoS::AtLeastOnce))?;
+    }
+    for received in 0..MESSAGES {
+        let ack = backend.answer(|frame| match frame.packet()? {
+            Packet::Publish(it) => Ack::for_publish(it.qos, it.packet_id).context("QoS 0"),
+            other => Err(Error::unexpected(&other).into()),
+        });
+        ack.with_context(|| format!("{received} of {MESSAGES} arrived"))?.encode(backend.output());
+    }
+    Ok(())
+}
 
 /// Asks for one of everything that clients share, and records each refusal as a violation.
 pub(super) fn arrive(shared: &Shared, transport: &Transport) {
@@ -17,7 +39,7 @@ pub(super) fn arrive(shared: &Shared, transport: &Transport) {
         }
     };
     let publish = |link: &mut Link, topic: &str, retain: bool| {
-        let message = Message::new(topic, &[b'x'; 1024], QoS::AtLeastOnce);
+        let message = Message::new(topic, &PAYLOAD[..1024], QoS::AtLeastOnce);
         let code = link.publish(Message { retain, ..message })?;
         ensure!(!code.is_error(), "PUBACK {:#04x}", code.as_u8());
         Ok(())

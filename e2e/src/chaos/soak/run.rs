@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use mqtt_client::ProtocolVersion::V5;
+use test_kit::within;
 
 use super::cluster::Cluster;
 use super::growth::{Usage, still_growing};
@@ -32,44 +33,28 @@ const REPORTS: u64 = 12;
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Runs the test with one number of workers. Returns whether it passed.
-pub(super) fn run(
-    args: &SoakArgs,
-    seed: u64,
-    workers: u8,
-    interrupted: &AtomicBool,
-) -> Result<bool> {
+pub(super) fn run(args: &SoakArgs, seed: u64, workers: u8, stop: &AtomicBool) -> Result<bool> {
     let dir = tempfile::Builder::new().prefix("dunlin-soak-").tempdir()?.keep();
-    println!(
-        "seed {seed}, {workers} workers, {} s; history and logs in {}",
-        args.seconds,
-        dir.display()
-    );
-    let outcome = in_dir(args, seed, workers, &dir, interrupted);
+    println!("seed {seed}, {workers} workers; history and logs in {}", dir.display());
+    let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
+    let cluster = Cluster::start(&args.binaries, &dir, workers, &users.collect::<Vec<_>>());
+    let outcome = cluster.and_then(|cluster| violations(args, seed, &cluster, &dir, stop));
     let has_passed = outcome.as_ref().is_ok_and(Vec::is_empty);
     // The brokers' data takes gigabytes, so it is never kept.
-    let _ = std::fs::remove_dir_all(if has_passed && !args.keep {
-        dir
-    } else {
-        dir.join("state/data")
-    });
+    let unwanted = if has_passed && !args.keep { dir } else { dir.join("state/data") };
+    let _ = std::fs::remove_dir_all(unwanted);
     outcome?.iter().for_each(|violation| println!("VIOLATION {violation}"));
-    println!(
-        "{} with {workers} workers and seed {seed}",
-        if has_passed { "passed" } else { "FAILED" }
-    );
+    println!("seed {seed}, {workers} workers: {}", if has_passed { "passed" } else { "FAILED" });
     Ok(has_passed)
 }
 
-/// Returns the violations.
-fn in_dir(
+fn violations(
     args: &SoakArgs,
     seed: u64,
-    workers: u8,
+    cluster: &Cluster,
     dir: &Path,
-    interrupted: &AtomicBool,
+    stop: &AtomicBool,
 ) -> Result<Vec<String>> {
-    let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
-    let cluster = Cluster::start(&args.binaries, dir, workers, &users.collect::<Vec<_>>())?;
     let shared = Arc::new(Shared {
         history: History::create(&dir.join("history.jsonl"))?,
         addresses: cluster.up.endpoints(CLUSTER)?,
@@ -79,21 +64,26 @@ fn in_dir(
     });
     let tls = Some(Arc::clone(&cluster.tls));
     let transport = Transport { version: V5, tls, silent_max: SILENT_MAX };
-    let mut clients = Clients::steady(&shared, &transport, seed)?;
+    if let Err(error) = newcomer::catch_up(&shared, &transport) {
+        shared.history.violate(format!("own_limit: a backend paused at half its queue: {error:#}"));
+    }
+    let mut neighbours = Vec::new();
     for habit in &args.only {
         let login = cluster.login(&habit.name())?;
         let neighbour = Neighbour::new(*habit, Arc::clone(&shared), transport.clone(), login, seed);
-        clients.spawn(move || neighbour.run())?;
+        neighbour.accumulate()?;
+        neighbours.push(neighbour);
     }
+    let mut clients = Clients::steady(&shared, &transport, seed)?;
+    neighbours.into_iter().try_for_each(|neighbour| clients.spawn(move || neighbour.run()))?;
     let history = &shared.history;
-    let samples = watch(&cluster, history, args.seconds, interrupted)?;
+    let samples = watch(cluster, args.seconds, stop)?;
+    // The neighbours still hold all that they have taken.
     newcomer::arrive(&shared, &transport);
     shared.is_healed.store(true, Ordering::Relaxed);
     history.record(Event::Healed);
     // The checker names whatever is still due at the end.
-    let _ = test_kit::within(ENDS_WITHIN)
-        .every(LOOK)
-        .until("deliveries", || history.look(Checker::due) == 0);
+    let _ = within(ENDS_WITHIN).every(LOOK).until("the end", || history.look(Checker::due) == 0);
     history.record(Event::Ended);
     drop(clients);
     for (broker, samples) in cluster.brokers.iter().zip(&samples) {
@@ -110,29 +100,21 @@ fn in_dir(
     Ok(history.violations())
 }
 
-/// Samples each broker until the time is over or one of them exits.
-fn watch(
-    cluster: &Cluster,
-    history: &History,
-    seconds: u64,
-    interrupted: &AtomicBool,
-) -> Result<Vec<Vec<Usage>>> {
+/// Samples each broker until the time is over. Fails if one exits.
+fn watch(cluster: &Cluster, seconds: u64, stop: &AtomicBool) -> Result<Vec<Vec<Usage>>> {
     let (started, count) = (Instant::now(), seconds.div_ceil(SAMPLE_EVERY.as_secs()));
     let mut samples = vec![Vec::new(); cluster.brokers.len()];
     for sample in 1..=count {
         while started.elapsed() < SAMPLE_EVERY * sample as u32 {
-            ensure!(!interrupted.load(Ordering::Relaxed), "interrupted");
+            ensure!(!stop.load(Ordering::Relaxed), "interrupted");
             std::thread::sleep(LOOK);
         }
-        let (now, is_printed) =
-            (started.elapsed().as_secs(), (count - sample).is_multiple_of(count.div_ceil(REPORTS)));
+        let now = started.elapsed().as_secs();
         for (broker, of_broker) in cluster.brokers.iter().zip(&mut samples) {
-            let Some(usage @ [memory, snapshots, disk, descriptors]) = cluster.usage(broker) else {
-                history.violate(format!("{} exited: see its log", broker.name));
-                return Ok(samples);
-            };
+            let usage = cluster.usage(broker).with_context(|| format!("{} exited", broker.name))?;
+            let [memory, snapshots, disk, descriptors] = usage;
             of_broker.push(usage);
-            if is_printed {
+            if (count - sample).is_multiple_of(count.div_ceil(REPORTS)) {
                 let [memory, snapshots, disk] = [memory, snapshots, disk].map(|it| it as f64 / 1e6);
                 println!(
                     "{now:5} s  {}: memory {memory:.1} MB, snapshots {snapshots:.1} MB, disk {disk:.0} MB, {descriptors} descriptors; {}",
@@ -154,11 +136,8 @@ fn report(history: &History) {
         counts.received,
         counts.longest_silence as f64 / 1e6
     );
-    missing
-        .iter()
-        .for_each(|(receiver, count)| println!("{receiver} lacks {count} acknowledged messages"));
+    missing.iter().for_each(|(client, count)| println!("{client} lacks {count} messages"));
     for (code, (count, flows)) in history.look(|checker| checker.refusals.clone()) {
-        history
-            .violate(format!("not_refused ({code:#04x}): {count} messages of the flows {flows:?}"));
+        history.violate(format!("not_refused ({code:#04x}): {count} messages of flows {flows:?}"));
     }
 }
