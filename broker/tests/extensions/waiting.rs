@@ -89,6 +89,21 @@ fn the_waiting_calls_of_all_extensions_share_one_memory_budget() {
 }
 
 #[test]
+fn workers_share_the_instances_if_one_for_each_does_not_fit() {
+    let (module, mut rig) = (hook("publish", "REFUSE"), Rig::new());
+    rig.replace("workers = 1", "workers = 32");
+    // Half of the memory holds eight instances.
+    rig.replace("[policy]", "[limits]\nmemory_bytes_max = 1073741824\n[policy]");
+    let keys = format!("limits.memory_bytes = {}", 64 << 20);
+    rig.start_with(&rig.table("guard", &module, &keys));
+    rig.until_runs("guard", &module);
+    let mut devices = Vec::from_iter((0..64).map(|number| rig.peer(&format!("device-{number}"))));
+    for device in &mut devices {
+        assert_eq!(device.publish("t", "x"), reply(0x87, "extension guard: refused"));
+    }
+}
+
+#[test]
 fn connect_and_subscribe_hooks_block_later_packets_and_a_hung_disconnect_hook_blocks_no_login() {
     let service = Service::start();
     let hooks = ["connect", "subscribe", "unsubscribe", "disconnect"];

@@ -60,7 +60,8 @@ impl Cursor {
     }
 }
 
-/// Runs a chain on one thread. It caches an instance per extension, so short calls take no lock.
+/// Runs a chain on one thread. If memory allows, it caches an instance per extension, so that short
+/// calls take no lock.
 pub(super) struct Runner {
     pub(super) chain: Chain,
     pub(super) event: Box<Event>,
@@ -169,7 +170,8 @@ impl Runner {
                             if deeds.is_empty()
                                 && (answer.is_ok() || !extension.retries(&self.event)) =>
                         {
-                            kept.take_if(|lease| !lease.is_reusable());
+                            let may_keep = extension.instances.workers_keep;
+                            kept.take_if(|lease| !may_keep || !lease.is_reusable());
                             extension.count(
                                 self.stripe,
                                 &self.event,

@@ -23,7 +23,7 @@ use super::hook_result::message_of;
 use super::http_client::HttpClient;
 use super::memory_budget::CacheCharge;
 use super::publisher::PublishError;
-use super::shared_runtime::Platform;
+use super::shared_runtime::{Instances, Platform};
 use crate::queue_consumer::loop_guard;
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
@@ -57,6 +57,7 @@ pub struct Extension {
     /// The module and its SHA-256. `None` in a placeholder for a module that failed to load.
     pub(super) program: Option<(Arc<dyn Program>, String)>,
     pub(super) platform: Arc<Platform>,
+    pub(super) instances: Instances,
     /// One permit per allowed instance.
     slots: Arc<Semaphore>,
     waiting: Semaphore,
@@ -134,18 +135,17 @@ impl Extension {
         hooks: Hooks,
         program: Option<(Arc<dyn Program>, String)>,
         platform: &Arc<Platform>,
-        instances: usize,
+        instances: Instances,
     ) -> Arc<Self> {
         Arc::new(Self {
             setup: Arc::new(setup),
             hooks,
             program,
             platform: Arc::clone(platform),
-            slots: Arc::new(Semaphore::new(instances)),
+            instances,
+            slots: Arc::new(Semaphore::new(instances.total)),
             waiting: Semaphore::new(WAITING_MAX),
-            failing_slots: Semaphore::new(
-                (instances.saturating_sub(platform.site.workers) / 2).max(1),
-            ),
+            failing_slots: Semaphore::new((instances.pooled / 2).max(1)),
             idle: Mutex::default(),
             suspects: Default::default(),
             web: HttpClient::default(),

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::chain::Chain;
 use super::extension::Extension;
 use super::memory_budget::fixed_bytes;
-use super::shared_runtime::{Platform, instances};
+use super::shared_runtime::{Instances, Platform, instances};
 use super::{ActiveExtensions, ExtensionEnv, files, timer_event_hooks};
 
 /// The interval for rereading secrets, and the initial backoff after a load failure.
@@ -280,7 +280,7 @@ impl Loader {
                 (spec, Hooks::from_iter([Hook::Publish]))
             }
         };
-        Extension::new(self.setup(entry, spec), hooks, None, &self.platform, 0)
+        Extension::new(self.setup(entry, spec), hooks, None, &self.platform, Instances::default())
     }
 
     fn setup(&self, entry: &Entry, spec: ExtensionSpec) -> Setup {

@@ -102,22 +102,34 @@ impl Platform {
     }
 }
 
-/// An extension's instance limit. The minimum is one per worker plus one, and must fit in half of
-/// `budget`. More are allowed while the total fits in a quarter.
+/// An extension's instance limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Instances {
+    pub(super) total: usize,
+    /// The part of the total that is always left for slow calls.
+    pub(super) pooled: usize,
+    /// Whether each worker may keep one between calls. Otherwise it borrows one for each call.
+    pub(super) workers_keep: bool,
+}
+
+/// Allows `limits.concurrency` instances within a quarter of `budget`, and one more per worker
+/// within half of it. Whether the extension loads does not depend on the number of workers.
 pub(super) fn instances(
     limits: &ExtensionLimits,
     workers: usize,
     budget: Option<u64>,
-) -> Result<usize, String> {
+) -> Result<Instances, String> {
     let fit = budget.map_or(usize::MAX, |bytes| (bytes / u64::from(limits.memory_bytes)) as usize);
-    if fit / 2 <= workers {
-        let (count, mib) = (workers + 1, limits.memory_bytes >> 20);
+    let pooled = (fit / 4).min(limits.concurrency as usize);
+    if pooled == 0 {
         return Err(format!(
-            "{count} instances of {mib} MiB don't fit into half of the broker's memory: lower the \
-             extension's memory limit, or give the broker more memory"
+            "an instance of {} MiB doesn't fit into a quarter of the broker's memory: lower the \
+             extension's memory limit, or give the broker more memory",
+            limits.memory_bytes >> 20
         ));
     }
-    Ok((fit / 4).clamp(workers + 1, workers + limits.concurrency as usize))
+    let total = (pooled + workers).min(fit / 2);
+    Ok(Instances { total, pooled, workers_keep: total == pooled + workers })
 }
 
 impl HostEnv for Platform {
@@ -163,8 +175,17 @@ impl HostEnv for Platform {
 }
 
 #[test]
-fn instances_keep_to_a_quarter_of_the_memory_and_outnumber_the_workers() {
-    let count = |mib: u64| instances(&ExtensionLimits::DEFAULT, 2, Some(mib << 20));
-    assert_eq!([count(4_096), count(256), count(96)], [Ok(10), Ok(4), Ok(3)]);
-    assert!(count(95).unwrap_err().starts_with("3 instances of 16 MiB don't fit"));
+fn instances_keep_to_half_of_the_memory_with_any_number_of_workers() {
+    let of = |workers, mib: u64| instances(&ExtensionLimits::DEFAULT, workers, Some(mib << 20));
+    for (workers, mib, total, pooled, workers_keep) in [
+        (2, 4_096, 10, 8, true),
+        (32, 4_096, 40, 8, true),
+        (2, 256, 6, 4, true),
+        (32, 256, 8, 4, false),
+        (1, 64, 2, 1, true),
+        (32, 64, 2, 1, false),
+    ] {
+        assert_eq!(of(workers, mib), Ok(Instances { total, pooled, workers_keep }));
+    }
+    assert!(of(1, 63).unwrap_err().starts_with("an instance of 16 MiB doesn't fit"));
 }
