@@ -7,8 +7,6 @@ use super::costs::{Cost, MeasuredCosts};
 use super::fleet::Fleet;
 use super::queue_limits::MESSAGE_MEMORY_BYTES;
 
-/// The most workers of a broker. Source: `broker_cluster::inter_thread`.
-const WORKERS_MAX: f64 = 32.0;
 /// An estimate: a chunk of 256 KiB has an entry of 300 bytes in a stream's index.
 const STREAM_BYTES_PER_INDEX_BYTE: u64 = (256 << 10) / 300;
 
@@ -35,10 +33,11 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// The estimate for a broker with `connections` clients and `waiting` queued messages.
+    /// The estimate for a broker with `workers`, `connections` clients and `waiting` queued messages.
     pub(super) fn of(
         fleet: &Fleet,
         figures: &MeasuredCosts,
+        workers: u64,
         connections: u64,
         waiting: u64,
     ) -> Self {
@@ -54,7 +53,6 @@ impl Memory {
             (spread(device.client, 1), spread(device.filter, u64::from(fleet.filters) - 1));
         let [own_clients, other_clients, claims] =
             [0, 1, 2].map(|at| sum([client[at], filters[at]]));
-        let workers = fleet.broker_cores_max.min(WORKERS_MAX).ceil() as u64;
         let buffered = (fleet.deliveries() * fleet.packet_bytes() as f64) as u64;
         let tls = connection.memory_bytes.saturating_sub(devices.plain_connection_bytes);
         let cached = waiting.saturating_mul(fleet.packet_bytes()).min(DURABLE_CACHE_BYTES);

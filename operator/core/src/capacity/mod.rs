@@ -8,6 +8,7 @@ mod plan;
 mod quantity;
 mod queue_limits;
 mod utilisation;
+mod workers;
 
 #[cfg(test)]
 mod plan_test;
@@ -22,6 +23,7 @@ pub use quantity::Bytes;
 pub use queue_limits::{QUEUES_FIT, queue_warning, queues_fit, queues_fit_in};
 pub(crate) use queue_limits::{memory_limit, start_minutes, stream_disk};
 pub use utilisation::fullness;
+pub(crate) use workers::worker_count;
 
 /// The percentage of its memory budget at which a broker applies backpressure to publishers.
 /// Source: `broker_core::memory_budget`.

@@ -9,6 +9,7 @@ use super::fleet::{Fleet, FleetError};
 use super::memory::Memory;
 use super::quantity::{Bytes, GIB, MIB, round_up};
 use super::queue_limits::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed, stream_disk};
+use super::workers::{WORKER_MEMORY_BYTES, worker_count};
 use crate::cluster::names::REPLICAS_MAX;
 
 /// The smallest cluster that survives a broker failure. The costs are measured at this size.
@@ -181,6 +182,8 @@ impl Model<'_> {
         let usable =
             usable.max(fleet.with_headroom((kept * USABLE_PERCENT / WILLS_PERCENT) as f64));
         let limit = usable * 1e4 / (USABLE_PERCENT * BUDGET_PERCENT) as f64;
+        // A lower limit would leave some of the planned cores without a worker.
+        let limit = limit.max((self.workers(expected.millicores) * WORKER_MEMORY_BYTES) as f64);
         let memory_bytes = round_up(limit, if limit > (4 * GIB) as f64 { GIB } else { 512 * MIB });
         let retained = Retained::default().within(Some(default_budget(memory_bytes))).bytes_max;
         let state = more(self.session_disk_bytes(), 1).saturating_add(retained);
@@ -195,7 +198,7 @@ impl Model<'_> {
             brokers,
             per_broker: Size {
                 connections: more(expected.connections, 1),
-                millicores: more(expected.millicores.max(1), 100),
+                millicores: self.cpu_request(expected.millicores),
                 memory_bytes,
                 disk_bytes: round_up(disk as f64, GIB),
                 disk_bytes_per_second: more(expected.disk_bytes_per_second, MIB),
@@ -218,12 +221,14 @@ impl Model<'_> {
         let connections = fleet.devices.div_ceil(brokers - 1);
         let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;
         let cores = self.cores(brokers - 1) + handshakes * f64::from(connection.cpu_micros) / 1e6;
-        let memory = Memory::of(&fleet, self.figures, connections, waiting);
+        let millicores = (cores * 1e3).round() as u64;
+        let workers = self.workers(millicores);
+        let memory = Memory::of(&fleet, self.figures, workers, connections, waiting);
         let stored =
             fleet.packet_bytes().max(fleet.payload_bytes + u64::from(queues.message_disk_bytes));
         let size = Size {
             connections,
-            millicores: (cores * 1e3).round() as u64,
+            millicores,
             memory_bytes: memory.total(),
             disk_bytes: waiting
                 .saturating_mul(stored)
@@ -232,6 +237,16 @@ impl Model<'_> {
             disk_bytes_per_second: fleet.disk_bandwidth(),
         };
         (size, memory)
+    }
+
+    /// The millicores to request for a broker that is expected to use `millicores`.
+    fn cpu_request(&self, millicores: u64) -> u64 {
+        round_up(self.fleet.with_headroom(millicores.max(1) as f64), 100)
+    }
+
+    /// The number of workers that the operator derives from that request.
+    fn workers(&self, millicores: u64) -> u64 {
+        worker_count(self.cpu_request(millicores), None)
     }
 
     /// The sessions, filters and wills in a snapshot.

@@ -64,7 +64,7 @@ fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
         // The log, half of the clients, and 10,000 handshakes in 30 seconds.
         millicores: 380 + 180 + 100,
         // The process, workers, buffers, own clients, TLS, other clients, claims, messages and their cache.
-        memory_bytes: (100 + 8 + 3 + 60 + 270 + 24 + 6 + 351) * 1_000_000 + 32 * MIB,
+        memory_bytes: (100 + 1 + 3 + 60 + 270 + 24 + 6 + 351) * 1_000_000 + 32 * MIB,
         disk_bytes: 2_340_000 * 600 + 60_000 * 128,
         // The log with acknowledgements, the queues of offline devices, and a page per sync.
         disk_bytes_per_second: 6_000 * 532 + 600 * 500 + 250 * 4096,
@@ -81,14 +81,24 @@ fn two_of_three_brokers_carry_the_fleet_and_its_queues() {
 }
 
 #[test]
-fn filters_wills_tls_and_workers_cost_memory() {
+fn filters_wills_and_tls_cost_memory() {
     let megabytes = |fleet| (planned(fleet).unwrap().expected.memory_bytes / 1_000_000) as i64;
     let more = |fleet| megabytes(fleet) - megabytes(FLEET);
     assert_eq!(more(Fleet { filters: 3, ..FLEET }), 2 * (9 + 3));
     assert_eq!(more(Fleet { wills: true, ..FLEET }), 6 + 3);
     assert_eq!(more(Fleet { tls: false, ..FLEET }), -270);
-    assert_eq!(more(Fleet { broker_cores_max: 64.0, ..FLEET }), 32 - 8);
     assert_eq!(planned(Fleet { qos: 0, ..FLEET }).unwrap().memory.other_clients, 30_000 * 300);
+}
+
+#[test]
+fn a_plan_counts_the_workers_that_the_operator_derives_from_its_manifest() {
+    let busy = Fleet { devices: 100, rate: 6000.0, qos: 0, broker_cores_max: 64.0, ..FLEET };
+    for (fleet, workers) in [(FLEET, 1), (Fleet { payload_bytes: 36, ..busy }, 27)] {
+        let Plan { per_broker, memory, deliveries_per_second, .. } = planned(fleet).unwrap();
+        assert_eq!(worker_count(per_broker.millicores, Some(per_broker.memory_bytes)), workers);
+        let buffered = deliveries_per_second as u64 * fleet.packet_bytes();
+        assert_eq!(memory.process - buffered, (100 + workers) * 1_000_000);
+    }
 }
 
 #[test]

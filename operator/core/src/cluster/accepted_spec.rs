@@ -86,6 +86,7 @@ mod tests {
             accepted: record(&cluster(spec), &History::default()),
             existing_volume_size: None,
             has_default_requests: true,
+            derives_workers: true,
         };
         build::build(&valid, &facts).config_map
     }

@@ -66,6 +66,7 @@ fn a_service_gets_its_traffic_policy_class_and_families() {
         accepted: String::new(),
         existing_volume_size: None,
         has_default_requests: true,
+        derives_workers: true,
     };
     let spec = json!(build(&cluster, &facts).listener_services[0].spec);
     let fields = ["externalTrafficPolicy", "loadBalancerClass", "ipFamilyPolicy", "ipFamilies"];

@@ -1,6 +1,8 @@
 //! Looks up the objects that a cluster references in the caches. IO: reads only.
 
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 use operator_api::latest::{AccessObject as _, MqttCluster};
@@ -85,11 +87,15 @@ pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<S
     Some(requests.get("storage")?.0.clone())
 }
 
-/// Whether the brokers get default requests.
-pub(super) fn has_default_requests(scope: &Scope, cluster: &ValidatedCluster) -> bool {
+/// Whether a default for new clusters applies, judging by the existing StatefulSet and first pod.
+pub(super) fn has_default(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    applies: fn(Option<&StatefulSet>, Option<&Pod>) -> bool,
+) -> bool {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     let first = ObjectRef::new(&cluster.names.broker(0)).within(&cluster.namespace);
-    operator_core::cluster::build::has_default_requests(
+    applies(
         scope.caches.stateful_sets.get(&at).as_deref(),
         scope.caches.pods.get(&first).as_deref(),
     )

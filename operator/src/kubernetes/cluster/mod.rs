@@ -296,7 +296,8 @@ async fn apply_objects(
         trust: mounts::trust(authority),
         accepted: in_effect.record.clone(),
         existing_volume_size: lookup::volume_size(scope, cluster),
-        has_default_requests: lookup::has_default_requests(scope, cluster),
+        has_default_requests: lookup::has_default(scope, cluster, build::has_default_requests),
+        derives_workers: lookup::has_default(scope, cluster, build::derives_workers),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
     match pass.copy_for_integrations(&scope.permissions.copies(key)).await {

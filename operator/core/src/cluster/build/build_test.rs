@@ -22,6 +22,7 @@ fn facts_of(cluster: &ValidatedCluster) -> BuildFacts {
         accepted: "ACCEPTED".into(),
         existing_volume_size: None,
         has_default_requests: true,
+        derives_workers: true,
     }
 }
 
@@ -166,7 +167,7 @@ fn a_pod_template_is_merged_over_what_is_built() {
     assert_eq!(spec.containers.len(), 2);
     let broker = &spec.containers[0];
     assert!(broker.image.is_some() && broker.readiness_probe.is_some());
-    assert_eq!(broker.env.as_ref().unwrap().len(), 2);
+    assert_eq!(broker.env.as_ref().unwrap().len(), 3);
     assert_eq!(broker.volume_mounts.as_ref().unwrap().len(), 3);
     assert_eq!(spec.volumes.unwrap().len(), 2);
     assert!(spec.security_context.unwrap().run_as_non_root.unwrap());
@@ -236,6 +237,52 @@ fn brokers_that_run_without_requests_are_not_restarted_for_them() {
     assert!(has_default_requests(Some(&new), None));
     assert!(!has_default_requests(Some(&old), None));
     assert_eq!(old.spec.unwrap().template.spec.unwrap().containers[0].resources, None);
+}
+
+/// The values of `DUNLIN_WORKERS` in the pod template.
+fn workers_of(set: StatefulSet) -> Vec<String> {
+    let containers = set.spec.unwrap().template.spec.unwrap().containers;
+    let variables = containers.into_iter().flat_map(|it| it.env.unwrap_or_default());
+    variables.filter(|it| it.name == "DUNLIN_WORKERS").filter_map(|it| it.value).collect()
+}
+
+#[test]
+fn a_new_cluster_derives_its_workers_from_the_cpu_and_memory_of_the_pod() {
+    let workers =
+        |fields: &str| workers_of(built(&format!("{{version: 0.1.0, {fields}}}")).stateful_set);
+    let broker =
+        |fields| format!("podTemplate: {{spec: {{containers: [{{name: broker, {fields}}}]}}}}");
+    for (fields, expected) in [
+        ("replicas: 3", "1"),
+        ("resources: {requests: {cpu: 2100m, memory: 128Mi}}", "3"),
+        ("resources: {requests: {cpu: '2'}, limits: {cpu: '6'}}", "6"),
+        ("resources: {requests: {cpu: '16'}, limits: {memory: 512Mi}}", "4"),
+        ("resources: {requests: {cpu: '16'}, limits: {memory: 64Mi}}", "1"),
+        ("resources: {limits: {cpu: '64'}}", "32"),
+        ("podTemplate: {spec: {resources: {limits: {cpu: '5'}}}}", "5"),
+        (broker("resources: {limits: {cpu: '7'}}").as_str(), "7"),
+        (broker("env: [{name: DUNLIN_WORKERS, value: '9'}]").as_str(), "9"),
+    ] {
+        assert_eq!(workers(fields), [expected], "{fields}");
+    }
+    for configured in ["brokerConfig: {workers: 2}", "brokerConfig: {workers: 0}"] {
+        assert!(workers(configured).is_empty(), "{configured}");
+    }
+}
+
+#[test]
+fn brokers_that_run_a_worker_per_core_are_not_restarted_to_derive_their_workers() {
+    let cluster = validated(SHORTEST);
+    for is_new in [false, true] {
+        let facts = BuildFacts { derives_workers: is_new, ..facts_of(&cluster) };
+        let set = build(&cluster, &facts).stateful_set;
+        assert_eq!(derives_workers(Some(&set), None), is_new);
+        let spec = set.spec.clone().unwrap().template.spec;
+        let orphan = k8s_openapi::api::core::v1::Pod { spec, ..Default::default() };
+        assert_eq!(derives_workers(None, Some(&orphan)), is_new);
+        assert_eq!(workers_of(set).len(), usize::from(is_new));
+    }
+    assert!(derives_workers(None, None));
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod requests;
 mod security;
 mod service;
 mod stateful_set;
+mod workers;
 
 #[cfg(test)]
 mod build_test;
@@ -31,6 +32,7 @@ pub(super) use peer_discovery::TOKEN_DIR;
 pub use peer_discovery::{PeerDiscoveryRbac, has_token};
 pub use requests::has_default_requests;
 pub(crate) use security::pod_security;
+pub use workers::derives_workers;
 
 /// The inputs for the objects, other than the validated spec.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +49,8 @@ pub struct BuildFacts {
     pub existing_volume_size: Option<String>,
     /// The result of [`has_default_requests`] for the existing StatefulSet.
     pub has_default_requests: bool,
+    /// The result of [`derives_workers`] for the existing StatefulSet.
+    pub derives_workers: bool,
 }
 
 /// All objects of a cluster except its Secrets.

@@ -19,7 +19,7 @@ use operator_api::cluster::WhenDeleted;
 use super::container::{DATA_VOLUME, SETTINGS_VOLUME};
 use super::{
     BuildFacts, config_map, container, metadata, peer_discovery, pod_security, pod_template,
-    requests,
+    requests, workers,
 };
 use crate::cluster::names::{CONFIG_DIGEST_ANNOTATION, REPLICAS_MAX, VERSION_ANNOTATION};
 use crate::cluster::{SecretFiles, ValidatedCluster};
@@ -38,9 +38,18 @@ pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulS
     };
     let mut metadata = metadata(cluster, cluster.names.stateful_set());
     let mut template = pod_template::merge_overlay(template(cluster, facts), &cluster.pod_template);
+    let mut mark = |annotation: &str| {
+        metadata.annotations.get_or_insert_default().insert(annotation.into(), "true".into());
+    };
     if facts.has_default_requests {
-        metadata.annotations = Some(BTreeMap::from([(requests::ANNOTATION.into(), "true".into())]));
+        mark(requests::ANNOTATION);
         template.spec.iter_mut().for_each(requests::fill_in);
+    }
+    if facts.derives_workers {
+        mark(workers::ANNOTATION);
+        if !cluster.broker_config.contains_key("workers") {
+            template.spec.iter_mut().for_each(workers::fill_in);
+        }
     }
     StatefulSet {
         metadata,

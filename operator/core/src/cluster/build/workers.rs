@@ -1,0 +1,55 @@
+//! Derives the number of workers from a broker pod's CPU and memory. Pure.
+//!
+//! A broker's own default is one worker per visible core, which means the node's cores unless the
+//! pod has a CPU limit. Existing clusters keep that default, because they may rely on those cores.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodSpec};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use operator_api::measure;
+
+use super::container::CONTAINER_NAME;
+use crate::capacity::worker_count;
+
+/// Marks a StatefulSet that was created with a derived number of workers.
+pub(super) const ANNOTATION: &str = "mqtt.dunlin.io/derived-workers";
+/// Overrides `workers` in `broker.toml`, in every version of the broker.
+const VARIABLE: &str = "DUNLIN_WORKERS";
+
+/// Whether the operator derives the number of workers, according to the existing StatefulSet or,
+/// without one, an orphaned broker `pod`.
+#[must_use]
+pub fn derives_workers(existing: Option<&StatefulSet>, pod: Option<&Pod>) -> bool {
+    if let Some(set) = existing {
+        return set.metadata.annotations.iter().any(|all| all.contains_key(ANNOTATION));
+    }
+    let orphan = pod.filter(|pod| pod.metadata.owner_references.as_ref().is_none_or(Vec::is_empty));
+    orphan.and_then(|pod| pod.spec.as_ref()).is_none_or(|spec| spec.containers.iter().any(is_set))
+}
+
+fn is_set(container: &Container) -> bool {
+    container.env.iter().flatten().any(|variable| variable.name == VARIABLE)
+}
+
+/// Sets the number of workers, unless `podTemplate` has set it. The CPU limit counts, or else the
+/// request. The container's amounts take precedence over those of the whole pod.
+pub(super) fn fill_in(pod: &mut PodSpec) {
+    let broker = pod.containers.iter_mut().find(|container| container.name == CONTAINER_NAME);
+    let Some(broker) = broker.filter(|broker| !is_set(broker)) else { return };
+    let resources = || broker.resources.iter().chain(&pod.resources);
+    let limit = |name: &str| resources().find_map(|it| thousandths(it.limits.as_ref()?, name));
+    let request = resources().find_map(|it| thousandths(it.requests.as_ref()?, "cpu"));
+    let millicores = limit("cpu").or(request).unwrap_or(0);
+    let count = worker_count(millicores, limit("memory").map(|amount| amount / 1000));
+    let variable =
+        EnvVar { name: VARIABLE.into(), value: Some(count.to_string()), value_from: None };
+    broker.env.get_or_insert_default().push(variable);
+}
+
+/// A resource's amount in thousandths; `None` if it is missing or 0, which Kubernetes treats alike.
+fn thousandths(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
+    let billionths = measure::quantity(&amounts.get(name)?.0)?;
+    u64::try_from(billionths / 1_000_000).ok().filter(|amount| *amount > 0)
+}
