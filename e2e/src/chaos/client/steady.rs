@@ -15,9 +15,9 @@ use crate::chaos::history::Event;
 const PERSISTENT: Session = Session::Resumed { seconds: 86_400 };
 /// One publisher and one subscriber of each kind. MQTT 3.1 limits client IDs to 23 characters.
 const KINDS: [(&str, ProtocolVersion, Session); 6] = [
-    ("3.1-clean", V31, Session::Clean),
-    ("3.1.1-clean", V311, Session::Clean),
     ("5.0-clean", V5, Session::Clean),
+    ("3.1.1-clean", V311, Session::Clean),
+    ("3.1-clean", V31, Session::Clean),
     ("3.1-durable", V31, PERSISTENT),
     ("3.1.1-durable", V311, PERSISTENT),
     ("5.0-durable", V5, PERSISTENT),
@@ -48,7 +48,9 @@ impl Clients {
             let (client, node) =
                 (format!("{role}-{name}"), (kind + offset) % shared.addresses.len());
             let transport = Transport { version, ..transport.clone() };
-            let options = Options::new(&client).session(session);
+            // With a small Receive Maximum, a subscriber needs its queue even though it keeps up.
+            let window = if session == Session::Clean { 2 } else { u16::MAX };
+            let options = Options::new(&client).session(session).receive_maximum(window);
             let link = Link::open_over(transport, shared.addresses[node], options, &shared.login);
             link.with_context(|| format!("connect {client}")).map(|link| (client, node, link))
         };

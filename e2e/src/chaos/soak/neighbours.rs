@@ -94,7 +94,8 @@ impl Neighbour {
         seed: u64,
     ) -> Self {
         let mut random = Random::new(seed, 600 + habit as u64);
-        let (home, consumers) = (random.below(shared.addresses.len()), Vec::new());
+        // In-memory queues share a limit per broker, and the well-behaved one is on the first.
+        let home = if habit == Habit::Stalled { 0 } else { random.below(shared.addresses.len()) };
         Self {
             habit,
             shared,
@@ -104,7 +105,7 @@ impl Neighbour {
             home,
             round: 0,
             publisher: None,
-            consumers,
+            consumers: Vec::new(),
             refusals: 0,
         }
     }
