@@ -121,9 +121,9 @@ chaos: ## partition and kill real brokers, and check message delivery (FAULTS=30
 	$(RELEASE) --bin mqtt-broker --bin dunlin-e2e
 	$(BIN)/dunlin-e2e chaos --binaries $(BIN) --faults $(FAULTS) --seed $(SEED)
 
-soak: ## run the production guide's cluster with careless clients, and check that the others lose nothing (SECONDS=60 WORKERS=1,2,32 SEED=1 ONLY=stalled)
+soak: ## run the production guide's cluster with careless clients, and check that the others lose nothing (SECONDS=60 WORKERS=1,2,32 SEED=1 ONLY=stalled MEMORY=1024)
 	$(RELEASE) --bin mqtt-broker --bin mqtt-operator --bin dunlin-e2e
-	$(BIN)/dunlin-e2e soak --binaries $(BIN) --seconds $(SECONDS) --workers $(WORKERS) --seed $(SEED) $(if $(ONLY),--only $(ONLY))
+	$(BIN)/dunlin-e2e soak --binaries $(BIN) --seconds $(SECONDS) --workers $(WORKERS) --seed $(SEED) $(if $(ONLY),--only $(ONLY)) $(if $(MEMORY),--memory $(MEMORY))
 
 fuzz: ## run each fuzz target for a minute (SECONDS=600), two at a time
 	FUZZ_SECONDS=$(SECONDS) ./e2e/fuzz/fuzz.sh

@@ -12,10 +12,13 @@ use rustls::ClientConfig;
 use serde_json::Value;
 use test_kit::http::{Http, connect_tcp};
 
+use super::SoakArgs;
 use super::growth::Usage;
 use super::manifests::{CLUSTER, from_guide};
 use crate::local::LocalUp;
 
+/// The user of the well-behaved clients.
+pub(super) const APPLICATION: &str = "application";
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides/production.md");
 const READY_WITHIN_SECONDS: u64 = 180;
 const METRICS_WITHIN: Duration = Duration::from_secs(2);
@@ -35,17 +38,14 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts the cluster with its manifests and `state` in `dir`, and waits until it is ready.
-    pub(super) fn start(
-        binaries: &Path,
-        dir: &Path,
-        workers: u8,
-        users: &[String],
-    ) -> Result<Self> {
-        let objects = from_guide(&fs::read_to_string(GUIDE).context(GUIDE)?, workers, users)?;
+    pub(super) fn start(args: &SoakArgs, dir: &Path, workers: u8) -> Result<Self> {
+        let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
+        let guide = fs::read_to_string(GUIDE).context(GUIDE)?;
+        let objects = from_guide(&guide, workers, args.memory, &users.collect::<Vec<_>>())?;
         let documents = objects.iter().map(serde_yaml::to_string).collect::<Result<Vec<_>, _>>()?;
         let (file, state) = (dir.join("manifests.yaml"), dir.join("state"));
         fs::write(&file, documents.join("---\n"))?;
-        let up = LocalUp::start(&binaries.join("mqtt-operator"), &file, &state)?;
+        let up = LocalUp::start(&args.binaries.join("mqtt-operator"), &file, &state)?;
         up.wait_ready(READY_WITHIN_SECONDS)?;
         let record = fs::read(state.join(format!("clusters/{CLUSTER}/cluster.json")))?;
         let (record, printed): (Value, _) = (serde_json::from_slice(&record)?, up.printed());

@@ -11,14 +11,19 @@ pub(super) const STREAM: &str = "jobs";
 /// The guide's MqttCluster, these users with access to all topics, and a stream.
 ///
 /// Local mode ignores `resources`, so the cluster states the memory budget that a broker derives
-/// from the container limit: three quarters of it. All other limits are those of the guide.
-pub(super) fn from_guide(guide: &str, workers: u8, users: &[String]) -> Result<Vec<Value>> {
+/// from the container limit, or from `memory` MiB: three quarters. All other limits are the guide's.
+pub(super) fn from_guide(
+    guide: &str,
+    workers: u8,
+    memory: Option<u64>,
+    users: &[String],
+) -> Result<Vec<Value>> {
     let block = guide.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     let mut cluster: Value = serde_yaml::from_str(block.context("the guide has no manifest")?)?;
     let limit = cluster["spec"]["resources"]["limits"]["memory"].as_str();
     let gibibytes = limit.and_then(|limit| limit.strip_suffix("Gi")?.parse::<u64>().ok());
-    let budget =
-        (gibibytes.context("the guide's manifest has no memory limit in Gi")? << 30) / 4 * 3;
+    let mebibytes = memory.or(gibibytes.map(|it| it << 10));
+    let budget = (mebibytes.context("the guide has no memory limit in Gi")? << 20) / 4 * 3;
     cluster["metadata"] = json!({"name": CLUSTER});
     cluster["spec"]["brokerConfig"]["workers"] = workers.into();
     cluster["spec"]["brokerConfig"]["limits"]["memory_bytes_max"] = budget.into();
@@ -47,9 +52,9 @@ mod tests {
         let guide = "Text\n```yaml\nspec: {resources: {limits: {memory: 4Gi}}, replicas: 3}\n```\n";
         let added = json!({"workers": 32, "limits": {"memory_bytes_max": 3_u64 << 30}});
         assert_eq!(
-            from_guide(guide, 32, &[]).unwrap()[0]["spec"],
+            from_guide(guide, 32, None, &[]).unwrap()[0]["spec"],
             json!({"resources": {"limits": {"memory": "4Gi"}}, "replicas": 3, "brokerConfig": added})
         );
-        assert!(from_guide("```yaml\nspec: {replicas: 3}\n```", 1, &[]).is_err());
+        assert!(from_guide("```yaml\nspec: {replicas: 3}\n```", 1, None, &[]).is_err());
     }
 }

@@ -30,6 +30,9 @@ pub struct SoakArgs {
     /// Workers per broker (comma-separated). Each number gets its own run.
     #[arg(long, value_delimiter = ',', default_value = "1,2,32")]
     workers: Vec<u8>,
+    /// The pods' memory limit in MiB, instead of the guide's. Smaller pods reach their limits sooner.
+    #[arg(long, value_name = "MIB")]
+    memory: Option<u64>,
     /// Only these neighbours (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Habit>,

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use mqtt_client::ProtocolVersion::V5;
 use test_kit::within;
 
-use super::cluster::Cluster;
+use super::cluster::{APPLICATION, Cluster};
 use super::growth::{Usage, still_growing};
 use super::manifests::CLUSTER;
 use super::neighbours::Neighbour;
@@ -18,8 +18,6 @@ use crate::chaos::checker::Checker;
 use crate::chaos::client::{Clients, Shared, Transport};
 use crate::chaos::history::{Event, History};
 
-/// The user of the well-behaved clients.
-const APPLICATION: &str = "application";
 /// Clients give up a connection that is silent for a whole Keep Alive.
 const SILENT_MAX: Duration = Duration::from_secs(30);
 /// The deadline for all responses and deliveries after the last message.
@@ -36,8 +34,7 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(super) fn run(args: &SoakArgs, seed: u64, workers: u8, stop: &AtomicBool) -> Result<bool> {
     let dir = tempfile::Builder::new().prefix("dunlin-soak-").tempdir()?.keep();
     println!("seed {seed}, {workers} workers; history and logs in {}", dir.display());
-    let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
-    let cluster = Cluster::start(&args.binaries, &dir, workers, &users.collect::<Vec<_>>());
+    let cluster = Cluster::start(args, &dir, workers);
     let outcome = cluster.and_then(|cluster| violations(args, seed, &cluster, &dir, stop));
     let has_passed = outcome.as_ref().is_ok_and(Vec::is_empty);
     // The brokers' data takes gigabytes, so it is never kept.
