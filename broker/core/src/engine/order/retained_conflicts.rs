@@ -26,10 +26,15 @@ pub(in crate::engine) struct RetainedConflicts {
 }
 
 struct LiveValues {
-    /// The sum of the digests of the live values, minus those of the committed ones.
+    /// The sum of the weights of the live values, minus those of the committed ones.
     balance: u64,
     last: u64,
     since: Millis,
+}
+
+/// What a value with this digest adds to a balance. A deletion, whose digest is zero, counts too.
+const fn weight(digest: u64) -> u64 {
+    digest + 1
 }
 
 impl Engine {
@@ -58,7 +63,7 @@ impl Engine {
             last,
             since: now,
         });
-        (values.balance, values.last) = (values.balance.wrapping_add(last), last);
+        (values.balance, values.last) = (values.balance.wrapping_add(weight(last)), last);
     }
 
     /// Compares live values with the changes that were applied before the previous check.
@@ -70,7 +75,7 @@ impl Engine {
         for note in self.retained.changes(done, known).unwrap_or_default() {
             let (topics, hash) = (&mut self.order.conflicts.topics, hash_topic(&note.topic));
             let Some(values) = topics.get_mut(&hash) else { continue };
-            values.balance = values.balance.wrapping_sub(note.payload);
+            values.balance = values.balance.wrapping_sub(weight(note.payload));
             if values.balance == 0 && topics.remove(&hash).is_some_and(|it| it.last != note.payload)
             {
                 self.repeat_retained(now, &note);

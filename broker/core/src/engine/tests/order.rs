@@ -139,6 +139,27 @@ fn a_subscriber_ends_with_the_retained_value_in_either_commit_order() {
 }
 
 #[test]
+fn a_cleared_value_does_not_come_again_however_late_the_deletion_commits() {
+    for pause in [0, 100, 1_000] {
+        let mut rig = Rig::durable();
+        let subscriber = rig.client("s");
+        rig.subscribe(subscriber, "t", AtMostOnce);
+        rig.wait(7_000);
+        rig.answers.propose = false;
+        retain(&mut rig, "app", "1");
+        retain(&mut rig, "device", "");
+        for effect in std::mem::take(&mut rig.effects) {
+            let Effect::Propose { proposal, change } = effect else { continue };
+            rig.retained.commit(*change);
+            rig.engine.committed(rig.now, proposal, CommitOutcome::Committed);
+            (0..10).for_each(|_| rig.wait(pause / 10));
+        }
+        rig.wait(1_000);
+        assert_eq!(rig.received(subscriber).len(), 2, "after {pause} ms");
+    }
+}
+
+#[test]
 fn leaving_a_group_does_not_hold_back_the_messages_of_other_subscriptions() {
     let (mut rig, subscriber, publisher) = stalled();
     rig.send(subscriber, &unsubscribe(2, "$share/g/jobs"));
