@@ -33,6 +33,7 @@ mod membership;
 mod messages;
 mod metrics;
 mod metrics_history;
+mod near_limits;
 mod openapi;
 mod orphans;
 mod overview;
@@ -112,9 +113,10 @@ pub async fn start_metrics(
     Ok(address)
 }
 
-/// Starts the tasks that run without a listener: the metrics history, and disconnects by extensions.
+/// Starts the tasks that run without a listener: the metrics history, the watch on shared limits, and disconnects by extensions.
 pub fn start_tasks(tasks: &mut JoinSet<()>, context: &AdminContext) {
     tasks.spawn(extensions::disconnect_for(context.clone()).boxed());
+    tasks.spawn(near_limits::watch(context.clone()).boxed());
     if context.history.is_on() {
         tasks.spawn(Arc::clone(&context.history).run().boxed());
     }
@@ -141,6 +143,7 @@ pub fn context(parts: AdminParts) -> AdminContext {
         history: Arc::new(History::new(parts.clone())),
         diagnosis: Arc::default(),
         moves: Arc::default(),
+        near_limits: Arc::default(),
         live: live_views::CollectorHandle::default(),
         parts: Arc::new(parts),
     }
@@ -163,6 +166,7 @@ pub struct AdminContext {
     history: Arc<History>,
     diagnosis: Arc<overview::Diagnosis>,
     moves: Arc<client_moves::Moves>,
+    near_limits: Arc<near_limits::NearLimits>,
     live: live_views::CollectorHandle,
 }
 

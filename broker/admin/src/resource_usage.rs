@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use broker_admin_api::{Fill, Usage};
 use broker_config::Config;
+use broker_core::budget::Load;
 
 use super::{AdminContext, AdminParts};
 use broker_cluster::inter_thread::{Admission, ListenerCounters, MemoryCounters};
@@ -44,14 +45,20 @@ impl Gauges {
     }
 }
 
+/// What the in-memory sessions count towards their total limit.
+pub(super) fn in_memory(context: &AdminContext) -> Load {
+    let engines = context.workers.iter().map(|worker| worker.counters.read().engine);
+    engines.fold(Load::default(), |sum, it| {
+        sum + Load { count: it.queued_messages, bytes: it.charged_bytes }
+    })
+}
+
 /// Compares each counter with its limit.
 pub(super) fn read(context: &AdminContext) -> Usage {
-    let (gauges, meta, workers) = (&context.gauges, &context.meta, &context.workers);
+    let (gauges, meta) = (&context.gauges, &context.meta);
     let Config { sessions, retained, .. } = &*gauges.config;
     let (durable, kept) = (meta.state().totals(), meta.retained().totals());
-    let engines = || workers.iter().map(|worker| worker.counters.read().engine);
-    let messages: u64 = engines().map(|engine| engine.queued_messages).sum();
-    let bytes = engines().map(|engine| engine.queued_bytes + engine.in_flight_bytes).sum();
+    let Load { count: messages, bytes } = in_memory(context);
     let fill = |used, max| Fill { used, max };
     let memory = gauges.memory.read();
     let is_disk_low = *meta.is_disk_low().borrow();
@@ -61,7 +68,7 @@ pub(super) fn read(context: &AdminContext) -> Usage {
         queued_messages: fill(messages.max(durable.messages), sessions.queued_messages_total_max),
         queued_bytes: fullest([
             fill(bytes, sessions.queued_bytes_total_max),
-            fill(durable.bytes, sessions.durable_bytes_max),
+            fill(meta.state().queue_use().bytes, sessions.durable_bytes_max),
         ]),
         retained_messages: Fill { used: kept.messages, max: retained.messages_max },
         retained_bytes: fill(kept.bytes, retained.bytes_max),

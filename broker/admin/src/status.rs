@@ -63,6 +63,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         failing_sources: context.logins.failing(),
         integrations: context.kinds.statuses(),
     });
+    status.near_limits = context.near_limits.read();
     status.orphans = super::orphans::recent(context);
     status.health = context.meta.health_report();
     status.health.abstains = context.meta.is_abstaining();

@@ -5,6 +5,7 @@
 
 pub mod admin_scan;
 pub mod bans;
+pub mod budget;
 pub mod capture;
 pub mod client_id_claims;
 pub mod cluster_state;

@@ -168,8 +168,6 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
         retained: config.retained,
         redirect: config.redirect.clone(),
         uncommitted_bytes_max: share(UNCOMMITTED_BYTES_MAX).max(UNCOMMITTED_BYTES_MAX / 4),
-        queued_bytes_share: share(config.sessions.queued_bytes_total_max),
-        queued_messages_share: share(config.sessions.queued_messages_total_max),
         clients_max: config.limits.clients_max,
         listener_rates: listener_rates(config),
         listeners: unless_default(config.listeners.iter().map(|it| it.mqtt.clone()).collect()),
@@ -187,17 +185,16 @@ fn unless_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
     if all.iter().all(|one| *one == T::default()) { Arc::default() } else { all.into() }
 }
 
-/// Publish rate limits per listener. A listener's total is divided among the workers, which share
-/// its clients evenly.
+/// Publish rate limits per listener.
 fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
-    let quotas = |publishes: u32, bytes: u64, workers: u8| Quotas {
+    let quotas = |publishes: u32, bytes: u64| Quotas {
         connections: None,
-        publishes_per_second: (publishes > 0).then(|| publishes.div_ceil(workers.into())),
-        bytes_per_second: (bytes > 0).then(|| bytes.div_ceil(workers.into())),
+        publishes_per_second: (publishes > 0).then_some(publishes),
+        bytes_per_second: (bytes > 0).then_some(bytes),
     };
     let rates = config.listeners.iter().map(|it| it.limits).map(|limits| ListenerRates {
-        client: quotas(limits.client_publishes_per_second, limits.client_bytes_per_second, 1),
-        all: quotas(limits.publishes_per_second, limits.bytes_per_second, workers(config)),
+        client: quotas(limits.client_publishes_per_second, limits.client_bytes_per_second),
+        all: quotas(limits.publishes_per_second, limits.bytes_per_second),
     });
     unless_default(rates.collect())
 }
@@ -250,12 +247,11 @@ fn delayed(config: &Config) -> DelayedLimits {
     if limits.messages_max == 0 {
         return DelayedLimits::NONE;
     }
-    let workers = u64::from(workers(config));
-    let share = |total: u64| usize::try_from(total.div_ceil(workers)).unwrap_or(usize::MAX);
+    let size = |total: u64| usize::try_from(total).unwrap_or(usize::MAX);
     DelayedLimits {
-        messages_max: share(limits.messages_max.into()),
+        messages_max: size(limits.messages_max.into()),
         // Any message that can be published must fit.
-        bytes_max: share(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
+        bytes_max: size(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
         seconds_max: limits.seconds_max,
         kept: DelayLimits { messages_max: limits.messages_max.into(), bytes_max: limits.bytes_max },
     }
@@ -305,6 +301,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         in_flight_max: u64::from(sessions.inflight_max),
         bytes_max: sessions.queued_bytes_max,
         bytes_total_max: sessions.durable_bytes_max,
+        messages_total_max: sessions.queued_messages_total_max,
         refuses: sessions.refuses(),
         strategy: config.mqtt.shared_subscription_strategy,
         ..SessionLimits::default()
@@ -346,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_listeners_clients_may_together_is_shared_out_among_the_workers() {
+    fn every_worker_gets_a_listeners_whole_rate_limit() {
         let rates = listener_rates(&config(
             "",
             "client_publishes_per_second = 10\nclient_bytes_per_second = 1000\n\
@@ -359,7 +356,7 @@ mod tests {
             bytes_per_second: Some(bytes),
         };
         assert_eq!(rates[1].client, expected(10, 1000));
-        assert_eq!(rates[1].all, expected(25, 1001));
+        assert_eq!(rates[1].all, expected(100, 4001));
         assert!(listener_rates(&config("", "")).is_empty(), "nothing is limited: it costs nothing");
     }
 
@@ -392,19 +389,19 @@ mod tests {
     fn each_limit_of_what_is_kept_takes_what_is_configured_or_its_share_of_the_budget() {
         let of = |sessions, budget| {
             let config = within(config(sessions, ""), Some(budget));
-            let engine = engine(&config);
-            (engine.queued_bytes_share, engine.queued_messages_share, config)
+            let sessions = engine(&config).sessions;
+            (sessions.queued_bytes_total_max, sessions.queued_messages_total_max, config)
         };
         let budget = 256 * 100_000;
         let (bytes, messages, config) = of("", budget);
-        assert_eq!((bytes, messages), (budget / 5 / 4, 100_000 / 5 / 4), "of four workers");
+        assert_eq!((bytes, messages), (budget / 5, 100_000 / 5), "for each of four workers");
         assert_eq!(durable_sessions(&config).bytes_total_max, budget / 5);
-        assert_eq!(engine(&config).sessions.queued_messages_total_max, 100_000 / 5);
+        assert_eq!(durable_sessions(&config).messages_total_max, 100_000 / 5);
         assert_eq!(retained(&config).bytes_max, budget / 100 * 15);
         let written = "queued_bytes_total_max = 800\nqueued_messages_total_max = 80\n\
                        durable_bytes_max = 7000000";
         let (bytes, messages, config) = of(written, budget);
-        assert_eq!((bytes, messages), (200, 20));
+        assert_eq!((bytes, messages), (800, 80));
         assert_eq!(durable_sessions(&config).bytes_total_max, 7_000_000);
     }
 }

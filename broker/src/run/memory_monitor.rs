@@ -119,7 +119,7 @@ pub(super) async fn watch(
 fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     let (mut of_workers, mut pressed) = (0, 0);
     for engine in workers.iter().map(|worker| worker.counters.read().engine) {
-        of_workers += engine.queued_bytes + engine.in_flight_bytes;
+        of_workers += engine.charged_bytes;
         of_workers += engine.delayed_bytes + engine.buffered_bytes;
         pressed += engine.pressed_bytes;
     }

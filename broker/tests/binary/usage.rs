@@ -38,3 +38,38 @@ fn the_status_has_the_use_and_the_limit_of_each_capacity() {
     assert_eq!(usage.memory.max, 1_000_000_000);
     assert!(0 < usage.disk.used && usage.disk.used < usage.disk.max, "{usage:?}");
 }
+
+#[test]
+fn a_limit_that_is_reached_names_its_largest_users_in_the_status_and_the_log() {
+    let broker = Broker::founded_with(|raw| {
+        raw.sessions.queued_messages_total_max = 10;
+        raw.retained.messages_max = 10;
+    });
+    eventually("retained messages have owners", || {
+        (broker.status().cluster_feature_level >= 10).then_some(())
+    });
+    let mut silent = Client::plain(broker.process.listener("plain"));
+    silent.send(&connect("silent", Some("pump"), b"secret", false));
+    silent.receive().unwrap();
+    silent.subscribe("news/#", 1);
+    let mut publisher = broker.plain("publisher");
+    for number in 0..10 {
+        publisher.send(&publish_qos1(&format!("news/{number}"), b"x", true));
+        publisher.receive().unwrap();
+    }
+    let expected = [
+        r#"queued messages: user "pump" with 10 (client "silent")"#,
+        r#"retained messages: user "pump" with 10 (client "publisher", topic "news/0")"#,
+    ];
+    eventually("the status names the users", || {
+        let limits = broker.status().near_limits.into_iter();
+        limits.map(|it| format!("{}: {}", it.limit, it.largest_text())).eq(expected).then_some(())
+    });
+    let line = broker
+        .process
+        .log("a shared limit is reached: at the limit, its largest users are refused first");
+    assert!(
+        line["largest_users"].as_str().unwrap().starts_with(r#"user "pump" with 10"#),
+        "{line}"
+    );
+}

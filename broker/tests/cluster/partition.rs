@@ -116,7 +116,9 @@ fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
     assert_eq!(first.expect(DISCONNECT).body[0], 0x8E, "one connection per client id");
     publisher.send(&packet(0x30, b"\0\x04news\0x"));
     assert!(subscriber.expect(PUBLISH).body.ends_with(b"x"));
-    assert_eq!(enter(alone, "durable", false).0, 0x88, "its session could not be kept");
+    let mut durable = Client::plain(alone.process.listener("plain"));
+    durable.send(&connect("durable", Some("pump"), b"secret", false));
+    assert!(durable.receive().is_none(), "its session could not be kept");
     assert_eq!(publish(&mut publisher, "kept", true), 0x83, "nothing can be retained");
     for other in &brokers[1..] {
         other.process.signal("CONT");

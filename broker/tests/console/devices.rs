@@ -220,7 +220,7 @@ const CAUSES: [Cause; 11] = [
 #[test]
 fn each_cause_of_silence_is_named_after_the_device_has_disconnected() {
     let brokers = cluster(1, |raw| {
-        (raw.sessions.subscriptions_max, raw.sessions.queued_messages_max) = (1, 1);
+        (raw.sessions.subscriptions_max, raw.sessions.queued_messages_max) = (Some(1), 1);
         raw.sessions.inflight_max = 1;
     });
     for (client_id, provoke, kind, text) in CAUSES {

@@ -40,7 +40,13 @@ fn paged(broker: &Broker, path: &str, cursor: &str, rows: &str) -> Vec<Value> {
 fn knock(open: impl Fn() -> Client, client_id: &str, user: &str, password: &str) -> (u8, Client) {
     eventually("the broker answers", || {
         let mut client = open();
-        let answer = client.connect(client_id, Some(user), password.as_bytes());
+        client.send(&crate::support::client::connect(
+            client_id,
+            Some(user),
+            password.as_bytes(),
+            true,
+        ));
+        let answer = client.receive()?.body[1];
         // Server unavailable, Server busy.
         (![0x88, 0x89].contains(&answer)).then_some((answer, client))
     })

@@ -131,7 +131,7 @@ fn ten_thousand_half_finished_connections_cost_some_kilobytes_each_and_end_in_ti
 
 #[test]
 fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand() {
-    let broker = Broker::founded();
+    let broker = Broker::founded_with(|raw| raw.sessions.subscriptions_max = Some(1_000));
     let before = resident(&broker);
     let mut bystander = Bystander::of(&broker);
     let mut greedy = broker.plain("greedy");

@@ -112,7 +112,9 @@ fn a_user_has_as_many_connections_as_the_quota_says_and_may_take_its_own_over() 
 
 #[test]
 fn who_subscribes_to_a_hundred_thousand_filters_gets_a_thousand_and_the_others_are_served() {
-    let node = Node::start(Options::default());
+    let mut options = Options::default();
+    options.engine.sessions.subscriptions_max = Some(1_000);
+    let node = Node::start(options);
     let (_, mut greedy) = enter(&node, "greedy");
     let (_, mut other) = enter(&node, "other");
     other.subscribe("news", 0);

@@ -19,9 +19,6 @@ use super::metrics::number_in;
 use super::node::policy;
 use super::process::{Process, admin, binary, config, connection, request, write_config};
 
-/// Reason Code: no leader has granted the Client Identifier in time.
-const SERVER_UNAVAILABLE: u8 = 0x88;
-
 /// One broker of a cluster called `fleet`.
 pub(crate) struct Broker {
     pub(crate) process: Process,
@@ -301,8 +298,8 @@ impl Broker {
         let address = self.process.listener("plain");
         let (code, client) = eventually("a leader grants the client identifier", || {
             let mut client = Client::plain(address);
-            let code = client.connect(client_id, Some("pump"), b"secret");
-            (code != SERVER_UNAVAILABLE).then_some((code, client))
+            client.send(&connect(client_id, Some("pump"), b"secret", true));
+            Some((client.receive()?.body[1], client))
         });
         assert_eq!(code, 0);
         client

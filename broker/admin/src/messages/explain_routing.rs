@@ -7,6 +7,7 @@ use broker_admin_api::{
     Gathered, MessageWay, WayCounts, WayExtension, WayIntegrationOutcome, WayRequest, WayRetained,
     WayRight,
 };
+use broker_core::cluster_state::Feature;
 use broker_core::engine::Admission;
 use broker_core::feed::Stamp;
 use broker_core::router::{Author, Message};
@@ -98,7 +99,8 @@ pub(super) async fn explain(
         return Ok(Json(Gathered { answer: way, silent: Vec::new() }));
     }
     let bytes = message.publish().map_or(&[][..], |publish| publish.payload);
-    way.retained = message.retain().then(|| retained(&context, &message, bytes));
+    let author = Author { client_id: &request.client_id, username: username.as_deref() };
+    way.retained = message.retain().then(|| retained(&context, author, &message, bytes));
     let receivers = Receivers {
         topic: message.topic().to_owned(),
         qos: request.qos,
@@ -225,12 +227,18 @@ fn admitted(request: &WayRequest, admission: &Admission, refusal: Option<String>
     }
 }
 
-fn retained(context: &AdminContext, message: &Message, payload: &[u8]) -> WayRetained {
+fn retained(
+    context: &AdminContext,
+    author: Author<'_>,
+    message: &Message,
+    payload: &[u8],
+) -> WayRetained {
     let meta = &context.meta;
+    let owner = meta.state().has_feature(Feature::Reserves).then_some(author);
     if payload.is_empty() {
         WayRetained::Removed
     } else if meta.state().is_disk_low()
-        || !meta.retained().has_room(message, meta.retained_limits())
+        || !meta.retained().has_room(message, meta.retained_limits(), owner)
     {
         WayRetained::Refused
     } else {

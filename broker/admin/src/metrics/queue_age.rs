@@ -44,7 +44,7 @@ impl Metrics {
         let session = percent(messages, limits.messages_max).max(percent(bytes, limits.bytes_max));
         let messages_total_max = self.parts.config.sessions.queued_messages_total_max;
         let total = percent(state.queued_messages(), messages_total_max)
-            .max(percent(state.queued_bytes(), limits.bytes_total_max));
+            .max(percent(state.queue_use().bytes, limits.bytes_total_max));
         page.family(
             Kind::Gauge,
             "durable_queue_used_percent",

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker_core::cluster_state::{Command, Feature, Outcome};
+use broker_core::cluster_state::{Command, Outcome};
 use broker_core::state::{
     BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, ReplicatedState, SessionBatch,
     SessionLimits,
@@ -92,10 +92,7 @@ impl<E: Environment> SessionProposer<E> {
         batches.open.insert(seq);
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
-        let limits = match self.state.has_feature(Feature::RefusingQueues) {
-            true => self.limits,
-            false => SessionLimits { refuses: false, strategy: Default::default(), ..self.limits },
-        };
+        let limits = self.state.limits_to_propose(self.limits);
         let batch = SessionBatch { origin, now, limits, operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);

@@ -194,12 +194,9 @@ impl ClusterState {
                     self.records.apply(log_index, *command, &self.replicated, &mut effects)
                 }
                 Command::Checksum => Outcome::Checksum,
-                Command::Retain(change) => retain(
-                    &mut retained,
-                    change,
-                    limits,
-                    self.replicated.has_feature(Feature::BirthHistory),
-                ),
+                Command::Retain(change) => {
+                    retain(&mut retained, change, limits, self.feature_level)
+                }
                 Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {
                     Outcome::Expired { messages: retained.expire(now, messages_max) }
@@ -265,9 +262,12 @@ fn apply_sessions(
 ) -> state::SessionBatchResult {
     let EntryRules { log_index, feature_level, policy, limits } = entry;
     let retained = RefCell::new(retained);
-    let has_births = Feature::BirthHistory.is_in(feature_level);
+
     let mut retain = |change| {
-        matches!(retain(&mut retained.borrow_mut(), change, limits, has_births), Outcome::Retained)
+        matches!(
+            retain(&mut retained.borrow_mut(), change, limits, feature_level),
+            Outcome::Retained
+        )
     };
     let is_retained = |message: &Message| retained.borrow().holds(message);
     let is_retained: Option<&dyn Fn(&Message) -> bool> =
@@ -296,16 +296,20 @@ fn split_effects(
     Outcome::Sessions { outcomes: applied.outcomes }
 }
 
-/// With `has_births`, a Sparkplug birth that does not fit still removes the one that it supersedes.
+/// A Sparkplug birth that does not fit still removes the one that it supersedes.
 fn retain(
     retained: &mut RetainedWriter<'_>,
     change: crate::retained::RetainedChange,
     limits: RetainedLimits,
-    has_births: bool,
+    feature_level: u16,
 ) -> Outcome {
+    let has_births = Feature::BirthHistory.is_in(feature_level);
+    let has_reserve = Feature::Reserves.is_in(feature_level);
     let is_birth = has_births && change.topic.starts_with("$sparkplug/certificates/");
     let superseded = is_birth.then(|| change.topic.clone());
-    let Err(refusal) = retained.apply(change, limits) else { return Outcome::Retained };
+    let Err(refusal) = retained.apply(change, limits, has_reserve) else {
+        return Outcome::Retained;
+    };
     if let Some(topic) = superseded {
         retained.delete(&topic);
     }

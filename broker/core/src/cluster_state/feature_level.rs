@@ -117,6 +117,10 @@ pub enum Feature {
     HttpAuthorizers,
     /// Forwarded and queued messages can name their publisher, for delivery events.
     MessageAuthors,
+    /// A limit that clients share has a reserve for those that use little of it.
+    Reserves,
+    /// A member that has left its group hands on its unacknowledged messages when it disconnects.
+    FormerMembers,
 }
 
 impl Feature {
@@ -159,6 +163,7 @@ impl Feature {
             | Self::TurnExchange
             | Self::DeviceRegistry
             | Self::SessionEvents => 9,
+            Self::Reserves | Self::FormerMembers => 10,
         }
     }
 

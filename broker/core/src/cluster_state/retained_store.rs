@@ -10,9 +10,11 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::command::{Outcome, RetainedLimits};
 use super::retained_journal::Journal;
+use crate::budget::{Budget, Holding, Load, Owner, Owners};
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource,
 };
+use crate::router::Author;
 use crate::sorted_list::Sorted;
 use crate::topic;
 use crate::types::Millis;
@@ -66,6 +68,7 @@ pub(super) struct Content {
     /// Messages that expire, ordered by expiry time.
     expiring: BTreeSet<(Millis, Arc<str>)>,
     journal: Journal,
+    owners: Owners,
 }
 
 /// All retained messages of the cluster, as of the last applied log entry.
@@ -75,6 +78,13 @@ pub struct RetainedStore {
 }
 
 impl RetainedStore {
+    /// Visits all messages, without a lock.
+    pub fn show_holdings(&self, mut visit: impl FnMut(Holding<'_>)) {
+        for item in self.snapshot().iter() {
+            visit(Holding::on_topic(item.message.owner(), &item.topic, Load::one(item.bytes())));
+        }
+    }
+
     /// The size of the store.
     #[must_use]
     pub fn totals(&self) -> RetainedTotals {
@@ -99,9 +109,17 @@ impl RetainedStore {
 
     /// Whether the limits would let this message be retained.
     #[must_use]
-    pub fn has_room(&self, message: &RetainedMessage, limits: RetainedLimits) -> bool {
-        let item = Item { topic: message.topic().into(), message: Arc::new(message.clone()) };
-        self.read().check_room(&item, limits).is_ok()
+    pub fn has_room(
+        &self,
+        message: &RetainedMessage,
+        limits: RetainedLimits,
+        author: Option<Author<'_>>,
+    ) -> bool {
+        let owned = author
+            .iter()
+            .fold(message.clone(), |it, by| it.owned_by(Owner::of(by.client_id, by.username)));
+        let item = Item { topic: message.topic().into(), message: Arc::new(owned) };
+        self.read().check_room(&item, limits, author.is_some()).is_ok()
     }
 
     /// When the next message expires; `None` when none of them does.
@@ -163,6 +181,7 @@ impl RetainedWriter<'_> {
         &mut self,
         change: RetainedChange,
         limits: RetainedLimits,
+        has_reserve: bool,
     ) -> Result<(), RetainedRefusal> {
         let content = self.content();
         let Some(message) = change.message else {
@@ -172,7 +191,7 @@ impl RetainedWriter<'_> {
             return Ok(());
         };
         let item = Item { topic: Arc::from(change.topic), message: Arc::new(message) };
-        content.check_room(&item, limits)?;
+        content.check_room(&item, limits, has_reserve)?;
         content.journal.note(&item.topic, Some(&item.message));
         content.set(item);
         Ok(())
@@ -210,17 +229,32 @@ impl RetainedWriter<'_> {
 }
 
 impl Content {
-    fn check_room(&self, item: &Item, limits: RetainedLimits) -> Result<(), RetainedRefusal> {
+    fn check_room(
+        &self,
+        item: &Item,
+        limits: RetainedLimits,
+        has_reserve: bool,
+    ) -> Result<(), RetainedRefusal> {
         let (replaced, totals) = (self.item(&item.topic).map(Item::bytes), self.totals);
         let messages = totals.messages + u64::from(replaced.is_none());
         let bytes = totals.bytes - replaced.unwrap_or(0) + item.bytes();
-        if messages > totals.messages && messages > limits.messages_max {
-            return Err(RetainedRefusal::Messages { max: limits.messages_max });
+        // A limit applies only to a change that adds to it.
+        let used = Load {
+            count: if messages > totals.messages { messages } else { 0 },
+            bytes: if bytes > totals.bytes { bytes } else { 0 },
+        };
+        let budget =
+            Budget { used, limit: Load { count: limits.messages_max, bytes: limits.bytes_max } };
+        let growth = Load::one(bytes.saturating_sub(totals.bytes));
+        if budget.is_within_limit()
+            || has_reserve && self.owners.admits(&budget, item.message.owner(), growth)
+        {
+            return Ok(());
         }
-        if bytes > totals.bytes && bytes > limits.bytes_max {
-            return Err(RetainedRefusal::Bytes { max: limits.bytes_max });
-        }
-        Ok(())
+        Err(match used.count > limits.messages_max {
+            true => RetainedRefusal::Messages { max: limits.messages_max },
+            false => RetainedRefusal::Bytes { max: limits.bytes_max },
+        })
     }
 
     /// The items following `after` whose topics start with `prefix`.
@@ -237,6 +271,7 @@ impl Content {
     fn account(&mut self, item: &Item) {
         self.totals.messages += 1;
         self.totals.bytes += item.bytes();
+        self.owners.add(item.message.owner(), Load::one(item.bytes()));
         let expires_at = item.message.expires_at();
         if expires_at != Millis::NEVER {
             self.expiring.insert((expires_at, Arc::clone(&item.topic)));
@@ -246,6 +281,7 @@ impl Content {
     fn discount(&mut self, item: &Item) {
         self.totals.messages -= 1;
         self.totals.bytes -= item.bytes();
+        self.owners.remove(item.message.owner(), Load::one(item.bytes()));
         self.expiring.remove(&(item.message.expires_at(), Arc::clone(&item.topic)));
     }
 

@@ -221,3 +221,20 @@ fn a_search_stops_when_its_budget_is_used_up_by_topics_that_do_not_match() {
     assert_eq!(topics, ["t/499/499", "t/999/499"]);
     assert_eq!(searches, 10);
 }
+
+#[test]
+fn a_flood_of_retained_messages_refuses_only_its_publisher_from_feature_level_10() {
+    for (level, is_admitted) in [(9, false), (10, true)] {
+        let (mut state, limits) =
+            (ClusterState::default(), RetainedLimits { messages_max: 256, bytes_max: u64::MAX });
+        apply(&mut state, limits, &[Command::RaiseFeatureLevel { level }]);
+        let mut retain = |client_id: &str, number: u32| {
+            let topic = format!("{client_id}/{number}");
+            let message = message(&topic, b"x", Millis::NEVER).owned_by(Owner::of(client_id, None));
+            let change = RetainedChange { topic: topic.into(), message: Some(message) };
+            apply(&mut state, limits, &[Command::Retain(change)]) == [Outcome::Retained]
+        };
+        assert_eq!((0..300).filter(|number| retain("logger", *number)).count(), 256);
+        assert_eq!(retain("pump", 0), is_admitted);
+    }
+}

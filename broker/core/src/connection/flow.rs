@@ -1,5 +1,6 @@
-//! A connection's packets that have not taken effect on every broker yet. Pure data.
+//! A connection's flow control, and its packets that have not taken effect on every broker yet. Pure data.
 
+use super::MemberWindow;
 use crate::types::Millis;
 
 /// Allocated on first use, so that idle connections stay small.
@@ -31,4 +32,6 @@ pub(crate) struct Flow {
     pub(crate) expects_retry: bool,
     /// While input is throttled: when it was last searched for pings, and the last PINGRESP.
     pub(crate) throttled: Option<(Millis, Millis)>,
+    /// Set while its in-flight window follows its throughput as a group member.
+    pub(crate) member: Option<MemberWindow>,
 }

@@ -5,6 +5,7 @@ mod external_acl_cache;
 mod flow;
 mod hook_state;
 mod inbound_alias;
+mod member_window;
 mod origin;
 mod outbound_alias;
 mod output;
@@ -22,6 +23,7 @@ pub use external_acl_cache::{TopicDecision, TopicQuestion};
 pub(crate) use flow::Flow;
 pub(crate) use hook_state::{HeldDelivery, HookState};
 pub(crate) use inbound_alias::TopicAliases;
+pub(crate) use member_window::MemberWindow;
 pub use origin::{AuthMethod, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output, packet_ends};
@@ -170,7 +172,7 @@ pub(crate) struct Connection {
     pub(crate) packet_bytes_max: u32,
     /// Request Problem Information.
     pub(crate) wants_problem_information: bool,
-    /// The client's Receive Maximum, or ours if that is less.
+    /// The client's Receive Maximum, or ours if that is less. [`Flow::member`] may lower it.
     pub(crate) send_window: u16,
     /// Whether the client has sent a Receive Maximum.
     pub(crate) has_receive_maximum: bool,
@@ -205,6 +207,11 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    /// The largest window that it can have.
+    pub(crate) fn send_window_max(&self) -> u16 {
+        self.flow.as_ref().and_then(|it| it.member.as_ref()).map_or(self.send_window, |it| it.max)
+    }
+
     fn new(id: ConnectionId, now: Millis, origin: ConnectionOrigin) -> Self {
         let ConnectionOrigin { certificate_name, certificate_valid_from, listener, refusal } =
             origin;
@@ -225,6 +232,7 @@ impl Connection {
             packet_bytes_max: u32::MAX,
             wants_problem_information: true,
             send_window: u16::MAX,
+
             has_receive_maximum: false,
             topic_aliases: None,
             outbound_aliases: None,

@@ -29,15 +29,12 @@ pub(crate) struct PendingAck {
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcks {
     queue: VecDeque<PendingAck>,
-    /// How many of them are PUBACKs: QoS 1 messages that count against the Receive Maximum.
-    pubacks: usize,
     /// The Reason Strings of rejected messages.
     reasons: VecDeque<(PacketId, String)>,
 }
 
 impl PendingAcks {
     pub(crate) fn push(&mut self, ack: PendingAck) {
-        self.pubacks += usize::from(ack.kind == AckKind::PubAck);
         self.queue.push_back(ack);
     }
 
@@ -88,13 +85,7 @@ impl PendingAcks {
             return None;
         }
         let ack = self.queue.pop_front()?;
-        self.pubacks -= usize::from(ack.kind == AckKind::PubAck);
         Some(ack)
-    }
-
-    /// How many PUBACKs wait.
-    pub(crate) const fn pubacks(&self) -> usize {
-        self.pubacks
     }
 
     /// The PUBRECs of messages that are refused, or wait for their commit.

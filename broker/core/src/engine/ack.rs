@@ -108,6 +108,10 @@ impl Engine {
         };
         let Some(session) = self.sessions.get_mut(slot) else { return Ok(None) };
         match step(&mut session.in_flight, packet_id) {
+            Ok(()) if session.in_flight.has_forgotten_message() => {
+                self.counters.count_in_flight(session);
+                return Err(Fault::State(reason::ACK_FORGOTTEN));
+            }
             Ok(()) => self.counters.count_in_flight(session),
             Err(AckError::UnknownPacketId) => return Ok(None),
             Err(AckError::WrongKind) => return Err(Fault::State(reason::ACK_OF_OTHER_QOS)),

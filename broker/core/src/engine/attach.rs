@@ -12,6 +12,7 @@ use super::events::Attempt;
 use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
 use crate::connection::{Identity, PendingConnect, Stage, slot_of};
+use crate::engine::reason::Fault;
 use crate::engine::subscribe::Waiting;
 use crate::engine::{AuthMethod, Effect};
 use crate::session::{
@@ -55,17 +56,18 @@ impl Engine {
                 self.end_claim(now, connection, ReasonCode::QuotaExceeded);
             }
             ClaimOutcome::Unavailable => {
-                self.end_claim(now, connection, ReasonCode::ServerUnavailable);
+                self.end_claim(now, connection, Fault::Unavailable);
             }
         }
     }
 
-    fn end_claim(&mut self, now: Millis, connection: ConnectionId, reason_code: ReasonCode) {
-        self.deliveries().tell_refused(connection, None, None, &reason_code.into());
-        self.emit_connack(now, connection, Attempt::InStage, reason_code);
+    fn end_claim(&mut self, now: Millis, connection: ConnectionId, fault: impl Into<Fault>) {
+        let fault = fault.into();
+        self.deliveries().tell_refused(connection, None, None, &fault);
+        self.emit_connack(now, connection, Attempt::InStage, fault.reason_code());
         // The claim is no longer pending.
         self.connections.set_stage(connection, Stage::AwaitConnect);
-        self.turn_away(now, connection, reason_code);
+        self.turn_away(now, connection, fault);
     }
 
     /// Keeps a session offline here if its client disconnected during the handover.
@@ -263,6 +265,7 @@ impl Engine {
         self.counters.queued_messages += session.queue.len() as u64;
         self.counters.queued_bytes += session.queue.bytes() as u64;
         let slot = self.sessions.insert(session);
+        self.sessions.charge_all(slot);
         self.deliveries().count_in_flight(slot);
         self.counters.sessions = self.sessions.len() as u64;
         self.restore_readers(slot, &mut subscriptions);
@@ -306,6 +309,9 @@ impl Engine {
         self.emit_connected(now, id, &pending, keep_alive);
         if keep_alive > 0 {
             self.arm_connection(id, now.plus(u64::from(keep_alive) * 1500));
+        }
+        if self.counters.shared_subscriptions > 0 {
+            self.registry().update_member_window(session, false);
         }
         self.pump(now, session);
         self.try_resume(now, id);

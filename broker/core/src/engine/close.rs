@@ -11,7 +11,7 @@ use crate::codec::packet::{Disconnect, Packet};
 use crate::connection::{Stage, Will, WillOwner, slot_of};
 use crate::engine::split_borrows::Registry;
 use crate::engine::trace::Source;
-use crate::session::{Delivery, Session, SessionSlot};
+use crate::session::{Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, QoS};
 
@@ -218,8 +218,7 @@ impl Engine {
     fn dissolve(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
         self.drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
-        let in_flight = std::mem::take(&mut session.in_flight).into_inner();
-        let mut left: Vec<Delivery> = in_flight.into_shared().collect();
+        let mut left = std::mem::take(&mut session.in_flight).into_inner().take_shared(|_| true);
         let mut queue = std::mem::take(&mut session.queue).into_inner();
         left.extend(queue.take(|delivery| delivery.share.is_some()));
         self.redispatch(now, left);

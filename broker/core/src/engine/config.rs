@@ -6,7 +6,8 @@ use broker_config::{Devices, Mqtt, Redirect, Retained, Sessions};
 pub use broker_config::{ListenerMqtt, Profile, SharedSubscriptionStrategy};
 
 use super::rate_limit::ListenerRates;
-use super::{AutoSubscription, DelayedLimits, DurabilityRule};
+use super::{AutoSubscription, Budgets, DelayedLimits, DurabilityRule};
+
 use crate::topic::Rewrite;
 use crate::types::{NodeId, QoS};
 
@@ -33,11 +34,8 @@ pub struct EngineConfig {
     pub retained: Retained,
     /// `[redirect]`.
     pub redirect: Redirect,
-    /// This engine's share of `sessions.queued_bytes_total_max`. A message counts once per session
-    /// until it is acknowledged.
-    pub queued_bytes_share: u64,
-    /// Its share of `sessions.queued_messages_total_max`.
-    pub queued_messages_share: u64,
+    /// The use of the limits that all engines share.
+    pub budgets: Budgets,
     /// The uncommitted bytes at which this engine pauses publishers.
     pub uncommitted_bytes_max: u64,
     /// `limits.clients_max`; 0 is unlimited.
@@ -71,14 +69,14 @@ impl Default for EngineConfig {
             mqtt: Mqtt { keep_alive_max_seconds: 0, ..Mqtt::default() },
             sessions: Sessions {
                 expiry_max_seconds: u32::MAX,
+                queued_bytes_total_max: 1 << 30,
                 queued_messages_total_max: u64::MAX,
                 durable_bytes_max: u64::MAX,
                 ..Sessions::default()
             },
             retained: Retained::default(),
             redirect: Redirect::default(),
-            queued_bytes_share: 1 << 30,
-            queued_messages_share: u64::MAX,
+            budgets: Budgets::default(),
             uncommitted_bytes_max: UNCOMMITTED_BYTES_MAX,
             clients_max: 0,
             listener_rates: Arc::default(),

@@ -292,7 +292,10 @@ impl Engine {
             Profile::Mosquitto => fault.reason_code() != ReasonCode::QuotaExceeded,
         };
         let is_v5 = self.connections.version(slot_of(id)).is_v5();
-        if !is_told || !is_v5 && has_no_return_code(fault.reason_code()) {
+        if !is_told
+            || fault == Fault::Unavailable
+            || !is_v5 && has_no_return_code(fault.reason_code())
+        {
             return self.close(now, id, None, WillAction::Dropped);
         }
         let packet = Packet::ConnAck(ConnAck::refusal(fault.reason_code()));

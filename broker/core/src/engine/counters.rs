@@ -75,6 +75,8 @@ pub struct Counters {
     pub delayed_bytes: u64,
     /// Bytes of messages sent and kept until they are acknowledged.
     pub in_flight_bytes: u64,
+    /// What the queued and in-flight messages count towards the total limit.
+    pub charged_bytes: u64,
     /// Bytes in clients' input and output buffers at the last memory check.
     pub buffered_bytes: u64,
     /// The buffered input bytes of publishers paused by memory backpressure.

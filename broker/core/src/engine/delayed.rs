@@ -16,20 +16,21 @@ use super::outgoing::seconds_left;
 use super::publish::{Publisher, expiry};
 use super::{DropReason, Engine, EngineConfig, ProposalId};
 use crate::admin_scan::DelayedKey;
+use crate::budget::{Budget, Load, Owner};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::trace::Source;
 use crate::personal_data::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
-use crate::state::DelayLimits;
+use crate::state::{DelayLimits, lock};
 use crate::types::{ClientId, Millis, QoS};
 
 const PREFIX: &str = "$delayed/";
 /// Maximum messages published per event-loop iteration. The next one follows immediately.
 const PASS_MESSAGES_MAX: usize = 256;
 
-/// An engine's limits for delayed messages.
+/// A broker's limits for delayed messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DelayedLimits {
     /// Maximum number of messages. 0 disables the special handling of `$delayed` topics.
@@ -68,6 +69,10 @@ pub(super) struct Held {
 }
 
 impl Held {
+    fn owner(&self) -> Owner {
+        Owner::of(self.client_id.as_str(), self.username.as_deref())
+    }
+
     fn is_of(&self, person: &PersonRequest) -> bool {
         is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
     }
@@ -139,14 +144,17 @@ impl Engine {
             return Ok(self.proposals().propose_delay(now, slot, &message, packet_id, seconds));
         }
         let bytes = message.bytes() as u64;
-        if !self.has_delayed_room(bytes) {
-            return Err(ReasonCode::QuotaExceeded);
-        }
         let held = Held {
             message,
             client_id: session.client_id.clone(),
             username: session.identity.username.clone(),
         };
+        if !self.config.has_delayed_room(held.owner(), bytes) {
+            return Err(ReasonCode::QuotaExceeded);
+        }
+        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
+        *total = *total + Load::one(bytes);
+        owners.add(held.owner(), Load::one(bytes));
         self.delayed.count += 1;
         self.delayed.messages.insert((now.plus_seconds(seconds), self.delayed.count), held);
         self.counters.delayed_messages += 1;
@@ -163,40 +171,36 @@ impl Engine {
             && !client.is_asked(Action::Publish, topic)
     }
 
-    /// Whether another delayed message of this size fits within the engine's limits.
-    pub(super) fn has_delayed_room(&self, bytes: u64) -> bool {
-        let limits = self.config.delayed;
-        self.delayed.messages.len() < limits.messages_max
-            && self.counters.delayed_bytes + bytes <= limits.bytes_max as u64
-    }
-
     /// Cancels a delayed message and returns it.
     pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
+        Some(self.take_delayed(key)?.message)
+    }
+
+    fn take_delayed(&mut self, key: DelayedKey) -> Option<Held> {
         let held = self.delayed.messages.remove(&key)?;
+        let load = Load::one(held.message.bytes() as u64);
         self.counters.delayed_messages -= 1;
-        self.counters.delayed_bytes -= held.message.bytes() as u64;
-        Some(held.message)
+        self.counters.delayed_bytes -= load.bytes;
+        let (total, owners) = &mut *lock(&self.config.budgets.delayed);
+        *total = *total - load;
+        owners.remove(held.owner(), load);
+        Some(held)
     }
 
     /// Drops the messages that [`Delayed::of`] finds.
     pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
-        for (_, held) in self.delayed.messages.extract_if(.., |_, held| held.is_of(person)) {
-            self.counters.delayed_messages -= 1;
-            self.counters.delayed_bytes -= held.message.bytes() as u64;
+        let own = self.delayed.messages.iter().filter(|(_, held)| held.is_of(person));
+        for key in Vec::from_iter(own.map(|(key, _)| *key)) {
+            self.take_delayed(key);
         }
     }
 
     /// Publishes the delayed messages that are due.
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
-            let has_room = self.takes_due();
-            let Some(entry) = self.delayed.messages.first_entry() else { return };
-            if entry.key().0 > now || !has_room {
-                return;
-            }
-            let held = entry.remove();
-            self.counters.delayed_messages -= 1;
-            self.counters.delayed_bytes -= held.message.bytes() as u64;
+            let first = self.delayed.messages.keys().next().copied();
+            let due = first.filter(|(at, _)| *at <= now && self.takes_due());
+            let Some(held) = due.and_then(|key| self.take_delayed(key)) else { return };
             self.publish_held(now, &held);
             if self.gating.is_spent() {
                 return;
@@ -232,6 +236,14 @@ impl Engine {
 }
 
 impl EngineConfig {
+    /// Whether the engines may hold another delayed message of this owner and size.
+    pub(super) fn has_delayed_room(&self, owner: Owner, bytes: u64) -> bool {
+        let (total, owners) = &*lock(&self.budgets.delayed);
+        let limit =
+            Load { count: self.delayed.messages_max as u64, bytes: self.delayed.bytes_max as u64 };
+        owners.admits(&Budget { used: *total + Load::one(bytes), limit }, owner, Load::one(bytes))
+    }
+
     /// The delay in seconds, and the real topic after rewrites; `None` if either is invalid.
     pub(super) fn delay_of<'a>(&self, topic: &'a str) -> Option<(u32, Cow<'a, str>)> {
         let (seconds, topic) = parse(topic).filter(|it| it.0 <= self.delayed.seconds_max)?;

@@ -4,6 +4,7 @@ use super::outgoing::{Outgoing, Sent};
 use super::publish_frame_cache::{AliasedTopic, Encoding, append_aliased, append_own, mount_bytes};
 use super::sys::is_of_broker;
 use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
+use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
@@ -154,11 +155,11 @@ impl Deliveries<'_> {
         // Another member of the group may get it should this session end.
         let is_kept = session.is_persistent() || outgoing.share.is_some();
         let delivery = match is_kept || self.config.may_fill_by_bytes(window) {
-            true => outgoing.delivery(qos, retain, ids),
+            true => outgoing.delivery(qos, retain, ids).map(|it| self.sessions.charged(it)),
             false => None,
         };
         if let Some(kept) = &delivery
-            && !self.config.may_keep(self.counters, session, kept.message.bytes())
+            && !self.may_keep(target.session, kept.message.bytes())
         {
             self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
@@ -207,8 +208,10 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         self.note_queue_change(slot);
+        let delivery = self.sessions.charged(delivery);
+        let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        let limits = self.config.drop_limits(self.counters, session, publish.qos, &delivery);
+        let limits = self.config.drop_limits(&budget, session, publish.qos, &delivery);
         let bytes = delivery.message.bytes() as u64;
         let named = self.durable.wants_authors().then(|| delivery.message.clone());
         if let Some(limits) = limits
@@ -216,6 +219,7 @@ impl Deliveries<'_> {
         {
             self.counters.queued_messages += 1;
             self.counters.queued_bytes += bytes;
+            self.sessions.account.report(self.counters.queued_messages);
             self.sessions.note_queue_growth(slot, queue_limits(self.config));
             self.outputs().tap(move |tap| tap.queued(slot, publish));
         } else {
@@ -257,14 +261,16 @@ impl Deliveries<'_> {
         connection: ConnectionSlot,
         delivery: Delivery,
     ) {
-        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let Some(session) = self.sessions.get(slot) else { return };
         let window = self.connections.at(connection).map_or(0, |state| state.send_window);
         if delivery.qos == QoS::AtMostOnce {
             self.outputs().send_delivery(now, connection, &delivery, None, false);
             return;
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
-        let kept = (is_kept || self.config.may_fill_by_bytes(window)).then(|| delivery.clone());
+        let kept = (is_kept || self.config.may_fill_by_bytes(window))
+            .then(|| self.sessions.charged(delivery.clone()));
+        let Some(session) = self.sessions.get_mut(slot) else { return };
         let packet_id =
             session.in_flight.push(delivery.qos, kept, delivery.since.or(Since::at(now)));
         if self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), false)
@@ -274,6 +280,12 @@ impl Deliveries<'_> {
             self.take_back(slot, packet_id);
         }
         self.count_in_flight(slot);
+    }
+
+    /// Whether the limits allow storing a charged message until it is acknowledged.
+    fn may_keep(&self, slot: SessionSlot, bytes: usize) -> bool {
+        let budget = self.sessions.budget(self.config, self.counters, Load::default());
+        self.sessions.get(slot).is_some_and(|it| self.config.may_keep(&budget, it, bytes))
     }
 
     /// Whether another message of this size fits in the session's in-flight window.
@@ -426,20 +438,8 @@ impl Sessions {
 }
 
 impl EngineConfig {
-    /// Whether session and engine limits allow storing a message until it is acknowledged.
-    pub(super) fn may_keep(&self, totals: &Counters, session: &Session, bytes: usize) -> bool {
-        self.has_room_in_total(totals, bytes)
-            && session.in_flight.keeps(bytes, self.in_flight_bytes())
-    }
-
-    /// Whether `bytes` more fit within the limit shared by all sessions.
-    const fn has_room_in_total(&self, totals: &Counters, bytes: usize) -> bool {
-        let held = totals.queued_bytes + totals.in_flight_bytes;
-        held + bytes as u64 <= self.queued_bytes_share
-    }
-
-    /// Whether another message of this size fits within the limits shared by all queues.
-    pub(super) const fn may_queue_in_total(&self, totals: &Counters, bytes: usize) -> bool {
-        self.has_room_in_total(totals, bytes) && totals.queued_messages < self.queued_messages_share
+    /// Whether the session's and the total limits allow storing a message until it is acknowledged.
+    pub(super) fn may_keep(&self, budget: &Budget, session: &Session, bytes: usize) -> bool {
+        session.is_admitted(budget, bytes) && session.in_flight.keeps(bytes, self.in_flight_bytes())
     }
 }

@@ -100,7 +100,7 @@ impl Engine {
         let Some(session) = self.sessions.get(slot) else { return Ok(()) };
         let (client, listener) = (&session.authorizer, self.listeners().options_of(slot_of(id)));
         let filters: Vec<(String, QoS)> = ruled_subscriptions(subscribe, hook_results)
-            .take(self.config.sessions.subscriptions_max as usize)
+            .take(self.config.sessions.subscription_limit())
             .flatten()
             .map(|one| {
                 let filter = self.config.own_filter(listener, one.filter);

@@ -274,6 +274,7 @@ impl Engine {
             counters.queued_bytes = counters.queued_bytes + session.queue.bytes() as u64 - bytes;
         }
         let connection = session.connection;
+        self.sessions.charge_all(slot);
         self.resume_retained(now, slot, rest.progress);
         if given.is_some() {
             return self.end_rest_if_whole(now, slot);

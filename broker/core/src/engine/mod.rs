@@ -37,6 +37,7 @@ mod assigned_id;
 mod attach;
 mod backpressure;
 mod bans;
+mod budgets;
 mod close;
 mod config;
 mod connack;
@@ -79,6 +80,7 @@ mod shared_subscriptions;
 mod split_borrows;
 mod streams;
 mod subscribe;
+mod subscription_limit;
 mod sys;
 mod take_over;
 mod timeline;
@@ -95,6 +97,7 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
+pub use budgets::Budgets;
 pub use config::*;
 pub(crate) use counters::DropReason;
 pub use counters::{Counters, Dropped, Limits};
@@ -199,7 +202,12 @@ impl Engine {
         Self {
             random: random::Random::new(config.seed),
             details: events::ConnectionDetails::default(),
-            listener_limits: rate_limit::ListenerLimits::new(&config.listener_rates),
+            sessions: Sessions::new(&config.budgets.queues, &config.budgets.subscriptions),
+            listener_limits: config
+                .budgets
+                .listeners
+                .get_or_init(|| rate_limit::ListenerLimits::new(&config.listener_rates))
+                .clone(),
             pressure: backpressure::PressureState::default(),
             unchecked: policy_update::Unchecked::new(),
             bans: crate::bans::Bans::of(&policy),
@@ -217,7 +225,7 @@ impl Engine {
             retained,
             connections: Connections::default(),
             callers: HashMap::default(),
-            sessions: Sessions::default(),
+
             router,
             gating: validation::ValidationState::default(),
             timers: timers::Timers::default(),

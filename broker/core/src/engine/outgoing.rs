@@ -6,7 +6,7 @@ use super::durable::DurableRecipients;
 use crate::codec::packet::Publish;
 pub(super) use crate::router::seconds_left;
 use crate::router::{Author, Message};
-use crate::session::{Delivery, Since};
+use crate::session::Delivery;
 use crate::types::{Millis, QoS, SubscriptionId};
 
 /// A message that is being delivered.
@@ -98,8 +98,12 @@ impl<'a> Outgoing<'a> {
     ) -> Option<Delivery> {
         let subscription_ids = (!ids.is_empty()).then(|| ids.into());
         let (share, number) = (self.share.clone(), self.number);
-        let (message, since) = (self.kept()?, Since::UNKNOWN);
-        Some(Delivery { message, qos, retain, subscription_ids, share, number, since })
+        Some(Delivery {
+            subscription_ids,
+            share,
+            number,
+            ..Delivery::new(self.kept()?, qos, retain)
+        })
     }
 }
 

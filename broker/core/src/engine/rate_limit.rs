@@ -1,12 +1,15 @@
 //! Publish rate limits per client and per listener. A client over its limit is paused, and no
 //! messages are dropped.
 
+use std::sync::{Arc, Mutex, MutexGuard};
+
 use broker_policy::{Policy, Quotas};
 
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
 use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
+use crate::state::lock;
 use crate::types::{ClientId, ConnectionId, Millis};
 
 /// A listener's publish rate limits. Unset values are unlimited.
@@ -14,7 +17,7 @@ use crate::types::{ClientId, ConnectionId, Millis};
 pub struct ListenerRates {
     /// The per-client limit, unless the user's quotas are lower.
     pub client: Quotas,
-    /// The combined limit for the listener's clients on this engine.
+    /// The combined limit for the listener's clients.
     pub all: Quotas,
 }
 
@@ -96,8 +99,8 @@ impl EngineConfig {
 }
 
 /// The rate limiters of the listeners that have a combined quota.
-#[derive(Debug)]
-pub(super) struct ListenerLimits(Vec<Option<ListenerLimit>>);
+#[derive(Debug, Clone)]
+pub(super) struct ListenerLimits(Arc<[Option<Mutex<ListenerLimit>>]>);
 
 #[derive(Debug)]
 struct ListenerLimit {
@@ -109,18 +112,22 @@ struct ListenerLimit {
 
 impl ListenerLimits {
     pub(super) fn new(rates: &[ListenerRates]) -> Self {
-        let new = |limit: Box<_>| ListenerLimit { schedule: Box::clone(&limit), admitted: limit };
+        let new = |limit: Box<_>| {
+            Mutex::new(ListenerLimit { schedule: Box::clone(&limit), admitted: limit })
+        };
         Self(rates.iter().map(|rates| RateLimit::new(&rates.all).map(new)).collect())
     }
 
-    fn of(&mut self, connection: &Connection) -> Option<&mut ListenerLimit> {
-        self.0.get_mut(usize::from(connection.listener))?.as_mut()
+    #[inline]
+    fn of(&self, connection: &Connection) -> Option<MutexGuard<'_, ListenerLimit>> {
+        self.0.get(usize::from(connection.listener))?.as_ref().map(lock)
     }
 
     /// Schedules a PUBLISH behind those of other clients. Returns when the next one may be read.
     #[inline]
-    fn charge(&mut self, now: Millis, connection: &mut Connection, bytes: u32) -> Millis {
-        let Some(ListenerLimit { schedule, admitted }) = self.of(connection) else { return now };
+    fn charge(&self, now: Millis, connection: &mut Connection, bytes: u32) -> Millis {
+        let Some(mut limit) = self.of(connection) else { return now };
+        let ListenerLimit { schedule, admitted } = &mut *limit;
         let turn = schedule.free_at().max(now);
         if turn.max(admitted.free_at()) > now {
             let flow = connection.flow.get_or_insert_default();
@@ -132,8 +139,8 @@ impl ListenerLimits {
     }
 
     /// Admits a scheduled PUBLISH whose turn has come, or gives it a later, final turn.
-    pub(super) fn admit(&mut self, now: Millis, connection: &mut Connection) {
-        if let Some(ListenerLimit { admitted, .. }) = self.of(connection)
+    pub(super) fn admit(&self, now: Millis, connection: &mut Connection) {
+        if let Some(ListenerLimit { admitted, .. }) = self.of(connection).as_deref_mut()
             && let Some(flow) = connection.flow.as_mut().filter(|it| it.admit_at <= now)
             && let Some(bytes) = flow.scheduled_bytes.take()
         {
@@ -143,9 +150,9 @@ impl ListenerLimits {
     }
 
     /// Refunds the PUBLISH that a closing connection has waited for, so that debts end with them.
-    pub(super) fn refund(&mut self, connection: &mut Connection) {
+    pub(super) fn refund(&self, connection: &mut Connection) {
         if let Some(bytes) = connection.flow.as_mut().and_then(|it| it.scheduled_bytes.take())
-            && let Some(limit) = self.of(connection)
+            && let Some(mut limit) = self.of(connection)
         {
             limit.schedule.refund(bytes as usize);
         }

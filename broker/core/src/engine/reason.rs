@@ -23,6 +23,9 @@ pub(super) enum Fault {
     State(&'static str),
     /// The reason code alone describes the cause.
     Code(ReasonCode),
+    /// The cluster cannot serve a new client at the moment. It gets no CONNACK, because some libraries
+    /// never reconnect after a refusal.
+    Unavailable,
     /// The Client Identifier lacks the listener's prefix.
     IdPrefix,
     /// The Client Identifier exceeds `mqtt.client_id_bytes_max`.
@@ -44,6 +47,8 @@ pub(super) enum Fault {
 pub(super) const ALIAS_UNSET: &str = "this topic alias is not set: send it with a topic name first";
 pub(super) const ACK_OF_OTHER_QOS: &str =
     "this acknowledgement does not match the QoS or state of its packet identifier";
+pub(super) const ACK_FORGOTTEN: &str = "a message is still unacknowledged after 65,000 later ones: \
+    acknowledge every message";
 pub(super) const SESSION_ENDS: &str = "DISCONNECT cannot raise a session expiry interval of 0: set \
     it in CONNECT";
 pub(super) const AUTH_NAMES_NO_METHOD: &str = "AUTH must use the authentication method of CONNECT";
@@ -122,6 +127,7 @@ impl Fault {
             Self::Packet(error) => error.reason_code(),
             Self::State(_) => ReasonCode::ProtocolError,
             Self::Code(reason_code) => *reason_code,
+            Self::Unavailable => ReasonCode::ServerUnavailable,
             Self::Stream(_) => ReasonCode::ImplementationSpecificError,
             Self::IdPrefix => ReasonCode::NotAuthorized,
             Self::IdLength => ReasonCode::ClientIdentifierNotValid,
@@ -144,6 +150,7 @@ impl Fault {
             Self::Packet(error) => Some(error.to_string().into()),
             Self::State(text) | Self::Stream(text) => Some((*text).into()),
             Self::Code(reason_code) => text(packet, *reason_code, config),
+            Self::Unavailable => text(packet, ReasonCode::ServerUnavailable, config),
             Self::IdPrefix => Some(LACKS_ID_PREFIX.into()),
             Self::IdLength => {
                 let max = config.mqtt.client_id_bytes_max;
@@ -238,8 +245,10 @@ fn of_subscription(
         (_, ReasonCode::NotAuthorized) => "not allowed to subscribe to this topic filter".into(),
         (_, ReasonCode::TopicFilterInvalid) => "this topic filter is not valid".into(),
         (_, ReasonCode::QuotaExceeded) => {
-            format!("the limit is {} subscriptions per session", config.sessions.subscriptions_max)
-                .into()
+            match config.sessions.subscriptions_max {
+Some(max) => format!("the limit is {max} subscriptions per session").into(),
+None => "the broker has no room for more subscriptions of this session: use wildcards, or set sessions.subscriptions_max".into(),
+}
         }
         _ => return None,
     })

@@ -9,13 +9,23 @@ use super::outgoing::Outgoing;
 use super::{DropReason, Engine};
 use crate::engine::split_borrows::{Deliveries, Registry};
 use crate::engine::trace::TracedDrop;
-use crate::session::{Delivery, SessionSlot, share_tag};
+use crate::session::{Delivery, Session, SessionSlot, share_tag};
 use crate::topic::is_shared;
 use crate::types::Millis;
 
 impl Engine {
-    /// Redispatches a disconnected session's unsent messages to connected members.
+    /// Redispatches a disconnected session's unsent messages to connected members, and the
+    /// unacknowledged ones of the groups that it has left.
     pub(super) fn share_queued(&mut self, now: Millis, slot: SessionSlot) {
+        if let Some(Session { in_flight, subscriptions, .. }) =
+            self.sessions.get_mut(slot).filter(|it| it.in_flight.bytes() > 0)
+        {
+            let left = in_flight.take_shared(|key| {
+                subscriptions.position(key).is_none() && self.router.has_connected(key)
+            });
+            self.deliveries().count_in_flight(slot);
+            self.redispatch(now, left);
+        }
         let Some(session) = self.sessions.get(slot) else { return };
         if session.queue.is_empty() {
             return;

@@ -9,12 +9,14 @@ use broker_policy::Action;
 use super::durable::Completion;
 use super::publish::expiry;
 use super::{Effect, Engine};
+use crate::budget::Owner;
+use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::engine::split_borrows::{Deliveries, Outputs, Proposals};
 use crate::engine::trace::TracedDrop;
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
 use crate::router::{Author, Message};
-use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot, Since};
+use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot};
 use crate::types::{Millis, ProposalId, QoS};
 
 /// Maximum topics scanned per call for one session.
@@ -170,7 +172,13 @@ impl Proposals<'_> {
         author: Option<Author<'_>>,
     ) -> Option<Message> {
         let is_named = self.config.retained.check_source && self.durable.knows_authors();
-        Some(Message::new(publish, Millis::NEVER).ok()?.by(author.filter(|_| is_named)))
+        let message = Message::new(publish, Millis::NEVER).ok()?;
+        let has_owners = self.durable.store().is_some_and(|it| it.has_feature(Feature::Reserves));
+        Some(match author {
+            Some(_) if is_named => message.by(author),
+            Some(it) if has_owners => message.owned_by(Owner::of(it.client_id, it.username)),
+            _ => message,
+        })
     }
 
     /// Proposes retaining the [message](Self::to_retain), or deleting the topic's retained message
@@ -245,13 +253,8 @@ impl Proposals<'_> {
             qos = QoS::AtMostOnce;
         }
         let delivery = Delivery {
-            message: Arc::new(message.clone()),
-            qos,
-            retain: true,
             subscription_ids: cursor.id.map(|id| [id].into()),
-            share: None,
-            number: 0,
-            since: Since::UNKNOWN,
+            ..Delivery::new(Arc::new(message.clone()), qos, true)
         };
         self.deliveries().start_delivery(now, slot, connection, delivery);
         true

@@ -137,7 +137,7 @@ impl Engine {
             self.catch_up(now, slot, self.newcomers.done, self.retained.latest_change());
         }
         let session = self.sessions.get_mut(slot)?;
-        let cursors = std::mem::take(&mut session.retained_cursors).into_inner();
+        let cursors = std::mem::take(&mut session.retained_cursors).into_inner().into_cursors();
         let searches = cursors.into_iter().map(|cursor| (cursor.filter, cursor.after)).collect();
         let mut progress = RetainedProgress { searches, ..RetainedProgress::default() };
         if let Some(new) = session.new_subscriptions.take() {
@@ -273,8 +273,7 @@ impl Engine {
                 .collect();
             for cursor in again {
                 new.searched(&cursor.filter, change);
-                session.retained_cursors.retain(|other| other.filter != cursor.filter);
-                session.retained_cursors.push_back(cursor);
+                session.retained_cursors.restart(cursor);
             }
             self.pump(now, slot);
         }

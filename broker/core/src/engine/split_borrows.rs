@@ -37,6 +37,8 @@ pub(super) struct Deliveries<'a> {
 
 /// Keeps the session table and the router in step when sessions or Subscriptions change.
 pub(super) struct Registry<'a> {
+    pub(super) config: &'a EngineConfig,
+    pub(super) connections: &'a mut Connections,
     pub(super) sessions: &'a mut Sessions,
     pub(super) counters: &'a mut Counters,
     pub(super) router: &'a mut Router,
@@ -98,7 +100,7 @@ view!(deliveries for Engine, Sharing<'_>, Proposals<'_> => Deliveries {
     config, readers; mut connections, sessions, counters, frames, effects, durable
 });
 view!(registry for Engine, Sharing<'_>, Proposals<'_> => Registry {
-    ; mut sessions, counters, router
+    config; mut connections, sessions, counters, router
 });
 view!(sharing for Engine => Sharing {
     config, readers;

@@ -9,6 +9,7 @@ use super::events::Event;
 use super::hooks::{ruled_filter, ruled_subscriptions};
 use super::listener_restrictions::ListenerRules as _;
 use super::{Claim, Engine, InterestSeq};
+
 use crate::codec::packet::{
     Packet, ReasonCodes, RetainHandling, SubAck, Subscribe, SubscribeFilter, SubscribeFilters,
     SubscriptionOptions, UnsubAck, Unsubscribe,
@@ -109,7 +110,7 @@ impl Engine {
                 reason_codes.push(*reason_code);
                 continue;
             }
-            if position >= self.config.sessions.subscriptions_max as usize {
+            if position >= self.config.sessions.subscription_limit() {
                 // Filters beyond the session's limit are rejected unchecked.
                 self.counters.limits.subscriptions += 1;
                 reason_codes.push(ReasonCode::QuotaExceeded);
@@ -152,7 +153,7 @@ impl Engine {
         {
             return Ok(());
         }
-        let count_max = self.config.sessions.subscriptions_max as usize;
+        let count_max = self.config.sessions.subscription_limit();
         for filter in ruled_subscriptions(subscribe, hook_results).take(count_max).flatten() {
             if let Err(code @ ReasonCode::NotAuthorized) =
                 self.deliveries().check_subscription(slot, &filter, None)
@@ -235,9 +236,7 @@ impl Engine {
             for cursor in cursors {
                 // The subscription may have been removed or revoked meanwhile.
                 if session.subscription(&cursor.filter).is_some() {
-                    // Resubscribing restarts the retained lookup.
-                    session.retained_cursors.retain(|other| other.filter != cursor.filter);
-                    session.retained_cursors.push_back(cursor);
+                    session.retained_cursors.restart(cursor);
                 }
             }
         }
@@ -280,7 +279,7 @@ impl Engine {
         let mut reason_codes = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
             // Filters beyond the session's limit are not checked.
-            reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
+            reason_codes.push(match position < self.config.sessions.subscription_limit() {
                 true if served.contains_key(&position) => served[&position],
                 true => ruled_filter(filter, hook_results.get(position))
                     .map_or_else(|code| code, |filter| self.unsubscribe_one(now, slot, filter)),
@@ -330,7 +329,11 @@ impl Registry<'_> {
                 session.subscriptions.push(subscription);
                 self.counters.subscriptions += 1;
                 added.is_new = true;
+                self.sessions.subscriptions.add(&added.subscription.filter);
             }
+        }
+        if added.subscription.is_membership() {
+            self.update_member_window(slot, true);
         }
         added
     }
@@ -344,11 +347,15 @@ impl Registry<'_> {
         let session = self.sessions.get_mut(slot)?;
         let subscription = session.subscriptions.swap_remove(at);
         if let Some(cursors) = session.retained_cursors.written() {
-            cursors.retain(|cursor| cursor.filter != subscription.filter);
+            cursors.cancel(&subscription.filter);
         }
         self.router.unsubscribe(&subscription.filter, slot);
+        self.sessions.subscriptions.remove(&subscription.filter);
         self.counters.subscriptions -= 1;
-        self.counters.shared_subscriptions -= u64::from(is_shared(&subscription.filter));
+        if is_shared(&subscription.filter) {
+            self.counters.shared_subscriptions -= 1;
+            self.update_member_window(slot, false);
+        }
         Some(subscription)
     }
 }
@@ -378,8 +385,7 @@ impl Deliveries<'_> {
         }
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         let is_new = session.subscription(text).is_none();
-        if is_new && session.subscriptions.len() >= self.config.sessions.subscriptions_max as usize
-        {
+        if is_new && !self.has_subscription_room(text, session.subscriptions.len(), 0) {
             let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
                 "sessions.subscriptions_max".to_owned()
             });

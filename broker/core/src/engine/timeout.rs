@@ -4,6 +4,7 @@ use broker_admin_api::ClientEventKind;
 
 use super::Engine;
 use super::close::WillAction;
+use super::reason::Fault;
 use super::timers::TimerKey;
 use crate::codec::ReasonCode;
 use crate::connection::{PauseReason, Stage};
@@ -95,11 +96,9 @@ impl Engine {
                 self.note(now, id, ClientEventKind::Refused, "CONNECT timed out");
                 self.close(now, id, None, WillAction::Dropped);
             }
-            Stage::Authenticating(_)
-            | Stage::Claiming(_)
-            | Stage::Attaching(_)
-            | Stage::Settling(_) => {
-                self.refuse_connect(now, id, ReasonCode::ServerUnavailable);
+            Stage::Authenticating(_) => self.refuse_connect(now, id, ReasonCode::ServerUnavailable),
+            Stage::Claiming(_) | Stage::Attaching(_) | Stage::Settling(_) => {
+                self.refuse_connect(now, id, Fault::Unavailable);
             }
             Stage::Open => self.check_open_connection(now, id),
         }
@@ -171,8 +170,10 @@ impl Engine {
         if matches!(connection.stage, Stage::Open | Stage::AwaitConnect) {
             self.fail(now, id, self.departure(ReasonCode::ServerShuttingDown));
         } else {
-            let reason_code = self.departure(ReasonCode::ServerUnavailable);
-            self.refuse_connect(now, id, reason_code);
+            match self.departure(ReasonCode::ServerUnavailable) {
+                ReasonCode::ServerUnavailable => self.refuse_connect(now, id, Fault::Unavailable),
+                redirect => self.refuse_connect(now, id, redirect),
+            }
         }
     }
 }

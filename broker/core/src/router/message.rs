@@ -9,6 +9,7 @@ use serde::de::{Deserializer, Visitor};
 use serde::ser::Serializer;
 use serde::{Deserialize, Serialize};
 
+use crate::budget::{NameHash, Owner};
 use crate::codec::packet::Publish;
 use crate::codec::{DecodeLimits, Decoder, EncodeError, PublishHeader, Sender, publish_topic};
 use crate::types::{Millis, ProtocolVersion, QoS};
@@ -22,12 +23,15 @@ pub(crate) const FRAME_LIMITS: DecodeLimits = DecodeLimits {
     sender: Sender::Client,
 };
 
+/// Precedes the hashes of an [`Owner`]. No [`Author`] starts with these bytes.
+const OWNER_MARK: [u8; 2] = [0, 2];
+
 /// An Application Message that outlives the packet it came in.
 ///
 /// It is kept as the MQTT 5.0 PUBLISH of QoS 0 that would carry it, without the properties that
 /// belong to one hop (Topic Alias, Subscription Identifier) and without the Message Expiry
 /// Interval, which is kept as a point in time. The [`Author`] of a retained message may follow the
-/// packet, as postcard.
+/// packet, as postcard, or since feature level 10 only the hashes of its names.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     qos: QoS,
@@ -104,6 +108,20 @@ impl Message {
             Some(name) => Self { frame: [&self.frame, &name[..]].concat().into(), ..self },
             None => self,
         }
+    }
+
+    /// The same message, charged to a client whose name it does not keep. It must have no author.
+    pub(crate) fn owned_by(self, Owner { client, user }: Owner) -> Self {
+        let parts = [&self.frame[..], &OWNER_MARK, &client.0.to_le_bytes(), &user.0.to_le_bytes()];
+        Self { frame: parts.concat().into(), ..self }
+    }
+
+    /// Who it is charged to while it is retained.
+    pub(crate) fn owner(&self) -> Owner {
+        let decoded = Decoder::default().publish(&self.frame, ProtocolVersion::V5, &FRAME_LIMITS);
+        let rest = decoded.map_or(&[][..], |(_, consumed)| &self.frame[consumed..]);
+        let named = || read_author(rest).map(|it| Owner::of(it.client_id, it.username));
+        read_owner(rest).or_else(named).unwrap_or_default()
     }
 
     /// Its recorded publisher.
@@ -240,8 +258,15 @@ fn split(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
         Decoder::default().publish(frame, ProtocolVersion::V5, &FRAME_LIMITS)?;
     match &frame[consumed..] {
         [] => Some((publish, None)),
+        rest if read_owner(rest).is_some() => Some((publish, None)),
         rest => Some((publish, Some(read_author(rest)?))),
     }
+}
+
+fn read_owner(bytes: &[u8]) -> Option<Owner> {
+    let ([client, user], []) = bytes.strip_prefix(&OWNER_MARK)?.as_chunks() else { return None };
+    let hash = |bytes: &[u8; 4]| NameHash(u32::from_le_bytes(*bytes));
+    Some(Owner { client: hash(client), user: hash(user) })
 }
 
 #[cold]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Since;
 use super::serialised_state::DeliveryState;
+use super::{Charge, Since};
 use crate::router::Message;
 use crate::types::{QoS, SubscriptionId};
 
@@ -20,9 +20,16 @@ pub(crate) struct Delivery {
     pub(crate) number: u64,
     /// When it was put into the queue.
     pub(crate) since: Since,
+    pub(crate) charge: Charge,
 }
 
 impl Delivery {
+    /// A delivery without subscription details.
+    pub(crate) fn new(message: Arc<Message>, qos: QoS, retain: bool) -> Self {
+        let (since, charge) = (Since::UNKNOWN, Charge::default());
+        Self { message, qos, retain, subscription_ids: None, share: None, number: 0, since, charge }
+    }
+
     pub(crate) fn ids(&self) -> &[SubscriptionId] {
         self.subscription_ids.as_deref().unwrap_or_default()
     }
@@ -42,6 +49,6 @@ impl Delivery {
     pub(crate) fn from_state(state: DeliveryState) -> Self {
         let DeliveryState { message, qos, retain, subscription_ids, share } = state;
         let subscription_ids = (!subscription_ids.is_empty()).then(|| subscription_ids.into());
-        Self { message, qos, retain, subscription_ids, share, number: 0, since: Since::UNKNOWN }
+        Self { subscription_ids, share, ..Self::new(message, qos, retain) }
     }
 }

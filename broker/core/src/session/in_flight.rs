@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use super::delivery::Delivery;
 use super::lazy_box::Unwritten;
 use super::serialised_state::InFlightState;
-use super::{ReaderTag, Since};
+use super::{ReaderTag, Since, share_tag};
 use crate::types::{PacketId, QoS};
 
 /// The acknowledgement expected from the client.
@@ -61,6 +61,8 @@ pub(crate) enum Resend<'a> {
 pub(crate) struct InFlight {
     entries: VecDeque<Entry>,
     next_packet_id: PacketId,
+    /// See [`Self::take_completed`].
+    completed: u16,
     /// Sent on this connection and not done: counts against the client's Receive Maximum.
     unacknowledged: usize,
     /// Entries before this index have been sent on this connection.
@@ -86,6 +88,7 @@ impl InFlight {
     const EMPTY: Self = Self {
         entries: VecDeque::new(),
         next_packet_id: PacketId::MIN,
+        completed: 0,
         unacknowledged: 0,
         sent: 0,
         bytes: 0,
@@ -100,7 +103,7 @@ impl InFlight {
             Entry { packet_id: entry.packet_id, awaits, since: Since::UNKNOWN, delivery }
         });
         let entries = entries.collect();
-        Self { entries, next_packet_id, unacknowledged: 0, sent: 0, bytes }
+        Self { entries, next_packet_id, bytes, completed: 0, unacknowledged: 0, sent: 0 }
     }
 
     pub(crate) fn into_state(self) -> (Vec<InFlightState>, PacketId) {
@@ -121,12 +124,44 @@ impl InFlight {
         self.entries.iter().filter_map(|entry| entry.delivery.as_ref())
     }
 
-    /// The unacknowledged QoS 1 shared subscription messages, which may be reassigned to another
-    /// client. [MQTT-4.8.2-5]
-    pub(crate) fn into_shared(self) -> impl Iterator<Item = Delivery> {
-        let is_owed = |entry: &Entry| entry.awaits == Awaits::PubAck;
-        let deliveries = self.entries.into_iter().filter(is_owed).filter_map(|e| e.delivery);
-        deliveries.filter(|delivery| delivery.share.as_deref().is_some_and(|it| !ReaderTag::is(it)))
+    pub(super) fn deliveries_mut(&mut self) -> impl Iterator<Item = &mut Delivery> {
+        self.entries.iter_mut().filter_map(|entry| entry.delivery.as_mut())
+    }
+
+    /// Removes the unacknowledged QoS 1 messages of the selected groups, which may be reassigned to
+    /// another client. [MQTT-4.8.2-5]
+    pub(crate) fn take_shared(&mut self, is_meant: impl Fn(&str) -> bool) -> Vec<Delivery> {
+        let is_meant = |tag: &str| !ReaderTag::is(tag) && is_meant(share_tag::group(tag));
+        let mut taken = Vec::new();
+        for (at, entry) in
+            self.entries.iter_mut().enumerate().filter(|it| it.1.awaits == Awaits::PubAck)
+        {
+            if let Some(delivery) =
+                entry.delivery.take_if(|it| it.share.as_deref().is_some_and(is_meant))
+            {
+                entry.awaits = Awaits::Nothing;
+                self.bytes -= delivery.message.bytes();
+                self.unacknowledged -= usize::from(at < self.sent);
+                taken.push(delivery);
+            }
+        }
+        self.trim();
+        taken
+    }
+
+    /// Whether one old message is about to stop delivery, by holding the next Packet Identifier.
+    #[inline]
+    pub(crate) fn has_forgotten_message(&self) -> bool {
+        self.sent - self.unacknowledged > PACKET_IDS / 2
+            && self
+                .entries
+                .front()
+                .is_some_and(|it| distance(self.next_packet_id, it.packet_id) < 64)
+    }
+
+    /// Returns and resets the number of completed messages.
+    pub(crate) fn take_completed(&mut self) -> u16 {
+        std::mem::take(&mut self.completed)
     }
 
     /// Whether a new message may be sent: all older ones are sent, the window has capacity, and the
@@ -315,6 +350,7 @@ impl InFlight {
         if at < self.sent {
             self.unacknowledged -= 1;
         }
+        self.completed = self.completed.saturating_add(1);
         self.trim();
         Ok(())
     }

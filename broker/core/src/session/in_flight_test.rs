@@ -22,15 +22,7 @@ fn delivery(qos: QoS) -> Delivery {
         payload: b"x",
     };
     let message = Arc::new(Message::new(&publish, Millis::NEVER).unwrap());
-    Delivery {
-        message,
-        qos,
-        retain: false,
-        subscription_ids: None,
-        share: None,
-        number: 0,
-        since: Since::UNKNOWN,
-    }
+    Delivery::new(message, qos, false)
 }
 
 fn id(value: u16) -> PacketId {

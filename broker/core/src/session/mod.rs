@@ -14,16 +14,18 @@ pub(crate) mod inspect;
 mod lazy_box;
 mod new_subscriptions;
 mod queue;
+mod queue_account;
 mod reader_tag;
+mod retained_cursors;
 mod serialised_state;
 pub(crate) mod share_tag;
+mod subscription_account;
 mod subscriptions;
 mod table;
 
 #[cfg(test)]
 mod in_flight_test;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use broker_admin_api::ClientDrops;
@@ -39,14 +41,16 @@ pub(crate) use inspect::Since;
 pub(crate) use lazy_box::LazyBox;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use queue::{Queue, QueueLimits};
+pub(crate) use queue_account::{Charge, QueueAccount};
 pub(crate) use reader_tag::ReaderTag;
+pub(crate) use retained_cursors::{RetainedCursor, RetainedCursors};
 pub use serialised_state::{
     DeliveryState, HandoverItem, InFlightState, RetainedProgress, SessionState, SubscriptionState,
 };
+pub(crate) use subscription_account::{SUBSCRIPTION_BYTES, SubscriptionAccount};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use table::Sessions;
 
-use self::lazy_box::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::connection::{ConnectionSlot, Identity, Will};
 use crate::topic::{TopicFilter, matches};
@@ -61,22 +65,6 @@ pub(crate) struct Subscription {
     pub(crate) filter: Arc<str>,
     pub(crate) options: SubscriptionOptions,
     pub(crate) id: Option<SubscriptionId>,
-}
-
-/// A cursor over the retained messages still to be sent for a subscription.
-#[derive(Debug)]
-pub(crate) struct RetainedCursor {
-    pub(crate) filter: Arc<str>,
-    pub(crate) options: SubscriptionOptions,
-    pub(crate) id: Option<SubscriptionId>,
-    /// The last topic visited.
-    pub(crate) after: Option<Box<str>>,
-    /// Restricts the search to one topic.
-    pub(crate) topic: Option<Box<str>>,
-}
-
-impl Unwritten for VecDeque<RetainedCursor> {
-    const UNWRITTEN: &'static Self = &Self::new();
 }
 
 /// A session.
@@ -108,7 +96,7 @@ pub(crate) struct Session {
     pub(crate) queue: LazyBox<Queue>,
     pub(crate) inbound_qos2: LazyBox<InboundQoS2>,
     /// At most one for each Subscription.
-    pub(crate) retained_cursors: LazyBox<VecDeque<RetainedCursor>>,
+    pub(crate) retained_cursors: LazyBox<RetainedCursors>,
     /// Whether its retained message search continues in a later event-loop iteration.
     pub(crate) is_searching: bool,
     /// A checksum of the last ACL denial reported for the client.

@@ -51,7 +51,10 @@ impl NewSubscriptions {
         self.live.retain(|value| is_pipelined || !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
         self.filters.retain(|(known, _)| **known != *filter);
-        self.received.retain(|topic, _| !matches(filter, topic));
+        match filter.contains(['+', '#']) {
+            true => self.received.retain(|topic, _| !matches(filter, topic)),
+            false => _ = self.received.remove(filter),
+        }
     }
 
     pub(crate) fn received(&self, topic: &str) -> Option<u64> {

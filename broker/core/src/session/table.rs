@@ -5,7 +5,8 @@ use std::collections::{BTreeSet, HashSet};
 use broker_policy::Reauthorization;
 
 use super::by_client_id::ByClientId;
-use super::{ByUser, Session, SessionSlot, UserHash};
+use super::{ByUser, Delivery, QueueAccount, Session, SessionSlot, SubscriptionAccount, UserHash};
+use crate::budget::Pool;
 use crate::paged_slab::Slots;
 
 /// All sessions of an engine.
@@ -20,9 +21,37 @@ pub(crate) struct Sessions {
     pub(crate) changed_queues: BTreeSet<SessionSlot>,
     /// The session whose queue was the fullest when it last grew.
     pub(crate) fullest_queue: SessionSlot,
+    pub(crate) account: QueueAccount,
+    pub(crate) subscriptions: SubscriptionAccount,
 }
 
 impl Sessions {
+    /// No sessions. Their messages and subscriptions will be charged to these pools.
+    pub(crate) fn new(queues: &Pool, subscriptions: &Pool) -> Self {
+        Self {
+            account: QueueAccount::new(queues.open()),
+            subscriptions: SubscriptionAccount::new(subscriptions.open()),
+            ..Self::default()
+        }
+    }
+
+    /// Charges a message that a session is about to keep.
+    pub(crate) fn charged(&mut self, mut delivery: Delivery) -> Delivery {
+        self.account.charge(&mut delivery);
+        delivery
+    }
+
+    /// Charges the messages that a session has brought from another engine.
+    pub(crate) fn charge_all(&mut self, slot: SessionSlot) {
+        let Some(session) = self.slots.get_mut(slot as usize) else { return };
+        if session.in_flight.bytes() > 0 {
+            session.in_flight.deliveries_mut().for_each(|it| self.account.charge(it));
+        }
+        if !session.queue.is_empty() {
+            session.queue.iter_mut().for_each(|it| self.account.charge(it));
+        }
+    }
+
     /// The session's client, as the author of a message.
     pub(crate) fn author(&self, slot: SessionSlot) -> Option<crate::router::Author<'_>> {
         let session = self.get(slot)?;
@@ -52,6 +81,7 @@ impl Sessions {
     pub(crate) fn remove(&mut self, slot: SessionSlot) -> Option<Session> {
         self.forget_name(slot);
         let session = self.slots.try_remove(slot as usize)?;
+        session.subscriptions.iter().for_each(|it| self.subscriptions.remove(&it.filter));
         self.by_user.remove(session.identity.username.as_deref(), slot);
         Some(session)
     }

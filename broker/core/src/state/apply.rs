@@ -9,6 +9,7 @@ use super::bookkeeping::{Bookkeeping, Proposer};
 use super::publish::Receivers;
 use super::sessions::detach::DisconnectOptions;
 use super::sessions::is_membership;
+use super::sessions::queue_ledger::QueueLedger;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::Place;
 use super::{
@@ -70,6 +71,8 @@ pub(super) struct Applier<'a> {
     pub(super) limits: SessionLimits,
     /// The limits of the batch, also while a will raises `limits`.
     pub(super) batch_limits: SessionLimits,
+    /// The proposer's measurement, plus the messages that this batch has queued.
+    pub(super) payload_bytes: Option<u64>,
     pub(super) context: ApplyContext<'a>,
     pub(super) applied: SessionBatchResult,
     /// Whether the cached set of validated topics matches this batch's policy.
@@ -100,6 +103,7 @@ impl<'a> Applier<'a> {
             first_id: store.time().first_id(now),
             limits,
             batch_limits: limits,
+            payload_bytes: limits.payload_bytes,
             context,
             knows_coverage: false,
             refused_topics: BTreeSet::new(),
@@ -238,15 +242,19 @@ impl<'a> Applier<'a> {
     }
 
     fn acknowledge(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
-        self.with_current(session, |record| seqs.iter().for_each(|seq| drop(record.finish(*seq))))
+        self.with_current(session, |record, ledger| {
+            seqs.iter().for_each(|seq| drop(record.finish(*seq, ledger)))
+        })
     }
 
     fn receive(&mut self, session: SessionRef<'_>, seqs: &[u64]) -> OperationOutcome {
-        self.with_current(session, |record| seqs.iter().for_each(|seq| _ = record.receive(*seq)))
+        self.with_current(session, |record, ledger| {
+            seqs.iter().for_each(|seq| record.receive(*seq, ledger))
+        })
     }
 
     fn release(&mut self, session: SessionRef<'_>, ids: &[PacketId]) -> OperationOutcome {
-        self.with_current(session, |record| ids.iter().for_each(|id| record.inbound.remove(id)))
+        self.with_current(session, |record, _| ids.iter().for_each(|id| record.inbound.remove(id)))
     }
 
     /// Detaches a session. `live` lists its groups with connected non-durable members.
@@ -275,7 +283,7 @@ impl<'a> Applier<'a> {
     pub(super) fn with_current(
         &mut self,
         session: SessionRef<'_>,
-        change: impl FnOnce(&mut SessionRecord),
+        change: impl FnOnce(&mut SessionRecord, &mut QueueLedger),
     ) -> OperationOutcome {
         let mut shard = self.store.sessions.shard(session.client_id);
         let record = shard.get_mut(session.client_id).filter(|record| is_held(record, session));
@@ -288,13 +296,13 @@ impl<'a> Applier<'a> {
     pub(super) fn change_queue(
         &mut self,
         record: &mut SessionRecord,
-        change: impl FnOnce(&mut SessionRecord),
+        change: impl FnOnce(&mut SessionRecord, &mut QueueLedger),
     ) {
-        let (before, window_end) = ((record.messages, record.bytes), record.window_end());
-        change(record);
+        let (before, window_end) = (record.load(), record.window_end());
+        change(record, &mut self.control.queues);
         record.trim();
         self.applied.is_congested |= record.is_congested(&self.limits);
-        self.control.count(before, (record.messages, record.bytes));
+        self.control.queues.count(before, record.load());
         // Further messages have a Packet Identifier now.
         if let Some(holder) = record.holder.filter(|_| record.window_end() > window_end) {
             self.applied.ready.push(Ready { holder, client_id: record.client_id.clone() });

@@ -4,6 +4,7 @@ use broker_config::SharedSubscriptionStrategy as Strategy;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::budget::{Budget, Load};
 use crate::types::{Millis, NodeId};
 
 /// A batch's proposer and sequence number, used for deduplication.
@@ -31,7 +32,7 @@ pub struct SessionLimits {
     pub in_flight_max: u64,
     /// Maximum queued bytes (topic, properties, payload) per session.
     pub bytes_max: u64,
-    /// Maximum queued bytes in total. A message is stored once but counts in each session.
+    /// Maximum queued bytes in total. Below feature level 10, a message counts in each session.
     pub bytes_total_max: u64,
     /// Whether a queue may span more than 65,535 numbers. The state sets it from its feature level.
     #[serde(skip)]
@@ -45,6 +46,15 @@ pub struct SessionLimits {
     /// Selects group members for messages that no engine routes. Encoded in the same way.
     #[serde(skip)]
     pub strategy: Strategy,
+    /// Maximum queued messages in total. Encoded with `payload_bytes`.
+    #[serde(skip)]
+    pub messages_total_max: u64,
+    /// The size of all queued messages on the proposer, each counted once. Since feature level 10.
+    #[serde(skip)]
+    pub payload_bytes: Option<u64>,
+    /// The total limits as they stand for one message. The state sets it.
+    #[serde(skip)]
+    pub budget: Budget,
 }
 
 impl Default for SessionLimits {
@@ -59,6 +69,9 @@ impl Default for SessionLimits {
             has_bounded_searches: false,
             refuses: false,
             strategy: Strategy::RoundRobin,
+            messages_total_max: u64::MAX,
+            payload_bytes: None,
+            budget: Budget::default(),
         }
     }
 }
@@ -70,9 +83,16 @@ impl SessionLimits {
             messages_max: self.messages_max.saturating_mul(factor),
             bytes_max: self.bytes_max.saturating_mul(factor),
             bytes_total_max: self.bytes_total_max.saturating_mul(factor),
+            messages_total_max: self.messages_total_max.saturating_mul(factor),
+            budget: self.budget.times(factor),
             refuses: false,
             ..self
         }
+    }
+
+    /// The limit of all queues together.
+    pub(super) const fn total(&self) -> Load {
+        Load { count: self.messages_total_max, bytes: self.bytes_total_max }
     }
 }
 
@@ -95,6 +115,9 @@ const REFUSES: u8 = 0x7F;
 const STRATEGIES: [(u8, Strategy); 3] =
     [(0x7E, Strategy::HashTopic), (0x7D, Strategy::HashClient), (0x7C, Strategy::Sticky)];
 
+/// Precedes [`SessionLimits::messages_total_max`] and [`SessionLimits::payload_bytes`].
+const MEASURED: u8 = 0x7B;
+
 #[derive(Serialize, Deserialize)]
 struct Header {
     origin: BatchOrigin,
@@ -109,7 +132,12 @@ impl SessionBatch {
         let mut bytes = postcard::to_stdvec(&header).ok()?;
         bytes.extend(self.limits.refuses.then_some(REFUSES));
         bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
-        Some(bytes)
+        match self.limits.payload_bytes {
+            Some(used) => {
+                postcard::to_extend(&(MEASURED, self.limits.messages_total_max, used), bytes).ok()
+            }
+            None => Some(bytes),
+        }
     }
 
     /// Decodes the header. The operations are decoded when applied.
@@ -121,6 +149,12 @@ impl SessionBatch {
         if let Some((_, strategy)) = STRATEGIES.iter().find(|it| operations.first() == Some(&it.0))
         {
             (limits.strategy, operations) = (*strategy, &operations[1..]);
+        }
+        limits.messages_total_max = u64::MAX;
+        if let Some((&MEASURED, rest)) = operations.split_first() {
+            let ((messages_max, used), rest) = postcard::take_from_bytes(rest).ok()?;
+            (limits.messages_total_max, limits.payload_bytes, operations) =
+                (messages_max, Some(used), rest);
         }
         Some(Self { origin, now, limits, operations: body.slice_ref(operations) })
     }

@@ -8,9 +8,11 @@ use super::apply_cost::{Garbage, Meter};
 use super::delayed::Delayed;
 use super::sessions::batched_fan_out::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
+use super::sessions::queue_ledger::QueueLedger;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::IndexEntry;
 use super::{OperationOutcome, SessionHolder};
+use crate::budget::{Load, Owners};
 use crate::topic::is_shared;
 use crate::types::NodeId;
 
@@ -93,6 +95,9 @@ pub(super) struct Bookkeeping {
     pub(super) broadcasts: Broadcasts,
     pub(super) sweeps: Cleanups,
     pub(super) totals: SessionTotals,
+    pub(super) queues: QueueLedger,
+    /// The number of sessions of each user.
+    pub(super) users: Owners,
     /// Sessions whose clients are connected, by process.
     pub(super) held: BTreeMap<(NodeId, u64), u64>,
     /// Members of feeds that are woken at the end of the batch.
@@ -142,17 +147,12 @@ impl Bookkeeping {
     /// Adds a session to the totals.
     pub(super) fn enter(&mut self, record: &SessionRecord) {
         self.totals.sessions += 1;
+        self.users.add(record.owner(), Load::one(0));
         self.hold(record.holder);
         if record.holder.is_none() {
             self.goes_away(record);
         }
-        self.count((0, 0), (record.messages, record.bytes));
-    }
-
-    /// Brings the totals up to date with a session's queue.
-    pub(super) fn count(&mut self, before: (u64, u64), after: (u64, u64)) {
-        self.totals.messages = self.totals.messages + after.0 - before.0;
-        self.totals.bytes = self.totals.bytes + after.1 - before.1;
+        self.queues.count(Load::default(), record.load());
     }
 }
 

@@ -162,7 +162,7 @@ impl Applier<'_> {
         let record =
             shard.get_mut(session.client_id).filter(|r| r.attachment == session.attachment);
         let Some(record) = record else { return OperationOutcome::Stale };
-        self.change_queue(record, |record| {
+        self.change_queue(record, |record, ledger| {
             for &seq in seqs {
                 let found = record.entries_from(seq).next().filter(|(found, _)| *found == seq);
                 let Some((_, entry)) = found else { continue };
@@ -170,9 +170,9 @@ impl Applier<'_> {
                 let may_be_sent =
                     record.holder.is_some() && seq < record.window_end() || seq <= record.sent_to;
                 if may_be_sent && entry.qos() == QoS::ExactlyOnce {
-                    record.receive(seq);
+                    record.receive(seq, ledger);
                 } else {
-                    record.finish(seq);
+                    record.finish(seq, ledger);
                 }
             }
         });

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use super::apply::{Applier, next_of};
 use super::apply_cost::MESSAGE;
 use super::sessions::queue_entry::Entry;
+use super::sessions::queue_ledger::cost;
 use super::sessions::shard::{Incoming, KeepCount};
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveBody, LiveMessage, MessageForm,
     OperationOutcome, PublisherForm, SessionLimits, SessionRef, StampedForm,
 };
+use crate::budget::Budget;
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::retained::RetainedChange;
@@ -56,7 +58,18 @@ impl Applier<'_> {
         };
         self.limits = match limits.refuses && shards == 0 {
             // The in-memory queue that it leaves was limited too.
-            true => SessionLimits { refuses: true, bytes_total_max: u64::MAX, ..limits.times(2) },
+            true => SessionLimits {
+                refuses: true,
+                messages_total_max: u64::MAX,
+                bytes_total_max: u64::MAX,
+                ..limits.times(2)
+            },
+            // A higher total limit would give away the reserve of the connected sessions.
+            false if !limits.refuses && self.payload_bytes.is_some() => SessionLimits {
+                messages_total_max: limits.messages_total_max,
+                bytes_total_max: limits.bytes_total_max,
+                ..limits.times(2)
+            },
             false => limits.times(2),
         };
         self.keep(&Arc::new(form.message()), topic, None, shards, groups);
@@ -173,7 +186,7 @@ impl Applier<'_> {
     /// Records an inbound QoS 2 message in the publisher's session.
     pub(super) fn remember_inbound(&mut self, publisher: Option<PublisherForm<'_>>) {
         if let Some(PublisherForm { session, packet_id: Some(packet_id) }) = publisher {
-            self.with_current(session, |record| {
+            self.with_current(session, |record, _| {
                 record.inbound.insert(packet_id);
             });
         }
@@ -200,10 +213,14 @@ impl Applier<'_> {
             return kept;
         }
         let (bytes, message) = (body.bytes() as u64, &self.store.messages().keep(Arc::clone(body)));
-        let limits = self.limits;
-        let log_index = self.context.log_index;
-        let now = self.now;
-        let incoming = Incoming { message, topic, publisher, limits: &limits, log_index, now };
+        let limits = self.with_budget(self.limits, bytes);
+        let is_shared = groups.len() + usize::from(shards != 0) > 1;
+        let incoming = Incoming {
+            topic,
+            publisher,
+            is_shared,
+            ..Incoming::addressed(message, &limits, self.context.log_index, self.now)
+        };
         if self.lacks_room_for(bytes) {
             kept.full = 1;
         } else {
@@ -214,7 +231,7 @@ impl Applier<'_> {
                 kept.add(self.share(incoming, *group, None));
             }
         }
-        self.count_full(kept.full);
+        self.count_stored(kept, bytes);
         kept
     }
 
@@ -240,30 +257,50 @@ impl Applier<'_> {
                     kept.add(self.store.sessions.shard_at(number).publish(
                         incoming,
                         holdings,
+                        &mut self.control.queues,
                         &mut self.applied,
                     ));
                 }
             }
-            self.count_kept(kept, body.bytes() as u64);
+            self.count_kept(kept, incoming);
         }
         matched.clear();
         self.control.matched = matched;
         kept
     }
 
-    /// Whether `bytes` more would exceed the total queue limit.
+    /// `limits` with the use of the total limit, including a message of this size. All its recipients
+    /// get the same budget, because brokers visit them in different orders.
+    pub(super) fn with_budget(&self, limits: SessionLimits, bytes: u64) -> SessionLimits {
+        let Some(stored) = self.payload_bytes else { return limits };
+        // A refusing queue cannot drop a pending broadcast, so its room is taken already.
+        let owed = if limits.refuses { self.control.broadcasts.owed_entries() } else { 0 };
+        let used = cost(self.control.queues.queued.count + owed + 1, stored.saturating_add(bytes));
+        SessionLimits { budget: Budget { used, limit: limits.total() }, ..limits }
+    }
+
+    /// Whether the total limit leaves no queue room for a message of this size.
     pub(super) fn lacks_room_for(&self, bytes: u64) -> bool {
-        let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
+        if self.payload_bytes.is_some() {
+            return self.with_budget(self.limits, bytes).budget.is_spent();
+        }
+        let promised = self.control.queues.queued.bytes + self.control.broadcasts.owed_bytes();
         promised.saturating_add(bytes) > self.limits.bytes_total_max
     }
 
-    /// Updates the totals after enqueueing a message of this size.
-    pub(super) fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
+    /// Accounts for the entries of a message.
+    pub(super) fn count_kept(&mut self, kept: KeepCount, incoming: &Incoming<'_>) {
         self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
-        let totals = &mut self.control.totals;
-        totals.messages = totals.messages + kept.sessions - kept.expired;
-        totals.bytes = totals.bytes + kept.sessions * bytes - kept.expired_bytes;
-        self.applied.drops.expired += kept.expired;
+        let is_shared = incoming.is_shared || kept.sessions > 1;
+        self.control.queues.hold(incoming.message, kept.sessions as u32, is_shared);
+    }
+
+    /// Accounts for a new message of this size, after all its recipients.
+    fn count_stored(&mut self, kept: KeepCount, bytes: u64) {
+        if kept.sessions > 0 {
+            self.payload_bytes = self.payload_bytes.map(|stored| stored.saturating_add(bytes));
+        }
+        self.count_full(kept.full);
     }
 
     /// Counts queue-full drops in the totals and in the proposer's result.
@@ -310,7 +347,7 @@ impl Applier<'_> {
             self.count_full(1);
             return OperationOutcome::Full;
         }
-        let mut limits = self.limits.times(1);
+        let mut limits = self.with_budget(self.limits, bytes).times(1);
         if self.limits.refuses {
             limits = limits.times(2);
             limits.messages_max = limits.messages_max.saturating_add(COPIES_MAX);
@@ -320,12 +357,18 @@ impl Applier<'_> {
         let incoming = Incoming::addressed(&message, &limits, log_index, now);
         let ids = subscription_id.map(|id| [id].into());
         let entry = Entry::new(&message, qos, retain).by(ids, None);
-        let applied = &mut self.applied;
+
         let mut shard = self.store.sessions.shard(session.client_id);
-        let kept = shard.give(session.client_id, entry, &incoming, applied);
+        let kept = shard.give(
+            session.client_id,
+            entry,
+            &incoming,
+            &mut self.control.queues,
+            &mut self.applied,
+        );
         drop(shard);
-        self.count_kept(kept, bytes);
-        self.count_full(kept.full);
+        self.count_kept(kept, &incoming);
+        self.count_stored(kept, bytes);
         if kept.sessions == 0 {
             return OperationOutcome::Full;
         }

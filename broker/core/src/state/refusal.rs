@@ -90,17 +90,23 @@ impl Applier<'_> {
         groups: &[GroupForm<'_>],
     ) -> bool {
         let (sessions, limits, count_max) =
-            (&self.store.sessions, self.limits, self.receivers_max());
+            (&self.store.sessions, self.with_budget(self.limits, bytes), self.receivers_max());
         if groups.iter().any(|it| sessions.is_overfull(it.key, &limits)) {
             return true;
         }
         let (index, mut matched) = (sessions.read_index(), Vec::new());
         let count = if shards == 0 { 0 } else { index.matching(topic, count_max, &mut matched) };
         let is_session_full = match count > count_max {
-            true => self.control.broadcasts.is_full(),
-            false => matched.iter().any(|it| {
-                !self.make_room(&mut sessions.shard_at(it.place.shard()), it.place.slot(), bytes)
-            }),
+            true => self.control.broadcasts.is_full() || !limits.budget.is_within_limit(),
+            false => {
+                let visits_all = self.payload_bytes.is_some();
+                let mut full = matched.iter().filter(|it| {
+                    let mut shard = sessions.shard_at(it.place.shard());
+                    !self.make_room(&mut shard, it.place.slot(), bytes, &limits)
+                });
+                // Making room changes a queue, and brokers visit the queues in different orders.
+                if visits_all { full.count() > 0 } else { full.next().is_some() }
+            }
         };
         let is_group_full = |form: &GroupForm<'_>| {
             let group =
@@ -115,7 +121,7 @@ impl Applier<'_> {
                     let mut shard = sessions.shard(id.as_str());
                     shard
                         .slot_of(id.as_str())
-                        .is_some_and(|slot| self.make_room(&mut shard, slot, bytes))
+                        .is_some_and(|slot| self.make_room(&mut shard, slot, bytes, &limits))
                 })
             })
         };
@@ -125,13 +131,17 @@ impl Applier<'_> {
     }
 
     /// Whether a session has room for a message, if necessary after dropping expired ones.
-    fn make_room(&mut self, shard: &mut Shard, slot: Slot, bytes: u64) -> bool {
-        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, &self.limits))
+    fn make_room(
+        &mut self,
+        shard: &mut Shard,
+        slot: Slot,
+        bytes: u64,
+        limits: &SessionLimits,
+    ) -> bool {
+        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, limits))
             || shard.table.at_mut(slot).is_some_and(|record| {
-                let dropped = record.drop_expired(self.now, &self.limits, &mut self.applied);
-                self.control.count(dropped, (0, 0));
-                self.applied.drops.expired += dropped.0;
-                record.has_room(bytes, &self.limits)
+                record.drop_expired(self.now, limits, &mut self.control.queues, &mut self.applied);
+                record.has_room(bytes, limits)
             })
     }
 }

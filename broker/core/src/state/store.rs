@@ -10,10 +10,12 @@ use super::delayed::validated_topics::ValidatedTopics;
 use super::feeds::FeedStore;
 use super::orphans::Orphans;
 use super::reassigned_messages::Reassigned;
+use super::sessions::queue_ledger::cost;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::Place;
 use super::streams::StreamStore;
 use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
+use crate::budget::{Budget, Load};
 use crate::cluster_state::{FEATURE_LEVEL_FIRST, Feature};
 use crate::message_store::{Cache, MessageStore};
 use crate::session::Since;
@@ -207,6 +209,7 @@ impl ReplicatedState {
     /// Sets the cluster's feature level.
     pub(crate) fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
+        self.publish_totals(&self.control());
     }
 
     /// Whether this node's view of durable subscriptions is confirmed as current at `now`. Always
@@ -238,7 +241,15 @@ impl ReplicatedState {
         let control = self.control();
         let (delayed_messages, delayed_bytes) = control.delayed.totals();
         let idempotency_keys = control.keys.len() as u64;
-        SessionTotals { delayed_messages, delayed_bytes, idempotency_keys, ..control.totals }
+        let Load { count: messages, bytes } = control.queues.queued;
+        SessionTotals {
+            messages,
+            bytes,
+            delayed_messages,
+            delayed_bytes,
+            idempotency_keys,
+            ..control.totals
+        }
     }
 
     /// Messages queued in all sessions after the last batch.
@@ -247,15 +258,49 @@ impl ReplicatedState {
         self.queued_messages.load(Ordering::Relaxed)
     }
 
-    /// Their bytes, counted in each session.
+    /// Their bytes. Below feature level 10, a message counts in each session.
     #[must_use]
     pub fn queued_bytes(&self) -> u64 {
         self.queued_bytes.load(Ordering::Relaxed)
     }
 
+    /// What they count towards the total queue limits.
+    #[must_use]
+    pub fn queue_use(&self) -> Load {
+        self.queue_use_with(Load::default())
+    }
+
+    /// The same after more messages.
+    pub(super) fn queue_use_with(&self, more: Load) -> Load {
+        let all = Load { count: self.queued_messages(), bytes: self.queued_bytes() } + more;
+        if self.has_feature(Feature::Reserves) { cost(all.count, all.bytes) } else { all }
+    }
+
+    /// Whether the total limit leaves room in any queue for a message of this size.
+    pub(crate) fn has_queue_room(&self, limit: Load, bytes: u64) -> bool {
+        let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit };
+        budget.is_within_limit() || self.has_feature(Feature::Reserves) && !budget.is_spent()
+    }
+
+    /// The limits for a new batch: what all brokers understand, and this broker's measurement.
+    #[must_use]
+    pub fn limits_to_propose(&self, limits: SessionLimits) -> SessionLimits {
+        let payload_bytes = self.has_feature(Feature::Reserves).then(|| self.queued_bytes());
+        match self.has_feature(Feature::RefusingQueues) {
+            true => SessionLimits { payload_bytes, ..limits },
+            false => SessionLimits { refuses: false, strategy: Default::default(), ..limits },
+        }
+    }
+
     pub(super) fn publish_totals(&self, control: &Bookkeeping) {
-        self.queued_messages.store(control.totals.messages, Ordering::Relaxed);
-        self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
+        let bytes = match self.has_feature(Feature::Reserves) {
+            true => {
+                control.queues.payload_bytes() + control.broadcasts.payload_bytes(&control.queues)
+            }
+            false => control.queues.queued.bytes,
+        };
+        self.queued_messages.store(control.queues.queued.count, Ordering::Relaxed);
+        self.queued_bytes.store(bytes, Ordering::Relaxed);
         self.has_unvalidated.store(!control.delayed.unjudged().is_empty(), Ordering::Release);
     }
 
@@ -323,11 +368,12 @@ impl ReplicatedState {
         self.consumers.lock().session_ended(client_id);
         lock(&self.sessions.windows).take(&record.client_id);
         control.totals.sessions -= 1;
+        control.users.remove(record.owner(), Load::one(0));
         control.let_go(record.holder);
         if record.holder.is_none() {
             control.comes_back(&record);
         }
-        control.count((record.messages, record.bytes), (0, 0));
+        control.queues.count(record.load(), Load::default());
         control.broadcasts.session_ended(&record.client_id);
         Some(record)
     }

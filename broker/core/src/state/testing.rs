@@ -92,7 +92,9 @@ impl Machine {
         }
         let (seq, start) = (self.seq, self.start);
         let origin = BatchOrigin { node: NodeId(7), start, seq, settled: seq };
-        SessionBatch { origin, now: self.now, limits: self.limits, operations: encoded.into() }
+        let payload_bytes = self.store.limits_to_propose(self.limits).payload_bytes;
+        let limits = SessionLimits { payload_bytes, ..self.limits };
+        SessionBatch { origin, now: self.now, limits, operations: encoded.into() }
     }
 
     pub(super) fn apply(&mut self, batch: &SessionBatch) -> SessionBatchResult {

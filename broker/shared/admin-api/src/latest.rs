@@ -78,6 +78,9 @@ pub struct BrokerStatus {
     /// The cluster's 100 most recent orphans.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub orphans: Vec<crate::Orphan>,
+    /// The shared limits that are reached or nearly reached, with their largest users.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub near_limits: Vec<crate::NearLimit>,
 }
 
 impl BrokerStatus {
@@ -119,6 +122,7 @@ impl From<crate::BrokerStatus> for BrokerStatus {
             integrations: released.integrations,
             health: BrokerHealth::default(),
             orphans: Vec::new(),
+            near_limits: Vec::new(),
         }
     }
 }

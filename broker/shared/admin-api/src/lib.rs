@@ -172,4 +172,4 @@ pub use trace::{
     WatchRequest, WatchedMessage, WatchedProperties,
 };
 pub use traffic::{Sender, SenderList, SenderQuery};
-pub use usage::{Fill, Usage};
+pub use usage::{Fill, LimitUser, NearLimit, Usage};

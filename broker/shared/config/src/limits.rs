@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::ConfigError;
 use crate::listener_options::{CONNECTIONS_MAX, ListenerLimits};
 use crate::mqtt::Mqtt;
-use crate::raw::{is_default, is_u32};
+use crate::raw::is_default;
 use crate::validate::{holds_packet, range};
 
 /// Upper bound of a session's queue limit.
@@ -14,7 +14,10 @@ pub(crate) const QUEUED_MESSAGES_MAX: u32 = 100_000_000;
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 /// Upper bound of a session's subscription limit.
 const SUBSCRIPTIONS_MAX: u32 = 10_000_000;
-const SUBSCRIPTIONS_DEFAULT: u32 = 1_000;
+/// The subscriptions that a session may have by default, if the broker has memory for them.
+const SUBSCRIPTIONS_DEFAULT: u32 = 100_000;
+/// The subscriptions that every session may have by default.
+const SUBSCRIPTIONS_GUARANTEED: u32 = 1_000;
 
 /// Default message cache size for durable sessions: about 50,000 messages of 512 bytes.
 pub const DURABLE_CACHE_BYTES: u64 = 32 << 20;
@@ -73,10 +76,10 @@ pub struct Sessions {
     /// (default): one per 256 bytes (the smallest message) of the total byte limit.
     #[serde(skip_serializing_if = "is_default")]
     pub queued_messages_total_max: u64,
-    /// Maximum subscriptions per session, which bounds a client's share of every broker's routing
-    /// table; default: 1,000.
-    #[serde(skip_serializing_if = "is_u32::<SUBSCRIPTIONS_DEFAULT>")]
-    pub subscriptions_max: u32,
+    /// Maximum subscriptions per session. Default: 1,000, and up to 100,000 while all subscriptions
+    /// take less than half of `queued_bytes_total_max`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subscriptions_max: Option<u32>,
     /// Maximum durable sessions in the cluster. 0 (default): one per 4 KiB of the memory budget,
     /// and at least 1,000,000.
     #[serde(skip_serializing_if = "is_default")]
@@ -120,7 +123,7 @@ impl Default for Sessions {
             inflight_bytes_max: 0,
             queued_bytes_total_max: 0,
             queued_messages_total_max: 0,
-            subscriptions_max: SUBSCRIPTIONS_DEFAULT,
+            subscriptions_max: None,
             durable_max: 0,
             durable_bytes_max: 0,
             durable_cache_bytes: 0,
@@ -136,10 +139,27 @@ impl Sessions {
         self.when_full == SessionWhenFull::Refuse
     }
 
+    /// The most subscriptions that a session can have.
+    #[must_use]
+    pub fn subscription_limit(&self) -> usize {
+        self.subscriptions_max.unwrap_or(SUBSCRIPTIONS_DEFAULT) as usize
+    }
+
+    /// The subscriptions that a session can have whatever the others do.
+    #[must_use]
+    pub fn subscriptions_guaranteed(&self) -> usize {
+        self.subscriptions_max.unwrap_or(SUBSCRIPTIONS_GUARANTEED) as usize
+    }
+
     pub(crate) fn validate(&self, mqtt: &Mqtt) -> Result<(), ConfigError> {
         let (inflight, queued) = (self.inflight_max, self.queued_messages_max);
         range("sessions.inflight_max", inflight, 1, u16::MAX)?;
-        range("sessions.subscriptions_max", self.subscriptions_max, 1, SUBSCRIPTIONS_MAX)?;
+        range(
+            "sessions.subscriptions_max",
+            self.subscription_limit() as u32,
+            1,
+            SUBSCRIPTIONS_MAX,
+        )?;
         range("sessions.queued_messages_max", queued, 1, QUEUED_MESSAGES_MAX)?;
         // In Mosquitto, an empty queue accepts any message, and in-flight messages count
         // separately.

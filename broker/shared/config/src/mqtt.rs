@@ -83,7 +83,7 @@ impl Default for Mqtt {
     fn default() -> Self {
         Self {
             packet_bytes_max: 1024 * 1024,
-            receive_maximum: 1_024,
+            receive_maximum: Self::RECEIVE_MAXIMUM,
             topic_alias_maximum: 32,
             topic_alias_maximum_outbound: TOPIC_ALIAS_MAXIMUM_OUTBOUND,
             response_information: None,
@@ -103,6 +103,9 @@ impl Default for Mqtt {
 }
 
 impl Mqtt {
+    /// The default of `receive_maximum`.
+    pub const RECEIVE_MAXIMUM: u16 = 1_024;
+
     /// Whether limits must be mutually consistent. Mosquitto accepts any combination.
     pub(crate) fn is_strict(&self) -> bool {
         self.profile != Profile::Mosquitto

@@ -245,7 +245,3 @@ pub(crate) const fn is_yes(value: &bool) -> bool {
 pub(crate) const fn is_u16<const DEFAULT: u16>(value: &u16) -> bool {
     *value == DEFAULT
 }
-
-pub(crate) const fn is_u32<const DEFAULT: u32>(value: &u32) -> bool {
-    *value == DEFAULT
-}

@@ -59,10 +59,10 @@ impl Redirect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Delayed {
-    /// Maximum pending messages, for the cluster and for this broker (split among its workers).
+    /// Maximum pending messages, for the cluster and, separately, for this broker.
     /// With 0, `$delayed` topics are ordinary topics.
     pub messages_max: u32,
-    /// Maximum total size of pending messages, split in the same way.
+    /// Maximum total size of pending messages, counted in the same way.
     pub bytes_max: u64,
     /// Maximum delay, in seconds.
     pub seconds_max: u32,

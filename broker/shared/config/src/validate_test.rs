@@ -367,7 +367,7 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
     raw.limits.connections_per_address_max = 5;
     raw.limits.memory_bytes_max = 1 << 30;
     raw.mqtt.topic_levels_max = 9;
-    raw.sessions.subscriptions_max = 7;
+    raw.sessions.subscriptions_max = Some(7);
     raw.retained.expiry_max_seconds = 60;
     raw.listeners[0].limits.bytes_per_second = 1000;
     assert_eq!(RawConfig::parse(&raw.render()).unwrap(), raw);
@@ -383,7 +383,7 @@ fn limits_are_written_where_they_say_something_and_have_ranges() {
         refused(|raw| raw.mqtt.topic_levels_max = 0),
         refused(|raw| raw.mqtt.topic_levels_max = 202),
         refused(|raw| raw.mqtt.client_id_bytes_max = 22),
-        refused(|raw| raw.sessions.subscriptions_max = 0),
+        refused(|raw| raw.sessions.subscriptions_max = Some(0)),
     ];
     for error in errors {
         assert!(matches!(error, ConfigError::Range { .. }), "{error}");

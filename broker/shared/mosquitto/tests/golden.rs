@@ -315,7 +315,7 @@ fn limits_of_the_whole_broker_are_those_of_the_process() {
     let clients = of("global_max_connections 7\nglobal_max_clients 4").config;
     assert_eq!((clients.limits.connections_max, clients.limits.clients_max), (7, 4));
     assert_eq!(clients.sessions.durable_max, 4);
-    assert_eq!(of("").config.sessions.subscriptions_max, 10_000_000);
+    assert_eq!(of("").config.sessions.subscriptions_max, Some(10_000_000));
     let small = of("memory_limit 1000");
     assert_eq!(small.config.limits.memory_bytes_max, 64 << 20);
     assert!(small.warnings[0].message.contains("minimum of 64 MiB"), "{:?}", small.warnings);

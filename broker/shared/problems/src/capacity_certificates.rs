@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::latest::BrokerStatus;
-use broker_admin_api::{Fill, Problem, ProblemSeverity, ProblemSubject, Usage};
+use broker_admin_api::{Fill, NearLimit, Problem, ProblemSeverity, ProblemSubject, Usage};
 
 use super::{HealthInputs, cause, problem};
 
-const NEARLY_FULL_PERCENT: u64 = 90;
 /// A disk with this much free space is never reported as nearly full.
 const AMPLE_DISK_BYTES: u64 = 2 << 30;
 /// A stand-alone broker's certificate is renewed manually, which needs more notice.
@@ -16,10 +15,10 @@ const NOTICE_ALONE_SECONDS: i64 = 7 * 24 * 3_600;
 /// A cluster's certificates may live for only a day, and the operator reports a failed renewal.
 const NOTICE_IN_CLUSTER_SECONDS: i64 = 3_600;
 
-/// The resource name, its usage, the effect of reaching the limit, and the next step.
+/// The resource name, its usage unless only a [`NearLimit`] has it, the effect of reaching the limit, and the next step.
 type Limit = (&'static str, fn(&Usage) -> Fill, &'static str, &'static str);
 
-const LIMITS: [Limit; 8] = [
+const LIMITS: [Limit; 11] = [
     (
         "disk space",
         |usage| match usage.disk.max.saturating_sub(usage.disk.used) < AMPLE_DISK_BYTES {
@@ -44,30 +43,48 @@ const LIMITS: [Limit; 8] = [
     (
         "durable sessions",
         |usage| usage.sessions,
-        "new sessions are not stored",
+        "the users with the most sessions get no new ones",
         "Delete abandoned sessions, or raise the limit.",
     ),
-    ("queued messages", |usage| usage.queued_messages, "messages are dropped", LONG_QUEUES),
-    ("queued bytes", |usage| usage.queued_bytes, "messages are dropped", LONG_QUEUES),
+    ("queued messages", |usage| usage.queued_messages, QUEUES_FULL, LONG_QUEUES),
+    ("queued bytes", |usage| usage.queued_bytes, QUEUES_FULL, LONG_QUEUES),
     ("retained messages", |usage| usage.retained_messages, NOT_RETAINED, OLD_RETAINED),
     ("retained bytes", |usage| usage.retained_bytes, NOT_RETAINED, OLD_RETAINED),
+    ("delayed messages", |_| Fill::default(), NOT_DELAYED, MANY_DELAYED),
+    ("delayed bytes", |_| Fill::default(), NOT_DELAYED, MANY_DELAYED),
+    (
+        "will bytes",
+        |_| Fill::default(),
+        "the largest users' wills are not replicated",
+        "Use smaller wills, or raise the limit.",
+    ),
 ];
 const LONG_QUEUES: &str =
     "Sort the clients by queue length. Delete abandoned sessions, or raise the limit.";
-const NOT_RETAINED: &str = "new messages are not retained";
+const QUEUES_FULL: &str = "the largest queues count as full";
+const NOT_DELAYED: &str = "the largest users' delayed messages are rejected";
+const MANY_DELAYED: &str = "Delete obsolete delayed messages, or raise the limit.";
+const NOT_RETAINED: &str = "the largest users' new messages are not retained";
 const OLD_RETAINED: &str = "Delete obsolete retained messages, or raise the limit.";
 
 /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
 pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Problem> {
     let one = |(what, fill, effect, next_step): Limit| {
+        let near = |of: &BrokerStatus| {
+            of.near_limits
+                .iter()
+                .filter(|it| it.limit == what)
+                .max_by_key(|it| it.usage.percent())
+                .cloned()
+        };
         let percent = |of: &BrokerStatus| {
             let usage = of.usage?;
             // Disk pressure is a problem of its own.
             let disk = if of.health.disk_pressure { Fill::default() } else { usage.disk };
-            fill(&Usage { disk, ..usage }).percent()
+            fill(&Usage { disk, ..usage }).percent().or_else(|| near(of)?.usage.percent())
         };
         let full = statuses.iter().filter_map(|of| Some((&of.name, percent(of)?)));
-        let full: Vec<_> = full.filter(|(_, percent)| *percent >= NEARLY_FULL_PERCENT).collect();
+        let full: Vec<_> = full.filter(|(_, percent)| *percent >= NearLimit::PERCENT).collect();
         let title = match (full.iter().map(|(_, percent)| *percent).max()?, severity) {
             (100, Critical) => format!("The {what} limit has been reached"),
             (..100, Warning) => format!("The {what} limit is almost reached"),
@@ -75,7 +92,15 @@ pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Prob
         };
         let uses: Vec<_> =
             full.iter().map(|(name, used)| format!("{name} uses {used} %")).collect();
-        let detail = format!("Broker {}. At the limit, {effect}.", uses.join(", "));
+        let fullest = statuses.iter().filter_map(|of| near(of)).max_by_key(|it| it.usage.percent());
+        let users = fullest
+            .filter(|it| !it.largest.is_empty())
+            .map(|it| format!(" Largest users: {}.", it.largest_text()));
+        let detail = format!(
+            "Broker {}. At the limit, {effect}.{}",
+            uses.join(", "),
+            users.unwrap_or_default()
+        );
         Some(problem(severity, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
     };
     LIMITS.into_iter().filter_map(one).collect()

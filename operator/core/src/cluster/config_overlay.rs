@@ -206,7 +206,7 @@ mod tests {
         let config = Config::parse(&rendered.text).unwrap();
         let sessions = config.sessions;
         assert_eq!(
-            (sessions.subscriptions_max, sessions.durable_max, sessions.durable_cache_bytes),
+            (sessions.subscription_limit(), sessions.durable_max, sessions.durable_cache_bytes),
             (4, 5, 7_000_000)
         );
         assert_eq!(sessions.inflight_max, 7, "the field stays");

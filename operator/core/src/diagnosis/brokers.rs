@@ -38,12 +38,14 @@ pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symp
     symptoms
 }
 
-/// The capacity limits that any broker has reached, as the console reports them.
+/// The capacity limits that any broker has reached or nearly reached, as the console reports them.
 pub(super) fn reached_limits(evidence: &Evidence) -> impl Iterator<Item = Symptom> {
     let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
-    limits(&responding, ProblemSeverity::Critical).into_iter().map(|it| {
+    let severities = [ProblemSeverity::Critical, ProblemSeverity::Warning];
+    severities.map(|it| limits(&responding, it)).into_iter().flatten().map(|it| {
         let message = format!("{}. {}", it.title, it.detail);
-        Symptom::problem(Area::Capacity, &evidence.object(), message, &it.next_step)
+        let symptom = Symptom::problem(Area::Capacity, &evidence.object(), message, &it.next_step);
+        if it.severity == ProblemSeverity::Critical { symptom } else { symptom.into_warning() }
     })
 }
 

@@ -182,3 +182,22 @@ fn a_report_hides_keys_in_the_headers_and_urls_of_integrations() {
     let text = specs.to_string();
     assert_eq!((text.matches("hunter2").count(), text.matches("kept").count()), (0, 4), "{text}");
 }
+
+#[test]
+fn a_shared_limit_that_is_near_or_reached_names_its_largest_users() {
+    let brokers = crate::membership::simulated::SimulatedCluster::new(1);
+    for (used, severity) in [(95, Severity::Warning), (100, Severity::Problem)] {
+        let mut status = brokers.status(&brokers.brokers[0]);
+        let largest = json!([{"username": "dashboard", "client_id": "tab-7", "used": 80}]);
+        let near = json!([{"limit": "delayed messages", "usage": {"used": used, "max": 100}, "largest": largest}]);
+        status.near_limits = serde_json::from_value(near).unwrap();
+        status.usage = Some(Default::default());
+        let mut seen = evidence(&WELL);
+        seen.brokers =
+            vec![BrokerEvidence { name: status.name.clone(), answer: Some(Ok(status)), pod: None }];
+        let found = diagnose(&seen);
+        let symptom = found.symptoms.iter().find(|it| it.area == Area::Capacity).unwrap();
+        let names = r#"Largest users: user "dashboard" with 80 (client "tab-7")."#;
+        assert!(symptom.severity == severity && symptom.message.ends_with(names), "{found:?}");
+    }
+}

@@ -5,17 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use crate::budget::{Budget, Load};
 use crate::codec::packet::Publish;
 use crate::engine::deliver::queue_limits;
 use crate::engine::shared_subscriptions::MOVED_MAX;
-use crate::engine::{Counters, DropReason, Engine, EngineConfig};
+use crate::engine::{DropReason, Engine, EngineConfig};
 use crate::router::Subscriber;
 use crate::session::{Delivery, QueueLimits, Session, SessionSlot, Subscription, share_tag};
 use crate::state::{ALL_MARKERS, marker};
 use crate::topic::TopicFilter;
 use crate::types::{Millis, QoS};
 
-/// The bytes by which a refusing queue, and all queues of an engine, may exceed their limit.
+/// The bytes that may be in transit to one engine. A refusing queue may exceed its limit by them.
 const IN_TRANSIT_BYTES_MAX: usize = 32 << 20;
 /// The interval between checks for expired messages, changed subscriptions and ended sessions.
 const CHECK_MILLIS: u64 = 50;
@@ -39,10 +40,10 @@ impl FullQueues {
 }
 
 impl EngineConfig {
-    /// The limits at which a queue drops this message; `None` if all queues together have no room.
+    /// The limits at which a queue drops this message; `None` if the total limit does.
     pub(in crate::engine) fn drop_limits(
         &self,
-        totals: &Counters,
+        budget: &Budget,
         session: &Session,
         published: QoS,
         delivery: &Delivery,
@@ -53,19 +54,18 @@ impl EngineConfig {
             let may_have_moved = published != QoS::AtMostOnce
                 && delivery.share.is_some()
                 && session.queue.len() < MOVED_MAX;
-            let has_room = self.may_queue_in_total(totals, bytes)
-                || may_have_moved && self.has_reserve(totals, bytes);
+            let has_room = session.is_admitted(budget, bytes)
+                || may_have_moved && self.takes_in_transit(budget, IN_TRANSIT_BYTES_MAX);
             return has_room.then_some(limits);
         }
         let bytes_max = limits.bytes_max.saturating_add(IN_TRANSIT_BYTES_MAX);
-        self.has_reserve(totals, bytes)
+        self.takes_in_transit(budget, IN_TRANSIT_BYTES_MAX)
             .then_some(QueueLimits { messages_max: usize::MAX, bytes_max })
     }
 
-    /// Whether all queues together may exceed their limits by this message.
-    const fn has_reserve(&self, totals: &Counters, bytes: usize) -> bool {
-        let held = totals.queued_bytes + totals.in_flight_bytes + bytes as u64;
-        held.saturating_sub(self.queued_bytes_share) <= IN_TRANSIT_BYTES_MAX as u64
+    /// Whether all queues together exceed their budget by at most `bytes` for each engine.
+    fn takes_in_transit(&self, budget: &Budget, bytes: usize) -> bool {
+        budget.excess_bytes() <= bytes as u64 * self.budgets.queues.accounts()
     }
 }
 
@@ -126,9 +126,10 @@ impl Engine {
     }
 
     fn refusing_session(&self, slot: SessionSlot) -> Option<&Session> {
-        let is_all_full = !self.config.may_queue_in_total(&self.counters, 1);
+        let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
         self.sessions.get(slot).filter(|it| {
-            !it.queue.is_empty() && (is_all_full || it.queue.is_full(queue_limits(&self.config)))
+            !it.queue.is_empty()
+                && (!it.is_admitted(&budget, 1) || it.queue.is_full(queue_limits(&self.config)))
         })
     }
 
@@ -140,8 +141,9 @@ impl Engine {
     }
 
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
-        // Each empty queue takes one more message, so many of them could exhaust the reserve.
-        let refuses_all = !self.config.has_reserve(&self.counters, IN_TRANSIT_BYTES_MAX / 2);
+        // Each empty queue takes one more message, so many of them could exceed any bound.
+        let budget = self.sessions.budget(&self.config, &self.counters, Load::default());
+        let refuses_all = !self.config.takes_in_transit(&budget, IN_TRANSIT_BYTES_MAX / 2);
         let grows_by = |key: &str| {
             let mut newest = session.queue.iter().rev().take(NEWEST_MAX);
             newest.any(|it| it.share.as_deref().map(share_tag::group) == Some(key))

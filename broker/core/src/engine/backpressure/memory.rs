@@ -6,6 +6,9 @@ use crate::engine::Engine;
 use crate::memory_budget::Pressure;
 use crate::types::{ConnectionId, Millis};
 
+/// The bytes per interval below which pausing the remaining publishers would free nothing.
+const LIGHT_BYTES_MAX: u64 = 16 << 10;
+
 /// Tracks publishers while memory is low.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct PressureState {
@@ -55,10 +58,11 @@ impl Engine {
             |id: &ConnectionId| self.connections.get(*id).map_or(0, |c| c.pressed_bytes.into());
         let total: u64 = publishers.iter().map(bytes).sum();
         let average = total / publishers.len().max(1) as u64;
+        let are_light = total < LIGHT_BYTES_MAX && self.pressure.level == Pressure::Slow;
         for id in publishers {
             let Some(connection) = self.connections.get_mut(id) else { continue };
             let published = std::mem::take(&mut connection.pressed_bytes);
-            if u64::from(published) >= average && !connection.is_closing() {
+            if !are_light && u64::from(published) >= average && !connection.is_closing() {
                 connection.pauses.insert(PauseReason::MemoryPressure);
                 self.pressure.pressed.push(id);
                 self.counters.pressure_pauses += 1;

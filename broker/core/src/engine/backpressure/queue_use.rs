@@ -1,14 +1,50 @@
 //! Measures how full the in-memory queues are, without visiting every session.
 
-use crate::engine::Engine;
+use crate::budget::{Budget, Load};
 use crate::engine::deliver::queue_limits;
-use crate::session::{QueueLimits, SessionSlot, Sessions};
+use crate::engine::{Counters, Engine, EngineConfig};
+use crate::session::{QueueLimits, Session, SessionSlot, Sessions};
 
 fn percent(used: u64, limit: u64) -> u64 {
     used.saturating_mul(100) / limit.max(1)
 }
 
+impl Session {
+    /// Whether the total limit lets this session hold another message of this size.
+    #[inline]
+    pub(in crate::engine) fn is_admitted(&self, budget: &Budget, bytes: usize) -> bool {
+        budget.is_within_limit()
+            || budget.admits_queued(self.load(), bytes as u64, self.connection.is_some())
+    }
+
+    /// Its queued messages, and the bytes of those and of the ones in flight.
+    pub(in crate::engine) fn load(&self) -> Load {
+        Load {
+            count: self.queue.len() as u64,
+            bytes: (self.queue.bytes() + self.in_flight.bytes()) as u64,
+        }
+    }
+}
+
 impl Sessions {
+    /// The broker's total limit, with `more` than its in-memory sessions hold now.
+    #[inline]
+    pub(in crate::engine) fn budget(
+        &self,
+        config: &EngineConfig,
+        counters: &Counters,
+        more: Load,
+    ) -> Budget {
+        let limits = &config.sessions;
+        Budget {
+            used: self.account.total(counters.queued_messages) + more,
+            limit: Load {
+                count: limits.queued_messages_total_max,
+                bytes: limits.queued_bytes_total_max,
+            },
+        }
+    }
+
     fn queue_percent(&self, slot: SessionSlot, limits: QueueLimits) -> u64 {
         self.get(slot).map_or(0, |it| {
             percent(it.queue.len() as u64, limits.messages_max as u64)
@@ -27,17 +63,21 @@ impl Sessions {
 }
 
 impl Engine {
-    /// Updates [`Counters::queue_used_percent`](crate::engine::Counters).
+    /// Updates [`Counters::queue_used_percent`], and reports the queues to the other engines.
     #[inline]
     pub fn measure_queues(&mut self) {
-        let (config, totals) = (&self.config, &mut self.counters);
-        totals.queue_used_percent = match totals.queued_messages {
+        self.counters.charged_bytes = self.sessions.account.report(self.counters.queued_messages);
+        self.counters.queue_used_percent = match self.counters.queued_messages {
             0 => [0; 2],
-            messages => [
-                self.sessions.queue_percent(self.sessions.fullest_queue, queue_limits(config)),
-                percent(totals.queued_bytes + totals.in_flight_bytes, config.queued_bytes_share)
-                    .max(percent(messages, config.queued_messages_share)),
-            ],
+            _ => {
+                let Budget { used, limit } =
+                    self.sessions.budget(&self.config, &self.counters, Load::default());
+                [
+                    self.sessions
+                        .queue_percent(self.sessions.fullest_queue, queue_limits(&self.config)),
+                    percent(used.bytes, limit.bytes).max(percent(used.count, limit.count)),
+                ]
+            }
         };
     }
 }

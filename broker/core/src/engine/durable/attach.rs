@@ -15,6 +15,7 @@ use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::events::Attempt;
+use crate::engine::reason::Fault;
 use crate::engine::split_borrows::{Proposals, Registry};
 use crate::router::Message;
 use crate::session::{DurableView, SessionSlot, SessionState, Sessions};
@@ -107,7 +108,7 @@ impl Engine {
         let view = durable
             .and_then(|durable| durable.store.sessions().view(client_id.as_str(), attachment));
         // No view means that a newer connection already owns the session.
-        let refusal = view.is_none().then_some(ReasonCode::ServerBusy);
+        let refusal = view.is_none().then_some(ReasonCode::ServerBusy.into());
         match (self.admit(now, &arrival, refusal), view) {
             (Some(mut pending), Some(view)) => {
                 pending.session_present = session_present;
@@ -128,24 +129,26 @@ impl Engine {
         &mut self,
         now: Millis,
         arrival: &PendingAttach,
-        refusal: Option<ReasonCode>,
+        refusal: Option<Fault>,
     ) -> Option<Box<PendingConnect>> {
         let PendingAttach { connection, client_id, claim } = arrival;
         let pending = self.connections.take_attaching(*connection);
         let refusal = match &pending {
             _ if refusal.is_some() => refusal,
-            Some(_) if self.sessions.has_newer(client_id, *claim) => Some(ReasonCode::ServerBusy),
-            Some(pending) => self.recheck_attaching(pending).err(),
+            Some(_) if self.sessions.has_newer(client_id, *claim) => {
+                Some(ReasonCode::ServerBusy.into())
+            }
+            Some(pending) => self.recheck_attaching(pending).err().map(Fault::from),
             None => None,
         };
         if refusal.is_none() && pending.is_some() {
             return pending;
         }
         self.effects.push(Effect::Release { client_id: client_id.clone(), claim: *claim });
-        if let (Some(pending), Some(reason_code)) = (pending, refusal) {
-            self.emit_connack(now, *connection, Attempt::Pending(&pending), reason_code);
+        if let (Some(pending), Some(fault)) = (pending, refusal) {
+            self.emit_connack(now, *connection, Attempt::Pending(&pending), fault.reason_code());
             let username = pending.identity.and_then(|identity| identity.username);
-            self.refuse_user(now, *connection, username, reason_code);
+            self.refuse_user(now, *connection, username, fault);
         }
         None
     }
@@ -210,7 +213,13 @@ impl Engine {
         let Some(session) = self.sessions.get(slot) else { return };
         let Some(view) = &session.durable else { return };
         let (attachment, sent_to) = (view.attachment, view.next_seq.saturating_sub(1));
-        let has_group = session.subscriptions.iter().any(|one| is_shared(&one.filter));
+        let former = self
+            .durable
+            .session_store()
+            .map(|it| it.sessions().former_groups(session.client_id.as_str(), sent_to))
+            .unwrap_or_default();
+        let has_group =
+            !former.is_empty() || session.subscriptions.iter().any(|one| is_shared(&one.filter));
         // Until the commit, `limits.clients_max` counts the client neither as online nor as offline.
         let is_quiet = !view.has_will
             && !has_group
@@ -219,7 +228,8 @@ impl Engine {
         let drops_will = view.has_will && fate == WillAction::Dropped;
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         let expiry_seconds = Some(session.expiry_seconds);
-        let live = self.registry().live_groups(slot);
+        let mut live = self.registry().live_groups(slot);
+        live.extend(former);
         self.proposals().propose_end(PendingDetach {
             client_id: client_id.clone(),
             attachment,
@@ -342,12 +352,12 @@ impl Connections {
 }
 
 /// The CONNACK reason code for a failed attach or discard.
-pub(super) const fn not_attached(verdict: ProposalResult) -> ReasonCode {
+pub(super) const fn not_attached(verdict: ProposalResult) -> Fault {
     match verdict {
-        ProposalResult::Full => ReasonCode::QuotaExceeded,
+        ProposalResult::Full => Fault::Code(ReasonCode::QuotaExceeded),
         // A newer connection has taken over the session.
-        ProposalResult::Stale => ReasonCode::ServerBusy,
-        _ => ReasonCode::ServerUnavailable,
+        ProposalResult::Stale => Fault::Code(ReasonCode::ServerBusy),
+        _ => Fault::Unavailable,
     }
 }
 

@@ -4,6 +4,7 @@ use super::super::output_buffers::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
 use super::{CommitLevel, Completion, DurableRecipients};
+use crate::budget::Load;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
@@ -364,10 +365,8 @@ impl DurablePart {
         retained: Option<&Message>,
     ) -> bool {
         let Some(store) = self.get().map(|durable| &durable.store) else { return false };
-        store.queued_messages() < config.sessions.queued_messages_total_max
-            && retained.is_none_or(|message| {
-                let bytes = store.queued_bytes().saturating_add(message.bytes() as u64);
-                bytes <= config.sessions.durable_bytes_max
-            })
+        let count = config.sessions.queued_messages_total_max;
+        let bytes = retained.map_or(u64::MAX, |_| config.sessions.durable_bytes_max);
+        store.has_queue_room(Load { count, bytes }, retained.map_or(0, |it| it.bytes() as u64))
     }
 }

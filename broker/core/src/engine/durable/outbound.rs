@@ -20,7 +20,7 @@ use crate::engine::trace::TracedDrop;
 use crate::message_store::Health;
 use crate::retained::RetainedMessage;
 use crate::router::Message;
-use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
+use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions};
 use crate::state::streams::ReaderProperties;
 use crate::state::{
     LeaseEnd, LiveMessage, MessageForm, Operation, Outbound, ReassignmentId, SessionRef,
@@ -177,9 +177,9 @@ impl Proposals<'_> {
         if qos == QoS::ExactlyOnce && needs_release(seq) {
             self.outputs().send_ack(connection, AckPacket::Rel, packet_id, ReasonCode::Success);
         }
-        let (number, since) = (0, Since::UNKNOWN);
+
         let message = self.with_gap(slot, share.as_ref(), &message).unwrap_or(message);
-        let delivery = Delivery { message, qos, retain, subscription_ids, share, number, since };
+        let delivery = Delivery { subscription_ids, share, ..Delivery::new(message, qos, retain) };
         let sent = self.outputs().send_delivery(now, connection, &delivery, Some(packet_id), dup);
         if sent == Sent::TooLarge {
             self.deliveries().note_too_large(slot, delivery.message.topic());

@@ -48,7 +48,7 @@ impl Engine {
     ) {
         let mut filters = Vec::new();
         for (position, filter) in ruled_subscriptions(subscribe, hook_results).enumerate() {
-            filters.push(match position < self.config.sessions.subscriptions_max as usize {
+            filters.push(match position < self.config.sessions.subscription_limit() {
                 true if served.contains_key(&position) => Err(served[&position]),
                 true => filter.and_then(|filter| {
                     self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
@@ -57,6 +57,7 @@ impl Engine {
                 false => Err(ReasonCode::QuotaExceeded),
             });
         }
+        self.deliveries().limit_uncommitted(slot, &mut filters);
         self.charge_subscribe((id, slot), subscribe.packet_id, &mut filters);
         let subscriptions: Vec<SubscriptionState> =
             filters.iter().flatten().map(state_of).collect();
@@ -218,7 +219,7 @@ impl Proposals<'_> {
             };
             let other = self.config.own_filter(self.listeners().options_of_session(slot), filter);
             let filter = other.as_deref().unwrap_or(filter);
-            filters.push(match position < self.config.sessions.subscriptions_max as usize {
+            filters.push(match position < self.config.sessions.subscription_limit() {
                 true if self.sessions.may_unsubscribe(slot, filter) => Ok(filter.into()),
                 true => Err(ReasonCode::NotAuthorized),
                 false => Err(ReasonCode::ImplementationSpecificError),

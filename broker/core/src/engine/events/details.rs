@@ -94,7 +94,7 @@ impl Engine {
             "Request-Problem-Information": given.request_problem_information.map(u8::from),
             "Authentication-Method": reason_string(given.authentication_method),
         }));
-        let window = self.connections.get(id).map(|it| it.send_window);
+        let window = self.connections.get(id).map(|it| it.send_window_max());
         let fields = json!({"conn_props": properties, "receive_maximum": window});
         self.details.all.entry(id).or_default().packet = Some(fields.into());
     }

@@ -17,7 +17,7 @@ use crate::engine::validation::PASS_STEPS_MAX;
 use crate::engine::{DropReason, Engine};
 use crate::hook_retry::{Attempt, Retry, next_attempt};
 use crate::hooks::{HookEvent, HookResult, Ticket};
-use crate::session::{Delivery, InFlight, ReaderTag, SessionSlot, Since};
+use crate::session::{Delivery, InFlight, ReaderTag, SessionSlot};
 use crate::state::LeaseEnd;
 use crate::topic::matches;
 use crate::types::{ConnectionId, Millis, PacketId, QoS, SubscriptionId};
@@ -236,13 +236,8 @@ impl Engine {
         let unsent = held.filter(|it| it.share.is_some() && it.header.qos == QoS::ExactlyOnce);
         let mut unsent = Vec::from_iter(unsent.filter_map(|it| {
             let delivery = Delivery {
-                message: it.message.clone(),
-                qos: it.header.qos,
-                retain: it.header.retain,
-                subscription_ids: None,
                 share: it.share.clone(),
-                number: 0,
-                since: Since::UNKNOWN,
+                ..Delivery::new(it.message.clone(), it.header.qos, it.header.retain)
             };
             Some((it.header.packet_id?, delivery))
         }));

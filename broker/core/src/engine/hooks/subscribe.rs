@@ -23,8 +23,7 @@ impl Engine {
         let earlier =
             self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.hook_results));
         let mut hook_results = earlier.unwrap_or_default();
-        let written: Vec<_> =
-            subjects.take(self.config.sessions.subscriptions_max as usize).collect();
+        let written: Vec<_> = subjects.take(self.config.sessions.subscription_limit()).collect();
         // Shared subscriptions are presented again without `$share/GROUP/`.
         let shared =
             || written.iter().enumerate().filter_map(|(at, it)| Some((at, unshared(*it)?)));

@@ -182,7 +182,7 @@ fn describe(now: Millis, session: &Session, connection: &Connection) -> Connecti
         keep_alive_seconds: connection.keep_alive_millis / 1_500,
         idle_seconds: now.since(connection.last_received) / 1_000,
         in_flight: session.in_flight.unacknowledged() as u64,
-        in_flight_max: connection.send_window,
+        in_flight_max: connection.send_window_max(),
         unsent_bytes: connection.owed_bytes() as u64,
         counters: ClientCounters {
             messages_in: connection.counts.received,

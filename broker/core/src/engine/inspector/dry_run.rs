@@ -5,6 +5,7 @@ use broker_policy::realm::name_of;
 use broker_policy::{Action, Authorizer, Because, Explanation};
 
 use super::Inspector;
+use crate::budget::Owner;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::codec::{EncodeError, PublishFrame, ReasonCode};
 use crate::engine::listener_restrictions::ListenerRules as _;
@@ -105,7 +106,11 @@ impl Inspector<'_> {
             self.check_packet(publish, by_quota)?;
             delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
             if let Some(seconds) = delay_seconds {
-                return self.try_delay(&client, seconds, &Publish { topic: &topic, ..*publish });
+                return self.try_delay(
+                    (&client, Owner::of(author.client_id, author.username)),
+                    seconds,
+                    &Publish { topic: &topic, ..*publish },
+                );
             }
             let may =
                 Engine::may_publish(&client, &topic) || client.is_asked(Action::Publish, &topic);
@@ -239,7 +244,7 @@ impl Inspector<'_> {
 
     fn try_delay(
         &self,
-        client: &Authorizer,
+        (client, owner): (&Authorizer, Owner),
         seconds: u32,
         publish: &Publish<'_>,
     ) -> Result<(), AdmissionError> {
@@ -251,9 +256,9 @@ impl Inspector<'_> {
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
         let has_room = match store {
             Some(store) => {
-                !store.is_disk_low() && store.may_delay(bytes, self.0.config.delayed.kept)
+                !store.is_disk_low() && store.may_delay(owner, bytes, self.0.config.delayed.kept)
             }
-            None => self.0.has_delayed_room(bytes),
+            None => self.0.config.has_delayed_room(owner, bytes),
         };
         has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
     }

@@ -15,6 +15,7 @@ pub use dry_run::{Admission, AdmissionError};
 use super::Engine;
 use super::delayed::Held;
 use crate::admin_scan::{DELAYED_STEP, DelayedKey, HeldMessage};
+use crate::budget::Holding;
 use crate::connection::WillOwner;
 use crate::connection_history::TimelinePage;
 use crate::incremental_scan::Scan;
@@ -61,6 +62,16 @@ impl<'e> Inspector<'e> {
             session.queue.len()
         });
         (found, scan.cursor())
+    }
+
+    /// Visits one batch of sessions with what they hold in memory, and returns the next cursor.
+    pub fn show_queues(&self, from: usize, mut visit: impl FnMut(Holding<'_>)) -> Option<usize> {
+        let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let Some(it) = self.0.sessions.get(slot as SessionSlot) else { return 0 };
+            visit(Holding::of(it.client_id.as_str(), it.identity.username.as_deref(), it.load()));
+            1
+        });
+        scan.cursor()
     }
 
     /// Returns the batch of timeline events at cursor `from`. The first cursor is 0.

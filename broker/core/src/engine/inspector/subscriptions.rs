@@ -4,6 +4,7 @@ use broker_policy::Action;
 
 use super::Inspector;
 use crate::admin_scan::{STEP_WORK, SessionInfo, SubscriptionVisitor, show};
+use crate::budget::{Budget, Load};
 use crate::codec::packet::{Publish, SubscriptionOptions};
 use crate::connection::Connection;
 use crate::engine::Engine;
@@ -136,7 +137,7 @@ impl DryRun<'_> {
             });
         }
         let is_kept = session.is_persistent() || config.may_fill_by_bytes(window);
-        let may_keep = config.may_keep(&self.engine.counters, session, self.probe.message.bytes());
+        let may_keep = config.may_keep(&self.budget(), session, self.probe.message.bytes());
         match has_room && (!is_kept || may_keep) {
             true => DeliveryOutcome::Sent,
             false => self.refusal(session).unwrap_or(DeliveryOutcome::Behind),
@@ -153,8 +154,12 @@ impl DryRun<'_> {
         if !session.queue.takes(bytes, queue_limits(&engine.config)) {
             return Some(DeliveryOutcome::QueueFull);
         }
-        (!engine.config.may_queue_in_total(&engine.counters, bytes))
-            .then_some(DeliveryOutcome::MemoryFull)
+        (!session.is_admitted(&self.budget(), bytes)).then_some(DeliveryOutcome::MemoryFull)
+    }
+
+    fn budget(&self) -> Budget {
+        let (engine, message) = (self.engine, Load::one(self.probe.message.bytes() as u64));
+        engine.sessions.budget(&engine.config, &engine.counters, message)
     }
 }
 

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use broker_admin_api::RefusalKind;
+use broker_config::Mqtt;
 use broker_policy::{Action, Authorizer};
 
 use super::super::reason::{self, Fault};
@@ -66,7 +67,9 @@ impl Engine {
             if publish.qos == QoS::ExactlyOnce && self.sessions.is_known_qos2(session, packet_id) {
                 return Ok(AdmitResult::Repeated(packet_id));
             }
-            self.deliveries().check_receive_maximum(slot, session)?;
+            if self.config.mqtt.receive_maximum < Mqtt::RECEIVE_MAXIMUM {
+                self.deliveries().check_receive_maximum(slot, session)?;
+            }
         }
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
@@ -232,8 +235,8 @@ impl Deliveries<'_> {
         Ok(is_amended.then_some(Amendment { topic, expiry_seconds }))
     }
 
-    /// Spec: MQTT 5.0 section 3.3.4 [MQTT-3.3.4-7].
-    #[inline(always)]
+    /// Enforces a lowered Receive Maximum for open QoS 2 exchanges, which backpressure cannot limit.
+    /// The default is not enforced, because common libraries ignore it. Spec: MQTT 5.0 section 3.3.4 [MQTT-3.3.4-7].
     fn check_receive_maximum(
         &self,
         slot: ConnectionSlot,
@@ -244,8 +247,7 @@ impl Deliveries<'_> {
         else {
             return Ok(());
         };
-        let acks = connection.pending_acks.as_ref().map_or(0, |acks| acks.pubacks());
-        let unacknowledged = acks + session.inbound_qos2.len_of_connection();
+        let unacknowledged = session.inbound_qos2.len_of_connection();
         if connection.version.is_v5()
             && unacknowledged >= usize::from(self.config.mqtt.receive_maximum)
         {

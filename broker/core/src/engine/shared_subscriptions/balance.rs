@@ -4,6 +4,7 @@
 //! With the sticky and hash strategies, a connected member keeps its messages.
 
 use super::member_ranking::Readiness;
+use crate::budget::Load;
 use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
 use crate::engine::durable::{CommitLevel, Completion};
@@ -54,6 +55,7 @@ impl Engine {
                 (self.balancer.next_member, is_active) = ((member.group, member.position), true);
                 break;
             }
+            self.resize_window(now, member.subscriber.session);
             is_active |= self.balance(now, member).is_some();
         }
         self.balancer.next_check = now.plus(if is_active { ACTIVE_MILLIS } else { IDLE_MILLIS });
@@ -98,7 +100,8 @@ impl Engine {
         let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
         let room = session.in_flight.room(connection.send_window);
         let is_durable = member.subscriber.is_served_by_state;
-        let lacks_memory = !is_durable && !self.config.may_queue_in_total(&self.counters, 1);
+        let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
+        let lacks_memory = !is_durable && !session.is_admitted(&budget, 1);
         let is_busy = room == 0 || is_behind || !session.queue.is_empty() || lacks_memory;
         // At the total limit, messages are queued although no acknowledgement will send them.
         let is_stalled =
@@ -163,7 +166,7 @@ impl Engine {
             (DeclinedLimit::Rounds(self.rounds_max(key)), self.keeps_order());
         let (stored, session) =
             (self.durable.session_store()?.sessions(), self.sessions.get_mut(slot)?);
-        let (id, max) = self.connections.of(session).map(|it| (it.id, it.send_window))?;
+        let (id, max) = self.connections.of(session).map(|it| (it.id, it.send_window_max()))?;
         let has_live = self.router.has_live(key);
         let (client_id, view) =
             (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);

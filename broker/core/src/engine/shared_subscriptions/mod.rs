@@ -11,6 +11,7 @@ mod balance;
 mod decline;
 mod exchange;
 mod member_ranking;
+mod member_window;
 mod sticky;
 
 pub(super) use balance::{Balancer, MOVED_MAX};
@@ -19,6 +20,7 @@ use self::member_ranking::Readiness;
 use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
 use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
+use crate::budget::Load;
 use crate::engine::split_borrows::{Deliveries, Registry, Sharing};
 use crate::engine::trace::TracedDrop;
 use crate::forward_batch_format::{HOPS_MAX, Shared};
@@ -227,7 +229,7 @@ impl Sharing<'_> {
     fn is_refusing(&self, key: &str) -> bool {
         let limits = &self.config.sessions;
         self.durable.session_store().filter(|_| limits.refuses()).is_some_and(|store| {
-            store.queued_bytes() > limits.durable_bytes_max
+            !store.has_queue_room(Load { count: u64::MAX, bytes: limits.durable_bytes_max }, 0)
                 || store.sessions().is_overfull(
                     key,
                     &SessionLimits {

@@ -300,7 +300,11 @@ impl Engine {
         let is_join = std::mem::take(&mut member.wants_join);
         let operation = if is_join {
             let window = self.connections.at(turn.connection).map_or(1, |it| {
-                it.send_window.min(if it.has_receive_maximum { WINDOW_MAX } else { WINDOW_DEFAULT })
+                it.send_window_max().min(if it.has_receive_maximum {
+                    WINDOW_MAX
+                } else {
+                    WINDOW_DEFAULT
+                })
             });
             ConsumerOperation::Join {
                 selection: reader.selection.clone(),

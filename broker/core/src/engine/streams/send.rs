@@ -7,6 +7,7 @@ use broker_policy::{Action, Authorizer};
 
 use super::scheduler::{Key, Readers};
 use super::{Turn, WaitFor};
+use crate::budget::Load;
 use crate::codec::PublishHeader;
 use crate::codec::packet::Publish;
 use crate::connection::{Connection, ConnectionSlot};
@@ -165,7 +166,10 @@ impl Engine {
             };
         }
         let connection = self.connections.at(turn.connection)?;
-        let is_tight = self.counters.in_flight_bytes > config.queued_bytes_share / 2;
+        // Streams can wait, so a reader leaves half of the total limit to live messages.
+        let mut budget = self.sessions.budget(config, &self.counters, Load::default());
+        budget.used = budget.used + budget.used;
+        let is_tight = !self.sessions.get(slot)?.is_admitted(&budget, bytes);
         let (owed, window) =
             (connection.owed_bytes(), if is_tight { 1 } else { connection.send_window });
         let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
@@ -184,13 +188,16 @@ impl Engine {
         let (slot, ids) = (turn.key.slot, reader.id.as_slice());
         let Publish { qos, retain, .. } = *out.publish;
         out.share = reader.tag.wraps().then(|| reader.tag.to_share());
-        let packet_id = self.sessions.get_mut(slot).filter(|_| qos != QoS::AtMostOnce).map(|it| {
+        let is_persistent = self.sessions.get(slot).is_some_and(|it| it.is_persistent());
+        let packet_id = (qos != QoS::AtMostOnce).then(|| {
             // A member's unacknowledged messages return to its group.
-            let is_kept = it.is_persistent() && reader.selection.group.is_none();
+            let is_kept = is_persistent && reader.selection.group.is_none();
             let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
             let delivery = delivery.map(|it| Delivery { share: Some(reader.tag.to_share()), ..it });
-            it.in_flight.push(qos, delivery, Since::at(turn.now))
+            let delivery = delivery.map(|it| self.sessions.charged(it));
+            Some(self.sessions.get_mut(slot)?.in_flight.push(qos, delivery, Since::at(turn.now)))
         });
+        let packet_id = packet_id.flatten();
         let header = PublishHeader { dup: false, qos, retain, packet_id };
         let sent = self.outputs().send_publish(turn.now, turn.connection, &mut out, header, ids);
         if let Some(packet_id) = packet_id {

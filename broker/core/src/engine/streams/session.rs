@@ -130,8 +130,7 @@ impl Engine {
         hook_results: &[HookResult],
     ) -> Served {
         let mut served = Served::new();
-        let filters =
-            unsubscribe.filters.iter().take(self.config.sessions.subscriptions_max as usize);
+        let filters = unsubscribe.filters.iter().take(self.config.sessions.subscription_limit());
         for (place, text) in filters.enumerate() {
             let Some((_, reader)) = self.readers.find(slot, text) else {
                 served.extend(self.unsubscribe_absent_reader(slot, text).map(|code| (place, code)));

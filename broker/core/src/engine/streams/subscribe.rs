@@ -12,6 +12,7 @@ use broker_admin_api::ClientEventKind;
 
 use super::start::{Plan, Refusal, inner_filter};
 use super::{Reader, Readers, ReadingWait};
+use crate::budget::NameHash;
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
@@ -102,7 +103,7 @@ impl Engine {
         if opening.plans.is_none() {
             let filters =
                 sent.filters.iter().zip(ruled_subscriptions(inner, hook_results)).enumerate();
-            let count_max = self.config.sessions.subscriptions_max as usize;
+            let count_max = self.config.sessions.subscription_limit();
             let mut room = READERS_MAX.min(count_max).saturating_sub(self.readers.of(slot).count());
             let mut plans = BTreeMap::new();
             for (place, (whole, ruled)) in filters.take(count_max) {
@@ -153,7 +154,13 @@ impl Engine {
         let Plan { ref state, goes_on, .. } = *plan;
         if state.selection.group.is_some() && !goes_on {
             let (selection, start) = (state.selection.clone(), state.position);
-            self.propose_opening(ConsumerOperation::Create { selection, start }, id, place);
+            let user = NameHash::of_user(self.sessions.author(slot).and_then(|it| it.username));
+            let create =
+                match self.durable.store().is_some_and(|it| it.has_feature(Feature::Reserves)) {
+                    true => ConsumerOperation::CreateFor { selection, start, user },
+                    false => ConsumerOperation::Create { selection, start },
+                };
+            self.propose_opening(create, id, place);
         }
         if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
             let session = SessionRef { client_id: &client_id, attachment };

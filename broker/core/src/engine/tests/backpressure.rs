@@ -20,7 +20,7 @@ fn rig() -> (Rig, ConnectionId) {
 fn the_heaviest_publishers_wait_until_memory_is_not_scarce_any_more() {
     let (mut rig, watch) = rig();
     let (light, heavy) = (rig.client("light"), rig.client("heavy"));
-    let large = "x".repeat(1000);
+    let large = "x".repeat(20_000);
     rig.resumed.clear();
     rig.engine.set_pressure(rig.now, Pressure::Slow);
     send(&mut rig, light, "small");
@@ -35,6 +35,12 @@ fn the_heaviest_publishers_wait_until_memory_is_not_scarce_any_more() {
     assert_eq!(rig.resumed, []);
     rig.engine.set_pressure(rig.now, Pressure::Slow);
     assert!(rig.engine.counters().pressed_bytes >= 1000, "what it has sent waits in its buffer");
+    send(&mut rig, light, "small");
+    assert_eq!(
+        rig.received(watch).len(),
+        1,
+        "a light publisher goes on when it is the only one left"
+    );
 
     rig.engine.set_pressure(rig.now, Pressure::None);
     assert_eq!(rig.engine.counters().pressed_bytes, 0);
@@ -67,9 +73,9 @@ fn the_next_heaviest_wait_when_that_did_not_help_and_who_only_listens_never_does
 fn who_is_not_read_is_not_taken_for_dead_and_may_leave() {
     let (mut rig, watch) = rig();
     let id = rig.connect(Connect { keep_alive_seconds: 10, ..connect("publisher") });
-    rig.engine.set_pressure(rig.now, Pressure::Slow);
+    rig.engine.set_pressure(rig.now, Pressure::Refuse);
     send(&mut rig, id, "x");
-    rig.engine.set_pressure(rig.now, Pressure::Slow);
+    rig.engine.set_pressure(rig.now, Pressure::Refuse);
     send(&mut rig, id, "x");
     rig.wait(100_000);
     assert!(!rig.is_closed(id));

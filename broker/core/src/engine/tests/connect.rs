@@ -100,7 +100,7 @@ fn an_authentication_method_is_refused() {
 }
 
 #[test]
-fn refused_credentials_and_a_missing_arbiter_are_told() {
+fn refused_credentials_get_a_connack_and_a_missing_arbiter_only_closes() {
     let mut rig = Rig::new();
     rig.answers.authenticate = false;
     let id = rig.open();
@@ -120,7 +120,7 @@ fn refused_credentials_and_a_missing_arbiter_are_told() {
     rig.send(id, &Packet::Connect(connect("a")));
     rig.engine.claimed(rig.now, id, ClaimOutcome::Unavailable);
     rig.settle();
-    assert_eq!(rig.received(id), ["CONNACK 0x88"]);
+    assert!(rig.received(id).is_empty() && rig.is_closed(id));
     assert_eq!(rig.engine.counters().connects_refused, 2);
 }
 
@@ -215,7 +215,7 @@ fn a_slow_answer_to_connect_is_not_waited_for() {
     let id = rig.open();
     rig.send(id, &Packet::Connect(connect("a")));
     rig.wait(15_000);
-    assert_eq!(rig.received(id), ["CONNACK 0x88"]);
+    assert_eq!(rig.received(id), [""; 0]);
     assert!(rig.is_closed(id));
     let withdrawn = |effect: &Effect| matches!(effect, Effect::Withdraw { connection, .. } if *connection == id);
     assert!(rig.effects.iter().any(withdrawn), "{:?}", rig.effects);

@@ -267,7 +267,7 @@ fn what_is_kept_until_it_is_acknowledged_is_bounded_in_bytes_too() {
 
 #[test]
 fn messages_in_flight_count_in_the_total_of_all_sessions() {
-    let config = EngineConfig::default().with(|it| it.queued_bytes_share = 300);
+    let config = EngineConfig::default().with(|it| it.sessions.queued_bytes_total_max = 140);
     let mut rig = Rig::with(config, open_policy());
     let (a, b, c) = (rig.connect(returning("a")), rig.client("b"), rig.connect(returning("c")));
     rig.subscribe(a, "t", ExactlyOnce);

@@ -104,7 +104,7 @@ fn what_is_not_retained_is_proposed_with_what_comes_behind_a_retained_message() 
 
 #[test]
 fn a_retained_message_that_no_durable_session_could_keep_is_refused_as_a_whole() {
-    let most = 100;
+    let most = 130;
     let config = EngineConfig::default().with(|it| it.sessions.durable_bytes_max = most);
     let mut rig = Rig::durable_with(config);
     rig.state.as_mut().unwrap().limits.bytes_total_max = most;

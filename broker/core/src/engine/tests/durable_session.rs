@@ -39,7 +39,7 @@ fn connack_waits_for_the_state_and_says_whether_there_was_a_session() {
     rig.answers.sessions = false;
     let third = rig.connect_returning("other");
     rig.answer_held(&SessionsOutcome::Unknown);
-    assert_eq!(rig.received(third), ["CONNACK 0x88"]);
+    assert!(rig.received(third).is_empty() && rig.is_closed(third));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_session_that_begins_after_its_client_was_refused_has_nobody() {
             true => rig.commit_held_unheard(),
             false => rig.answer_held(&SessionsOutcome::Unknown),
         }
-        assert_eq!(rig.received(refused), ["CONNACK 0x88"]);
+        assert!(rig.received(refused).is_empty() && rig.is_closed(refused));
         assert_eq!(rig.store().processes().len(), usize::from(is_late));
         rig.wait(SECOND);
         rig.answer_held(&SessionsOutcome::Refused);

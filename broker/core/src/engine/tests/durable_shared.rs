@@ -28,7 +28,7 @@ fn mixed(strategy: Strategy) -> (Bus, [(usize, ConnectionId); 4]) {
     let names = [(0, "d0"), (0, "l0"), (1, "d1"), (1, "l1")];
     let members = names.map(|(engine, name)| {
         let connect = if name.starts_with('d') { returning(name) } else { connect(name) };
-        let at = bus.rigs[engine].connect(connect);
+        let at = bus.rigs[engine].connect(super::streams::with_window(connect, 1_000));
         bus.subscribe(engine, at, FILTER, AtLeastOnce);
         (engine, at)
     });

@@ -42,7 +42,7 @@ fn a_full_in_memory_queue_refuses_its_topics_on_every_worker_until_it_has_room_o
 #[test]
 fn at_the_total_limit_in_memory_queues_keep_every_acknowledged_message() {
     let mut rig = with_queues(SessionWhenFull::Refuse);
-    rig.engine.config.queued_messages_share = 2;
+    rig.engine.config.sessions.queued_messages_total_max = 2;
     let device = rig.client("device");
     let slow = ["a", "b", "c"].map(|name| {
         let slow = rig.connect(with_window(connect(name), 1));
@@ -86,17 +86,23 @@ fn a_full_in_memory_member_refuses_what_the_free_one_declines() {
 #[test]
 fn all_topics_are_refused_once_half_of_the_reserve_is_used() {
     let mut rig = with_queues(SessionWhenFull::Refuse);
-    rig.engine.config.queued_bytes_share = 1;
+    rig.engine.config.sessions.queued_bytes_total_max = 1;
     for name in 0..200 {
         let slow = rig.connect(with_window(connect(&name.to_string()), 1));
-        rig.subscribe(slow, "$app/t", AtLeastOnce);
+        rig.subscribe(slow, &format!("$app/{name}"), AtLeastOnce);
     }
     let (device, payload) = (rig.client("device"), "0".repeat(100_000));
-    let refused = ["$app/t", "$app/t", "$app/t", "other"].map(|topic| {
+    let mut is_refused = |topic: &str| {
         rig.send(device, &Packet::Publish(publish(topic, AtLeastOnce, 1, &payload)));
         rig.received(device)[0].contains("0x97")
-    });
-    assert_eq!(refused, [false, false, true, true]);
+    };
+    assert_eq!(
+        ["$app/0", "$app/0", "$app/0", "other"].map(&mut is_refused),
+        [false, false, true, false]
+    );
+    // The first message of each is sent, and the second is queued.
+    let first = (1..200).find(|name| (0..2).any(|_| is_refused(&format!("$app/{name}"))));
+    assert_eq!((first, is_refused("other")), (Some(168), true), "16 MiB are 168 messages");
 }
 
 #[test]

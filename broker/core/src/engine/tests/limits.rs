@@ -79,6 +79,18 @@ fn all_clients_of_a_listener_together_publish_no_faster_than_it_says() {
 }
 
 #[test]
+fn engines_share_the_limit_of_a_listener() {
+    let first = with_rates(Quotas::default(), publishes(5));
+    let second = Rig::with(first.engine.config.clone(), open_policy());
+    let delivered = [first, second].map(|mut rig| {
+        let (watch, id) = (rig.client("watch"), client_of(&mut rig, 1, "device"));
+        rig.subscribe(watch, "t", AtMostOnce);
+        ten_of(&mut rig, id, watch)
+    });
+    assert_eq!(delivered, [6, 0]);
+}
+
+#[test]
 fn clients_that_publish_once_keep_to_the_limit_of_their_listener() {
     let mut rig = with_rates(Quotas::default(), publishes(5));
     let watch = rig.client("watch");
@@ -316,7 +328,7 @@ fn a_retained_message_that_durable_sessions_want_is_kept_no_longer_than_others()
 
 #[test]
 fn all_sessions_together_queue_no_more_messages_than_they_may() {
-    let config = EngineConfig::default().with(|it| it.queued_messages_share = 3);
+    let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 3);
     let mut rig = Rig::with(config, open_policy());
     for client_id in ["a", "b"] {
         let id = rig.connect(returning(client_id));

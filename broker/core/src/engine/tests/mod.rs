@@ -52,6 +52,7 @@ mod rig;
 mod robustness;
 mod session;
 mod shared;
+mod shared_limits;
 mod shared_property;
 mod shared_strategy;
 mod shared_two_engines;

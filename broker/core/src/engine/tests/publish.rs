@@ -231,3 +231,17 @@ fn a_pubrec_that_refuses_ends_the_exchange() {
     rig.send(a, &Packet::PubRec(ack_with(1, ReasonCode::QuotaExceeded)));
     assert_eq!(rig.received(a), [r#"PUBLISH t q2 #2 "y""#]);
 }
+
+#[test]
+fn a_burst_beyond_the_default_receive_maximum_is_slowed_down() {
+    for qos in [AtLeastOnce, ExactlyOnce] {
+        let mut rig = Rig::durable();
+        let (backend, gateway) = (rig.connect(returning("backend")), rig.client("gateway"));
+        rig.subscribe(backend, "t", AtLeastOnce);
+        rig.answers.sessions = false;
+        (1..=3_000).for_each(|id| rig.put(gateway, qos, id, "1"));
+        assert!(rig.received(gateway).is_empty() && !rig.is_closed(gateway));
+        rig.resume_log();
+        assert_eq!((rig.received(gateway).len(), rig.consume(backend).len()), (3_000, 3_000));
+    }
+}

@@ -71,7 +71,7 @@ fn refused(config: EngineConfig, properties: ConnectProperties<'_>) -> Vec<(Stri
 fn config() -> EngineConfig {
     EngineConfig::default().with(|it| {
         it.mqtt.packet_bytes_max = 90;
-        it.sessions.subscriptions_max = 1;
+        it.sessions.subscriptions_max = Some(1);
     })
 }
 

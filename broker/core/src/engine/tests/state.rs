@@ -105,8 +105,12 @@ impl Rig {
         *log_index += 1;
         let (node, seq) = (state.node, state.seq);
         let origin = BatchOrigin { node, start: 1, seq, settled: seq };
-        let batch =
-            SessionBatch { origin, now, limits: state.limits, operations: operations.into() };
+        let limits = SessionLimits {
+            messages_total_max: self.engine.config.sessions.queued_messages_total_max,
+            payload_bytes: state.store.limits_to_propose(state.limits).payload_bytes,
+            ..state.limits
+        };
+        let batch = SessionBatch { origin, now, limits, operations: operations.into() };
         let retained = &self.retained;
         let mut retain = |change: crate::retained::RetainedChange| {
             (!state.is_retained_full).then(|| retained.commit(change)).is_some()

@@ -111,7 +111,7 @@ fn filters_are_refused_one_by_one() {
         (AclType::SubscribePattern, "secret/#", false),
         (AclType::UnsubscribePattern, "keep/#", false),
     ];
-    let config = EngineConfig::default().with(|it| it.sessions.subscriptions_max = 1);
+    let config = EngineConfig::default().with(|it| it.sessions.subscriptions_max = Some(1));
     let mut rig = Rig::with(config, policy(&["u"], &acls));
     let a = rig.connect(Connect { user_name: Some("u"), ..connect("a") });
     let deep = "a/".repeat(201);
@@ -172,7 +172,7 @@ fn of_many<'a>(filters: &'a [&'a str]) -> (Packet<'a>, Packet<'a>) {
 
 #[test]
 fn a_packet_with_more_filters_than_a_session_may_hold_is_not_looked_at_to_its_end() {
-    let config = EngineConfig::default().with(|it| it.sessions.subscriptions_max = 3);
+    let config = EngineConfig::default().with(|it| it.sessions.subscriptions_max = Some(3));
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
     let (subscribe, unsubscribe) = of_many(&["t", "t", "t", "t", "u"]);

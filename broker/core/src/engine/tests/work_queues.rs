@@ -185,10 +185,10 @@ fn a_backlog_waits_while_the_worker_of_an_in_memory_member_is_at_the_total_limit
         let (_, at) = join(&mut bus, 0, returning("a"));
         bus.rigs[0].lose(at);
         publish_jobs(&mut bus);
-        bus.rigs[1].engine.config.queued_bytes_share = bytes_max;
+        bus.rigs[1].engine.config.sessions.queued_bytes_total_max = bytes_max;
         let new = join(&mut bus, 1, connect("b"));
         let mut done = work(&mut bus, new);
-        bus.rigs[1].engine.config.queued_bytes_share = 1 << 20;
+        bus.rigs[1].engine.config.sessions.queued_bytes_total_max = 1 << 20;
         done.extend(work(&mut bus, new));
         assert_eq!(sorted(done), Vec::from_iter(0..100), "{bytes_max}");
     }
@@ -214,4 +214,76 @@ fn a_delayed_message_goes_to_the_member_that_its_strategy_selects() {
             assert!(members.map(|at| rig.consume(at).len()).contains(&2), "{strategy:?} {name}");
         }
     }
+}
+
+#[test]
+fn three_slow_members_with_default_windows_share_a_backlog_about_equally() {
+    for session in [connect, returning] {
+        let mut bus = Bus::durable(2, Strategy::RoundRobin);
+        let (_, offline) = join(&mut bus, 0, returning("offline"));
+        bus.rigs[0].lose(offline);
+        (0..6).for_each(|_| publish_jobs(&mut bus));
+        let (mut members, mut done) = (Vec::new(), [0; 3]);
+        for tick in 0..300 {
+            if tick % 20 == 0 && members.len() < 3 {
+                members.push((
+                    join(&mut bus, members.len() % 2, session(&format!("m{tick}"))),
+                    Vec::new(),
+                ));
+            }
+            for (((engine, at), inbox), done) in members.iter_mut().zip(&mut done) {
+                inbox.extend(bus.rigs[*engine].take(*at));
+                let job = Vec::from_iter(inbox.drain(..inbox.len().min(1)));
+                bus.rigs[*engine].finish(*at, &job);
+                *done += job.len();
+            }
+            bus.rigs.iter_mut().for_each(|rig| rig.wait(50));
+            bus.carry();
+        }
+        assert!(done.iter().sum::<usize>() == 600 && done.iter().all(|it| *it >= 160), "{done:?}");
+    }
+}
+
+#[test]
+fn a_fast_member_soon_gets_the_whole_window() {
+    for session in [connect, returning] {
+        let mut bus = Bus::durable(1, Strategy::RoundRobin);
+        let (_, at) = join(&mut bus, 0, session("fast"));
+        (0..30).for_each(|_| publish_jobs(&mut bus));
+        let round_trip = |_| {
+            let jobs = bus.rigs[0].take(at);
+            bus.rigs[0].finish(at, &jobs);
+            bus.rigs[0].wait(50);
+            jobs.len()
+        };
+        let sizes = Vec::from_iter((0..6).map(round_trip));
+        assert!(sizes[0] == 20 && sizes.contains(&1_024), "{sizes:?}");
+    }
+}
+
+#[test]
+fn a_member_that_unsubscribes_and_leaves_hands_on_its_unacknowledged_messages() {
+    for (case, (first, second, engine)) in pairs().enumerate() {
+        for mut bus in [Bus::durable(2, Strategy::RoundRobin), Bus::new(2, Strategy::RoundRobin)] {
+            let (_, old) = join(&mut bus, 0, first("old"));
+            publish_jobs(&mut bus);
+            assert_eq!(bus.rigs[0].take(old).len(), 20, "case {case}");
+            let new = join(&mut bus, engine, second("new"));
+            bus.rigs[0].send(old, &unsubscribe(2, "$share/g/t"));
+            bus.carry();
+            bus.lose(0, old);
+            assert_eq!(sorted(work(&mut bus, new)), Vec::from_iter(0..100), "case {case}");
+        }
+    }
+}
+
+#[test]
+fn the_last_member_keeps_its_messages_when_it_unsubscribes_and_leaves() {
+    let mut bus = Bus::durable(2, Strategy::RoundRobin);
+    let (_, only) = join(&mut bus, 0, returning("only"));
+    publish_jobs(&mut bus);
+    bus.rigs[0].send(only, &unsubscribe(2, "$share/g/t"));
+    bus.lose(0, only);
+    let back = bus.rigs[0].connect_returning("only");
+    assert_eq!(work(&mut bus, (0, back)), Vec::from_iter(0..100));
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::{ConsumerOperation, Job, Position, ReaderState, Report, Scan, Selection};
+use crate::budget::NameHash;
 use crate::cluster_state::Feature;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
@@ -61,16 +62,13 @@ impl Applier<'_> {
                     |of: &_, all: &[_]| store.streams().resolve(of, all, store.messages());
                 return self.fill_session(session, text, messages, to, resolve).unwrap_or(NoFeed);
             }
-            Op::Create { selection, start } => {
-                return store.consumers.lock().groups.create(
-                    &selection,
-                    Some(start),
-                    now.is_some(),
-                );
+            Op::Create { selection, start } => return self.create_group(&selection, start, None),
+            Op::CreateFor { selection, start, user } => {
+                return self.create_group(&selection, start, Some(user));
             }
             Op::Join { selection, member, window } => {
                 let (groups, start) = (&mut store.consumers.lock().groups, self.origin.start);
-                let created = groups.create(&selection, None, now.is_some());
+                let created = groups.create(&selection, None, None, now.is_some());
                 let joined =
                     groups.change(&selection, now, |it, _, _| it.join(member, start, window));
                 Some(if joined == Some(true) { Done } else { created })
@@ -94,6 +92,17 @@ impl Applier<'_> {
         };
         store.streams().note_change();
         outcome.unwrap_or(NoFeed)
+    }
+
+    fn create_group(
+        &self,
+        of: &Selection,
+        start: Position,
+        user: Option<NameHash>,
+    ) -> OperationOutcome {
+        let (creator, keeps_position) =
+            (user.map(|it| (it, self.now)), self.backoff_time().is_some());
+        self.store.consumers.lock().groups.create(of, Some(start), creator, keeps_position)
     }
 
     /// Removes the group members of this process and of the node's earlier processes.
@@ -164,15 +173,17 @@ impl Applier<'_> {
         });
         let entries: Vec<Entry> = entries.collect();
         Some(
-            self.with_current(session, |record| entries.into_iter().for_each(|it| record.push(it))),
+            self.with_current(session, |record, _| {
+                entries.into_iter().for_each(|it| record.push(it))
+            }),
         )
     }
 
     /// Streams can wait, so readers leave half of the queue free for live messages.
     fn has_room_for_reader(&mut self, client_id: &str) -> bool {
         self.catch_up(client_id);
-        let limits = &self.limits;
-        self.control.totals.bytes < limits.bytes_total_max
+        let limits = &self.with_budget(self.limits, 0);
+        (self.payload_bytes.is_some() || self.control.queues.queued.bytes < limits.bytes_total_max)
             && self.store.sessions.shard(client_id).get(client_id).is_some_and(|record| {
                 record.has_room(0, limits)
                     && record.messages <= limits.in_flight_max + limits.messages_max / 2

@@ -13,13 +13,17 @@ use serde::{Deserialize, Serialize};
 
 use super::work_queue::{Finished, Job, MEMBERS_MAX, Rules, Schedule, Tally, WorkQueue};
 use super::{MemberId, Position, Selection};
+use crate::budget::{Budget, Load, NameHash, Reserve};
 use crate::state::streams::{Bounds, GroupStart, StreamStore};
 use crate::state::{OperationOutcome, ReplicatedState};
 use crate::topic::{covers, overlaps};
 use crate::types::{Millis, NodeId};
 
-/// Maximum undeclared groups per stream.
-const GROUPS_MAX: usize = 64;
+/// The limit of undeclared groups per stream, and the one below feature level 10.
+const GROUPS_MAX: u64 = 1_024;
+const GROUPS_WITHOUT_RESERVE_MAX: usize = 64;
+/// How long an undeclared group must have had no members before a new group may replace it.
+const UNUSED_MILLIS: u64 = 7 * 24 * 3_600_000;
 
 /// The delivery attempts of an undeclared group below feature level 9.
 const TRIES_WITHOUT_BACKOFF: u32 = 5;
@@ -27,7 +31,7 @@ const TRIES_WITHOUT_BACKOFF: u32 = 5;
 const QUEUES_MAX: usize = 16;
 
 /// The error sent to a client that reaches one of these limits.
-pub(crate) const GROUP_LIMITS: &str = "a stream has at most 64 undeclared groups, a group 16 \
+pub(crate) const GROUP_LIMITS: &str = "a stream has at most 1024 undeclared groups, a group 16 \
     filters, and a filter 1000 members: delete a group that is not needed";
 
 /// A consumer group's status.
@@ -89,6 +93,17 @@ struct Group {
     epoch: u64,
     queues: BTreeMap<Arc<str>, Arc<WorkQueue>>,
     tally: Tally,
+    /// Stored separately, since feature level 10.
+    #[serde(skip)]
+    origin: GroupOrigin,
+}
+
+/// Who created an undeclared group, and whether it is still in use.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(in crate::state) struct GroupOrigin {
+    user: NameHash,
+    /// When the creation of another group first found it without members.
+    unused_since: Option<Millis>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -116,6 +131,7 @@ impl Group {
             epoch: *last_epoch,
             queues: BTreeMap::new(),
             tally: Tally::default(),
+            origin: GroupOrigin::default(),
         }
     }
 
@@ -187,6 +203,27 @@ impl Group {
     }
 }
 
+impl StreamGroups {
+    /// Whether a user may add an undeclared group. At the limit, one that is long unused makes room.
+    fn make_room(&mut self, user: NameHash, now: Millis) -> bool {
+        let (mut used, mut held) = (Load::one(0), Load::one(0));
+        for group in self.groups.values_mut().filter(|it| !it.is_declared) {
+            let is_unused = group.queues.values().all(|queue| queue.members().len() == 0);
+            group.origin.unused_since = is_unused.then(|| group.origin.unused_since.unwrap_or(now));
+            used.count += 1;
+            held.count += u64::from(group.origin.user == user);
+        }
+        let budget = Budget { used, limit: Load { count: GROUPS_MAX, bytes: 0 } };
+        let is_stale = |group: &Group| {
+            !group.is_declared
+                && group.origin.unused_since.is_some_and(|it| now.since(it) >= UNUSED_MILLIS)
+        };
+        budget.is_within_limit()
+            || self.groups.extract_if(.., |_, group| is_stale(group)).next().is_some()
+            || budget.admits(held, Reserve::Last)
+    }
+}
+
 impl Groups {
     /// The approximate snapshot size, excluding leases.
     pub(super) fn bytes(&self) -> u64 {
@@ -211,6 +248,19 @@ impl Groups {
                 Arc::make_mut(queue).schedule = schedule;
             }
         }
+    }
+
+    pub(in crate::state) fn origins(&self) -> Vec<GroupOrigin> {
+        self.streams
+            .values()
+            .flat_map(|stream| stream.groups.values())
+            .map(|it| it.origin)
+            .collect()
+    }
+
+    pub(in crate::state) fn set_origins(&mut self, origins: Vec<GroupOrigin>) {
+        let groups = self.streams.values_mut().flat_map(|stream| stream.groups.values_mut());
+        groups.zip(origins).for_each(|(group, origin)| group.origin = origin);
     }
 
     pub(super) fn is_new(&self, selection: &Selection) -> bool {
@@ -252,25 +302,37 @@ impl Groups {
         }
     }
 
-    /// Creates the queue and, given `start`, its group. Reports whether another member fits.
+    /// Creates the queue and, given `start`, its group. Reports whether another member fits. Since
+    /// feature level 10, `creator` has the user and the time.
     pub(super) fn create(
         &mut self,
         of: &Selection,
         start: Option<Position>,
+        creator: Option<(NameHash, Millis)>,
         keeps_position: bool,
     ) -> OperationOutcome {
         let stream =
             self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
-        let (Some(StreamGroups { groups, .. }), Some(name)) = (stream, &of.group) else {
+        let (Some(stream), Some(name)) = (stream, &of.group) else {
             return OperationOutcome::NoFeed;
         };
-        if let Some(start) = start.filter(|_| !groups.contains_key(name)) {
-            if groups.values().filter(|group| !group.is_declared).count() >= GROUPS_MAX {
+        if let Some(start) = start.filter(|_| !stream.groups.contains_key(name)) {
+            let has_room = match creator {
+                Some((user, now)) => stream.make_room(user, now),
+                None => {
+                    stream.groups.values().filter(|it| !it.is_declared).count()
+                        < GROUPS_WITHOUT_RESERVE_MAX
+                }
+            };
+            if !has_room {
                 return OperationOutcome::Full;
             }
-            groups.insert(Arc::clone(name), Group::new(start, &mut self.last_epoch));
+            let mut group = Group::new(start, &mut self.last_epoch);
+            group.origin.user = creator.map(|(user, _)| user).unwrap_or_default();
+            stream.groups.insert(Arc::clone(name), group);
         }
-        let Some(group) = groups.get_mut(name) else { return OperationOutcome::NoFeed };
+        let Some(group) = stream.groups.get_mut(name) else { return OperationOutcome::NoFeed };
+        group.origin.unused_since = None;
         let is_new = !group.queues.contains_key(&of.filter)
             && group.queues.values().filter(|it| !it.is_abandoned()).count() < QUEUES_MAX;
         if is_new {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::budget::NameHash;
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::ReaderTag;
 use crate::state::streams::StreamReference;
@@ -181,5 +182,14 @@ pub enum ConsumerOperation<'a> {
         messages: Vec<StreamReference>,
         /// As in `Fill`.
         to: Option<Position>,
+    },
+    /// Like `Create`, and charges a new group to a user. Since feature level 10.
+    CreateFor {
+        /// The queue.
+        selection: Selection,
+        /// Where a new group starts.
+        start: Position,
+        /// The user of its first member.
+        user: NameHash,
     },
 }

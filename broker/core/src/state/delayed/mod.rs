@@ -15,6 +15,7 @@ use super::{
     Applier, DelayForm, DelayLimits, MessageForm, Operation, OperationOutcome, ReplicatedState,
 };
 use crate::admin_scan::DelayedKey;
+use crate::budget::{Budget, Load, Owner, Owners};
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::personal_data::{has_topic, is_user};
@@ -51,6 +52,10 @@ impl DelayedEntry {
         is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
     }
 
+    fn owner(&self) -> Owner {
+        Owner::of(self.client_id.as_str(), self.username.as_deref())
+    }
+
     fn unjudged_bytes(&self) -> u64 {
         self.message.bytes() as u64 + UNJUDGED_BYTES
     }
@@ -61,6 +66,7 @@ impl DelayedEntry {
 pub(super) struct Delayed {
     messages: Sorted<(DelayedKey, Arc<DelayedEntry>)>,
     bytes: u64,
+    owners: Owners,
     /// By number. A snapshot holds them as delayed messages that are due at [`Millis::NEVER`], minus
     /// their [`DelayedEntry::delayed_as`].
     unjudged: Sorted<(u64, Arc<DelayedEntry>)>,
@@ -85,10 +91,16 @@ impl Delayed {
         (self.messages.len() as u64, self.bytes)
     }
 
-    fn has_room(&self, bytes: u64, limits: DelayLimits) -> bool {
+    /// Without an owner, there is no reserve.
+    fn has_room(&self, owner: Option<Owner>, bytes: u64, limits: DelayLimits) -> bool {
         // Otherwise due messages would accumulate while validation is stalled.
-        ((self.messages.len() + self.unjudged.len()) as u64) < limits.messages_max
-            && (self.bytes + self.unjudged_bytes).saturating_add(bytes) <= limits.bytes_max
+        let count = (self.messages.len() + self.unjudged.len()) as u64;
+        let budget = Budget {
+            used: Load { count, bytes: self.bytes + self.unjudged_bytes } + Load::one(bytes),
+            limit: Load { count: limits.messages_max, bytes: limits.bytes_max },
+        };
+        budget.is_within_limit()
+            || owner.is_some_and(|it| self.owners.admits(&budget, it, Load::one(bytes)))
     }
 
     /// A limited number of messages, starting at `first`.
@@ -111,10 +123,12 @@ impl Delayed {
     fn insert(&mut self, at: Millis, number: u64, held: Arc<DelayedEntry>) {
         self.last = self.last.max(number);
         if at == Millis::NEVER {
+            self.owners.add(held.owner(), Load::one(held.unjudged_bytes()));
             self.unjudged_bytes += held.unjudged_bytes();
             self.by_client.set(&(held.client_id.clone(), u64::MAX - number), ());
             self.unjudged.set(&number, held);
         } else {
+            self.owners.add(held.owner(), Load::one(held.message.bytes() as u64));
             self.bytes += held.message.bytes() as u64;
             self.messages.set(&(at, number), held);
         }
@@ -128,6 +142,7 @@ impl Delayed {
 
     fn take(&mut self, key: DelayedKey) -> Option<Arc<DelayedEntry>> {
         let held = self.messages.take(&key)?;
+        self.owners.remove(held.owner(), Load::one(held.message.bytes() as u64));
         self.bytes -= held.message.bytes() as u64;
         Some(held)
     }
@@ -148,6 +163,7 @@ impl Delayed {
     pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {
         let held = self.unjudged.take(&number)?;
         self.by_client.take(&(held.client_id.clone(), u64::MAX - number));
+        self.owners.remove(held.owner(), Load::one(held.unjudged_bytes()));
         self.unjudged_bytes -= held.unjudged_bytes();
         Some(held)
     }
@@ -224,9 +240,13 @@ impl ReplicatedState {
         delayed.keys_of(person).chunks(ERASED_AT_ONCE).map(encode).collect()
     }
 
-    /// Whether another delayed message of this size fits.
-    pub(crate) fn may_delay(&self, bytes: u64, limits: DelayLimits) -> bool {
-        self.control().delayed.has_room(bytes, limits)
+    /// Whether another delayed message of this owner and size fits.
+    pub(crate) fn may_delay(&self, owner: Owner, bytes: u64, limits: DelayLimits) -> bool {
+        self.control().delayed.has_room(
+            self.has_feature(Feature::Reserves).then_some(owner),
+            bytes,
+            limits,
+        )
     }
 }
 
@@ -263,7 +283,9 @@ impl Applier<'_> {
         if message.publish().is_none() {
             return OperationOutcome::Malformed;
         }
-        if !self.control.delayed.has_room(message.bytes() as u64, limits) {
+        let owner =
+            self.store.has_feature(Feature::Reserves).then(|| Owner::of(client_id, username));
+        if !self.control.delayed.has_room(owner, message.bytes() as u64, limits) {
             return match self.can_refuse(message.topic()) {
                 true => OperationOutcome::QueueFull,
                 false => OperationOutcome::Full,

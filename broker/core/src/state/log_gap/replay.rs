@@ -14,6 +14,7 @@ impl Applier<'_> {
         // Queues also contain the messages whose acknowledgements were skipped.
         (self.limits.messages_max, self.limits.bytes_max) = (u32::MAX.into(), u64::MAX);
         self.limits.bytes_total_max = self.limits.bytes_total_max.saturating_mul(2);
+        self.limits.messages_total_max = u64::MAX;
         self.context.is_retained = None;
     }
 
@@ -145,7 +146,7 @@ impl Replay {
                 let offset = self.offset(&reader.selection.stream, reader.position.offset);
                 reader.to_mut().position.offset = offset;
             }
-            Op::Create { selection, start } => {
+            Op::Create { selection, start } | Op::CreateFor { selection, start, .. } => {
                 start.offset = self.offset(&selection.stream, start.offset);
             }
             Op::Rewind { stream, offset, .. } => *offset = self.offset(stream, *offset),

@@ -20,7 +20,9 @@ impl Operation<'_> {
             | Self::Orphan(_)
             | Self::Feed(Feed::Declare { .. } | Feed::Join { .. } | Feed::Leave { .. })
             | Self::Reading(Reading::Open { .. } | Reading::Close { .. } | Reading::Join { .. })
-            | Self::Reading(Reading::Create { .. } | Reading::Rewind { .. }) => true,
+            | Self::Reading(
+                Reading::Create { .. } | Reading::CreateFor { .. } | Reading::Rewind { .. },
+            ) => true,
             // These determine when sessions end, and whether and when wills are published.
             Self::Detach { .. }
             | Self::DetachMember { .. }

@@ -13,6 +13,7 @@ use super::table::Slot;
 use crate::admin_scan::{
     DELAYED_STEP, DelayedKey, HeldMessage, STEP_WORK, SessionInfo, SubscriptionVisitor, show,
 };
+use crate::budget::{Budget, Holding, Load};
 use crate::codec::packet::SubscriptionOptions;
 use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::state::{ReplicatedState, SHARDS};
@@ -94,13 +95,29 @@ impl ReplicatedState {
         probe: &Probe,
     ) -> Option<DeliveryOutcome> {
         let (bytes, limits) = (probe.message.bytes() as u64, &self.in_effect(probe.limits));
-        if probe.is_state_full || self.queued_bytes().saturating_add(bytes) > limits.bytes_total_max
+        let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit: limits.total() };
+        if probe.is_state_full
+            || !self.has_queue_room(limits.total(), bytes)
+            || !budget.admits_queued(record.load(), bytes, record.holder.is_some())
         {
             return Some(DeliveryOutcome::StateFull);
         }
         let has_room = record.has_room(bytes, limits)
             || record.holder.is_none() && record.expired(now).next().is_some();
         (!has_room).then_some(DeliveryOutcome::QueueFull)
+    }
+
+    /// Visits each durable session, with the load that `of_queue` derives from its queue's.
+    pub fn show_sessions(&self, of_queue: fn(Load) -> Load, mut visit: impl FnMut(Holding<'_>)) {
+        self.sessions.scan(|_, _, it| {
+            if !it.is_remnant() {
+                visit(Holding::of(
+                    it.client_id.as_str(),
+                    it.username.as_deref(),
+                    of_queue(it.load()),
+                ));
+            }
+        });
     }
 
     /// Visits a batch of delayed messages starting at `first`, and returns the next key.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use broker_policy::realm::may_resume;
 
 use super::record::{SessionRecord, StoredWill};
+use crate::budget::{Budget, Load, Owner};
+use crate::cluster_state::Feature;
 use crate::session::SubscriptionState;
 use crate::state::{Applier, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef};
 use crate::types::{Claim, ClientId, Millis};
@@ -61,10 +63,14 @@ impl Applier<'_> {
         };
         if !goes_on {
             // Counted first, since the earlier session may leave a queue to clean up.
-            let others =
-                self.control.totals.sessions - u64::from(self.store.sessions().contains(client_id));
+            let is_replaced = self.store.sessions().contains(client_id);
+            let others = self.control.totals.sessions - u64::from(is_replaced);
             self.end_session(client_id);
-            if others >= self.limits.sessions_max {
+            if !self.has_room_for_session(
+                others,
+                is_replaced,
+                Owner::of_single(client_id, asked.username),
+            ) {
                 return OperationOutcome::Full;
             }
             let record = SessionRecord::new(ClientId::new(client_id));
@@ -80,8 +86,10 @@ impl Applier<'_> {
         self.control.hold(Some(holder));
         let control = &mut self.control;
         let mut shard = self.store.sessions.shard(client_id);
+        control.users.remove(shard.get(client_id).and_then(|it| it.owner()), Load::one(0));
         shard.set_user(client_id, asked.username);
         shard.change(client_id, |record| {
+            control.users.add(record.owner(), Load::one(0));
             control.comes_back(record);
             (record.attachment, record.claim) = (attachment, claim);
             record.holder = Some(holder);
@@ -100,6 +108,15 @@ impl Applier<'_> {
         self.set_member_node(client_id, Some(node));
         self.give(SessionRef { client_id, attachment }, asked.subscriptions);
         OperationOutcome::Attached { attachment, session_present: goes_on }
+    }
+
+    fn has_room_for_session(&self, others: u64, is_replaced: bool, owner: Option<Owner>) -> bool {
+        let sessions = |count| Load { count, bytes: 0 };
+        let budget =
+            Budget { used: sessions(others + 1), limit: sessions(self.limits.sessions_max) };
+        budget.is_within_limit()
+            || self.store.has_feature(Feature::Reserves)
+                && (is_replaced || self.control.users.admits_single(&budget, owner, sessions(1)))
     }
 
     /// Adds Subscriptions that the session does not have.

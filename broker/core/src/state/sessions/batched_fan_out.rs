@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk_cleanup::Cursor;
 use super::is_indexed;
+use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
 use super::shard::{Incoming, KeepCount, entry, terms};
 use super::subscription_index::IndexEntry;
@@ -21,6 +22,7 @@ use crate::router::Message;
 use crate::session::DeliveryState;
 use crate::sorted_list::Sorted;
 use crate::state::apply_cost::{LOOK, MESSAGE, copy_of};
+use crate::state::bookkeeping::Bookkeeping;
 use crate::state::{Applier, SHARDS, SessionKey, shard_of};
 use crate::types::{ClientId, SubscriptionId};
 
@@ -74,6 +76,18 @@ impl Broadcasts {
     /// The bytes that they will add to all queues.
     pub(in crate::state) const fn owed_bytes(&self) -> u64 {
         self.owed_bytes
+    }
+
+    /// The entries that they will add to all queues, at most.
+    pub(in crate::state) fn owed_entries(&self) -> u64 {
+        self.waiting.iter().map(|one| one.owed).sum()
+    }
+
+    /// The size of those that no queue has.
+    pub(in crate::state) fn payload_bytes(&self, queues: &QueueLedger) -> u64 {
+        let unqueued =
+            self.waiting.iter().filter(|one| !one.stored.as_ref().is_some_and(|it| queues.has(it)));
+        unqueued.map(|one| one.message.bytes() as u64).sum()
     }
 
     pub(in crate::state) fn session_ended(&mut self, session: &SessionKey) {
@@ -232,7 +246,8 @@ impl Applier<'_> {
     /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
     fn serve(&mut self, at: usize, keys: &[SessionKey]) {
         self.control.work.total += keys.len() as u64 * LOOK;
-        let all = &mut self.control.broadcasts;
+        let limits = self.with_budget(self.batch_limits, 0);
+        let Bookkeeping { broadcasts: all, queues, .. } = &mut *self.control;
         let one = &mut all.waiting[at];
         let keep = || self.store.messages().keep(Arc::clone(&one.message));
         one.stored.take_if(|stored| stored.is_crowded());
@@ -240,7 +255,7 @@ impl Applier<'_> {
         let incoming = Incoming {
             topic: one.message.topic(),
             publisher: one.publisher.as_ref().map(ClientId::as_str),
-            ..Incoming::addressed(&message, &self.batch_limits, self.context.log_index, self.now)
+            ..Incoming::addressed(&message, &limits, self.context.log_index, self.now)
         };
         let mut kept = KeepCount::default();
         for key in keys {
@@ -249,13 +264,14 @@ impl Applier<'_> {
             if let Some(entry) =
                 record.and_then(|it| entry(key, &incoming, matching(it, incoming.topic)))
             {
-                kept.add(shard.give(key.as_str(), entry, &incoming, &mut self.applied));
+                kept.add(shard.give(key.as_str(), entry, &incoming, queues, &mut self.applied));
             }
         }
         let settled = one.owed.min(kept.sessions + kept.full);
         one.owed -= settled;
         all.owed_bytes -= settled * one.message.bytes() as u64;
-        self.count_kept(kept, message.bytes() as u64);
+        queues.hold(&message, kept.sessions as u32, true);
+        self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
         self.count_full(kept.full);
     }
 }
@@ -331,10 +347,14 @@ mod tests {
             assert_eq!(machine.publish("all/x", "x", QOS), OperationOutcome::Done);
         }
         assert_eq!(machine.publish("all/x", "x", QOS), OperationOutcome::Full);
-        let mut machine = fleet(FEATURE_LEVEL_MAX);
-        machine.limits.bytes_total_max = 30 * message("all/x", "x", QOS).bytes() as u64;
-        let outcomes = [(); 2].map(|()| machine.publish("all/x", "x", QOS));
-        assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Full]);
+        let payload = "x".repeat(1_000);
+        for (level, copies) in [(9, 30), (FEATURE_LEVEL_MAX, 1)] {
+            let mut machine = fleet(level);
+            machine.limits.bytes_total_max =
+                copies * message("all/x", &payload, QOS).bytes() as u64 + 16;
+            let outcomes = [(); 2].map(|()| machine.publish("all/x", &payload, QOS));
+            assert_eq!(outcomes, [OperationOutcome::Done, OperationOutcome::Full]);
+        }
     }
 
     #[test]

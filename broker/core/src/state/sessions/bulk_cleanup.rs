@@ -233,6 +233,7 @@ impl ReplicatedState {
                     self.insert(&mut control, member.into_remnant(Millis(0)));
                     control.wake_keeper();
                 }
+                record.iter().for_each(|it| control.queues.release_all(it));
                 control.garbage.push(Box::new(record));
                 self.publish_totals(&control);
             }

@@ -9,6 +9,7 @@ use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
 use super::shared_subscription::Group;
 use super::subscription_index::Place;
+use crate::cluster_state::Feature;
 use crate::session::{ReaderTag, share_tag};
 use crate::state::apply_cost::{CHANGE, MESSAGE};
 use crate::state::deferred_publish::DueWill;
@@ -39,7 +40,8 @@ impl Applier<'_> {
     ) {
         let now = self.now;
         let (mut is_over, mut will, mut holder) = (false, None, None);
-        let mut is_member = false;
+        let (mut is_member, mut former) = (false, BTreeSet::new());
+        let has_former = self.store.has_feature(Feature::FormerMembers);
         let control = &mut self.control;
         let window = self.store.sessions.take_send_window(client_id);
         self.store.sessions.shard(client_id).change(client_id, |record| {
@@ -53,6 +55,10 @@ impl Applier<'_> {
                 record.will = None;
             }
             is_member = record.subscriptions.iter().any(|one| is_shared(&one.filter));
+            if has_former {
+                former = record.former_groups(record.sent_to);
+                control.work.total += (record.sent_to + 1).saturating_sub(record.first_seq);
+            }
             is_over = record.expiry_seconds == 0;
             record.expires_at = match record.expiry_seconds {
                 u32::MAX => Millis::NEVER,
@@ -74,9 +80,9 @@ impl Applier<'_> {
         }
         if is_over {
             self.end_session(client_id);
-        } else if is_member {
+        } else if is_member || !former.is_empty() {
             self.set_member_node(client_id, None);
-            self.hand_on_unacknowledged(client_id, live);
+            self.hand_on_unacknowledged(client_id, former, live);
         }
     }
 
@@ -239,9 +245,15 @@ impl Applier<'_> {
         (Some(record.client_id.clone()), shared.map(|s| Arc::clone(&s.filter)).collect())
     }
 
-    /// Reassigns a disconnected client's unacknowledged messages to connected members. Sent QoS 2
-    /// messages must be completed with this client. [MQTT-4.8.2-4]
-    fn hand_on_unacknowledged(&mut self, client_id: &str, live: &[&str]) {
+    /// Reassigns a disconnected client's unacknowledged messages to connected members, and those of
+    /// its `former` groups to any member. Sent QoS 2 messages must be completed with this client.
+    /// [MQTT-4.8.2-4]
+    fn hand_on_unacknowledged(
+        &mut self,
+        client_id: &str,
+        former: BTreeSet<Arc<str>>,
+        live: &[&str],
+    ) {
         let (key, filters) = self.shared_filters(client_id);
         let Some(key) = key else { return };
         let others: Vec<Arc<str>> = {
@@ -250,7 +262,7 @@ impl Applier<'_> {
                 let group = index.groups.get(filter);
                 live.contains(&&**filter) || group.is_some_and(Group::has_connected)
             };
-            filters.into_iter().filter(has_others).collect()
+            filters.into_iter().filter(has_others).chain(former).collect()
         };
         if others.is_empty() {
             return;
@@ -282,9 +294,9 @@ impl Applier<'_> {
     pub(super) fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
         let mut shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
-        self.change_queue(record, |record| {
+        self.change_queue(record, |record, ledger| {
             for seq in seqs {
-                record.finish(*seq);
+                record.finish(*seq, ledger);
             }
         });
     }
@@ -314,6 +326,20 @@ impl Applier<'_> {
             }
         }
         given
+    }
+}
+
+impl SessionRecord {
+    /// The groups that it has left, and whose messages up to `sent_to` are unacknowledged.
+    pub(super) fn former_groups(&self, sent_to: u64) -> BTreeSet<Arc<str>> {
+        let sent = self.entries_from(0).take_while(|(seq, _)| *seq <= sent_to);
+        let tags = sent.filter_map(|(_, entry)| entry.share()).filter(|tag| !ReaderTag::is(tag));
+        let groups = BTreeSet::from_iter(tags.map(|tag| share_tag::group(tag)));
+        groups
+            .into_iter()
+            .filter(|it| self.subscriptions.position(it).is_none())
+            .map(Arc::from)
+            .collect()
     }
 }
 

@@ -103,8 +103,14 @@ impl Applier<'_> {
         let entry = Entry::new(message, member.options.qos.min(message.qos()), retain);
         let entry = entry.by(member.id.map(|id| [id].into()), Some(Arc::clone(tag)));
         self.catch_up(id);
-        let kept = self.store.sessions.shard(id).give(id, entry, incoming, &mut self.applied);
-        self.count_kept(kept, message.bytes() as u64);
+        let kept = self.store.sessions.shard(id).give(
+            id,
+            entry,
+            incoming,
+            &mut self.control.queues,
+            &mut self.applied,
+        );
+        self.count_kept(kept, incoming);
         kept
     }
 }

@@ -47,9 +47,12 @@ impl Applier<'_> {
         if let Some(record) = shard.get_mut(client_id) {
             // The hint is not replicated, so the result must not depend on it.
             record.fresh_until = 0;
-            let dropped = record.drop_expired(self.now, &self.limits, &mut self.applied);
-            self.control.count(dropped, (0, 0));
-            self.applied.drops.expired += dropped.0;
+            record.drop_expired(
+                self.now,
+                &self.limits,
+                &mut self.control.queues,
+                &mut self.applied,
+            );
         }
         OperationOutcome::Done
     }

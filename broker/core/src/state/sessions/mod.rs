@@ -24,6 +24,9 @@ mod message_expiry;
 mod queue;
 pub(super) mod queue_age;
 pub(super) mod queue_entry;
+pub(super) mod queue_ledger;
+#[cfg(test)]
+mod queue_ledger_test;
 pub(super) mod reassignment;
 pub(super) mod record;
 mod removed_queues;
@@ -33,7 +36,7 @@ pub(super) mod shared_subscription;
 pub(super) mod subscription_index;
 pub(super) mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -178,12 +181,17 @@ impl SessionStore {
         self.shard(client_id).get(client_id).map(|record| record.messages)
     }
 
+    /// The groups that a session has left with unacknowledged messages up to `sent_to`.
+    pub(crate) fn former_groups(&self, client_id: &str, sent_to: u64) -> BTreeSet<Arc<str>> {
+        self.shard(client_id).get(client_id).map(|it| it.former_groups(sent_to)).unwrap_or_default()
+    }
+
     /// The sequence number of the session's next message.
     pub(crate) fn next_seq(&self, client_id: &str) -> Option<u64> {
         self.shard(client_id).get(client_id).map(|record| record.next_seq())
     }
 
-    pub(super) fn metadata_bytes(&self) -> u64 {
+    pub(crate) fn metadata_bytes(&self) -> u64 {
         self.shards.iter().map(|shard| lock(shard).metadata_bytes).sum()
     }
 

@@ -251,9 +251,11 @@ impl Applier<'_> {
         if let Some(record) =
             self.store.sessions.shard(session.client_id).get_mut(session.client_id)
         {
-            self.change_queue(record, |record| {
+            self.change_queue(record, |record, ledger| {
                 for &seq in seqs {
-                    record.finish(seq).into_iter().for_each(|entry| record.push(entry));
+                    let Some(entry) = record.finish(seq, ledger) else { continue };
+                    entry.stored().into_iter().for_each(|message| ledger.hold(message, 1, false));
+                    record.push(entry);
                 }
             });
         }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use super::queue::Queue;
 use super::queue_entry::{Entry, Progress};
+use super::queue_ledger::QueueLedger;
+use crate::budget::{Load, Owner};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{SubscriptionState, Subscriptions};
@@ -199,6 +201,17 @@ impl SessionRecord {
         self.messages < messages_max
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
             && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
+            && limits.budget.admits_queued(self.load(), bytes, self.holder.is_some())
+    }
+
+    /// Who the session counts for.
+    pub(in crate::state) fn owner(&self) -> Option<Owner> {
+        Owner::of_single(self.client_id.as_str(), self.username.as_deref())
+    }
+
+    /// The messages that are not done.
+    pub(in crate::state) const fn load(&self) -> Load {
+        Load { count: self.messages, bytes: self.bytes }
     }
 
     /// Whether the client is connected, and its queue more than half full.
@@ -214,32 +227,35 @@ impl SessionRecord {
         self.queue.push_back(entry);
     }
 
-    /// Drops expired messages that were never sent, and returns their count and bytes. For a
+    /// Drops expired messages that were never sent, and returns whether there were any. For a
     /// connected client, any message may have been sent.
     pub(in crate::state) fn drop_expired(
         &mut self,
         now: Millis,
         limits: &SessionLimits,
+        ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
-    ) -> (u64, u64) {
+    ) -> bool {
         // Messages in a long queue expire continually, so scan at most once per second.
         let until = match limits.has_bounded_searches && self.queue.len() > SHORT_QUEUE_MAX {
             true => Millis(now.0.saturating_sub(now.0 % 1_000 + 1)),
             false => now,
         };
         if self.holder.is_some() || until.0 / 1_000 < u64::from(self.fresh_until) {
-            return (0, 0);
+            return false;
         }
-        let before = (self.messages, self.bytes);
+        let before = self.load();
         let gone: Vec<u64> = self.expired(until).collect();
         for seq in gone {
-            let message = self.finish(seq).and_then(|entry| entry.message());
+            let message = self.finish(seq, ledger).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
             applied.note_undelivered(now, self, &message, DropCause::Expired);
         }
         self.trim();
         self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);
-        (before.0 - self.messages, before.1 - self.bytes)
+        ledger.count(before, self.load());
+        applied.drops.expired += before.count - self.messages;
+        self.messages < before.count
     }
 
     /// The messages that have expired, and that no earlier connection was sent.
@@ -267,7 +283,7 @@ impl SessionRecord {
     }
 
     /// Completes a message. Returns its entry unless it was already complete.
-    pub(in crate::state) fn finish(&mut self, seq: u64) -> Option<Entry> {
+    pub(in crate::state) fn finish(&mut self, seq: u64, ledger: &mut QueueLedger) -> Option<Entry> {
         let place = self.place(seq)?;
         let entry = self.queue.get_mut(place)?;
         if entry.progress() == Progress::Done {
@@ -277,19 +293,20 @@ impl SessionRecord {
         self.messages -= 1;
         self.is_dropping &= self.messages > 0;
         self.bytes -= finished.bytes();
+        ledger.release(&finished);
         Some(finished)
     }
 
-    /// Handles a PUBREC, and returns the bytes freed.
-    pub(in crate::state) fn receive(&mut self, seq: u64) -> u64 {
-        let Some(place) = self.place(seq) else { return 0 };
-        let Some(entry) = self.queue.get_mut(place) else { return 0 };
-        if entry.progress() != Progress::Waiting || entry.qos() != QoS::ExactlyOnce {
-            return 0;
+    /// Handles a PUBREC.
+    pub(in crate::state) fn receive(&mut self, seq: u64, ledger: &mut QueueLedger) {
+        let Some(entry) = self.place(seq).and_then(|place| self.queue.get_mut(place)) else {
+            return;
+        };
+        if entry.progress() == Progress::Waiting && entry.qos() == QoS::ExactlyOnce {
+            let received = entry.spend(Progress::Received);
+            self.bytes -= received.bytes();
+            ledger.release(&received);
         }
-        let bytes = entry.spend(Progress::Received).bytes();
-        self.bytes -= bytes;
-        bytes
     }
 
     /// Removes completed entries from the front of the queue.

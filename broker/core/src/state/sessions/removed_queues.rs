@@ -38,12 +38,15 @@ impl Applier<'_> {
         let is_spent =
             !record.is_remnant() && self.control.work.of_entry() > 2 * self.store.slice();
         let slice = if is_spent { 0 } else { self.store.at_once };
-        if record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps) {
-            return self.bequeath(&record, record.queue.len());
+        let is_whole =
+            record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps);
+        let entries = if is_whole { record.queue.len() } else { slice as usize };
+        self.bequeath(&record, entries);
+        if is_whole {
+            return self.control.queues.release_all(&record);
         }
-        self.bequeath(&record, slice as usize);
         for seq in record.first_seq..record.first_seq + slice {
-            record.finish(seq);
+            record.finish(seq, &mut self.control.queues);
         }
         record.trim();
         self.store.insert(&mut self.control, record.into_remnant(self.now));

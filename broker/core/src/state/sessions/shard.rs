@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::queue_entry::Entry;
+use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
 use super::subscription_index::IndexEntry;
 use super::table::{Slot, Table};
+use crate::budget::Load;
 use crate::codec::packet::SubscriptionOptions;
 use crate::message_store::StoredMessage;
 use crate::session::{ByUser, Since, UserHash};
@@ -25,6 +27,8 @@ pub(in crate::state) struct Incoming<'a> {
     pub(in crate::state) limits: &'a SessionLimits,
     pub(in crate::state) log_index: u64,
     pub(in crate::state) now: Millis,
+    /// Whether other sessions or groups may get it in another step.
+    pub(in crate::state) is_shared: bool,
 }
 
 impl<'a> Incoming<'a> {
@@ -35,7 +39,7 @@ impl<'a> Incoming<'a> {
         log_index: u64,
         now: Millis,
     ) -> Self {
-        Self { message, topic: "", publisher: None, limits, log_index, now }
+        Self { message, topic: "", publisher: None, limits, log_index, now, is_shared: false }
     }
 }
 
@@ -46,17 +50,12 @@ pub(in crate::state) struct KeepCount {
     pub(in crate::state) sessions: u64,
     /// Sessions whose queue was full.
     pub(in crate::state) full: u64,
-    /// Expired messages evicted to free capacity, and their bytes.
-    pub(in crate::state) expired: u64,
-    pub(in crate::state) expired_bytes: u64,
 }
 
 impl KeepCount {
     pub(in crate::state) const fn add(&mut self, other: Self) {
         self.sessions += other.sessions;
         self.full += other.full;
-        self.expired += other.expired;
-        self.expired_bytes += other.expired_bytes;
     }
 }
 
@@ -222,6 +221,7 @@ impl Shard {
         &mut self,
         incoming: &Incoming<'_>,
         matched: &[IndexEntry],
+        ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
     ) -> KeepCount {
         let mut kept = KeepCount::default();
@@ -229,7 +229,7 @@ impl Shard {
             let Some(record) = self.table.at_mut(holdings[0].place.slot()) else { continue };
             let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
             let Some(entry) = entry(&record.client_id, incoming, holdings) else { continue };
-            keep(record, entry, incoming, &mut kept, applied);
+            keep(record, entry, incoming, &mut kept, ledger, applied);
         }
         kept
     }
@@ -240,11 +240,12 @@ impl Shard {
         client_id: &str,
         entry: Entry,
         incoming: &Incoming<'_>,
+        ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
     ) -> KeepCount {
         let mut kept = KeepCount::default();
         if let Some(record) = self.get_mut(client_id) {
-            keep(record, entry, incoming, &mut kept, applied);
+            keep(record, entry, incoming, &mut kept, ledger, applied);
         }
         kept
     }
@@ -255,15 +256,15 @@ fn keep(
     mut entry: Entry,
     incoming: &Incoming<'_>,
     kept: &mut KeepCount,
+    ledger: &mut QueueLedger,
     applied: &mut SessionBatchResult,
 ) {
     // A message that could not be refused, such as a broadcast, exceeds the limit instead.
     let is_forced = incoming.limits.refuses && entry.share().is_none();
-    if !is_forced && !record.has_room(entry.bytes(), incoming.limits) {
-        let (messages, bytes) = record.drop_expired(incoming.now, incoming.limits, applied);
-        kept.expired += messages;
-        kept.expired_bytes += bytes;
-        if messages == 0 || !record.has_room(entry.bytes(), incoming.limits) {
+    let bytes = entry.bytes();
+    if !is_forced && !record.has_room(bytes, incoming.limits) {
+        let has_dropped = record.drop_expired(incoming.now, incoming.limits, ledger, applied);
+        if !has_dropped || !record.has_room(bytes, incoming.limits) {
             kept.full += 1;
             // Another group member may have capacity.
             if entry.share().is_none() {
@@ -283,6 +284,7 @@ fn keep(
     }
     entry.set_since(Since::at(incoming.now));
     record.push(entry);
+    ledger.count(Load::default(), Load::one(bytes));
     kept.sessions += 1;
     applied.is_congested |= record.is_congested(incoming.limits);
     if let Some(holder) = record.holder

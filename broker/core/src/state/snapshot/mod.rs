@@ -9,7 +9,7 @@
 //! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
 //! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans][u32
 //! length][windows of busy members][u32 length][schedules of consumer groups]`, and the
-//! device registry (`devices/table.rs`).
+//! device registry (`devices/table.rs`). Level 10 appends `[u32 length][origins of consumer groups]`.
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
@@ -125,6 +125,9 @@ impl ReplicatedState {
             for slot in Vec::from_iter(table.slots_after(None)) {
                 let Some(record) = table.at(slot) else { continue };
                 control.enter(record);
+                for message in record.queue.iter().filter_map(|entry| entry.stored()) {
+                    control.queues.hold(message, 1, message.is_shared());
+                }
                 for at in 0..record.subscriptions.len() {
                     index.add(&mut table, Place::new(number, slot), at);
                 }

@@ -79,6 +79,9 @@ impl ReplicatedSnapshot {
         if Feature::DeviceRegistry.is_in(feature_level) {
             snapshot.devices = super::DeviceTable::read(reader)?;
         }
+        if Feature::Reserves.is_in(feature_level) {
+            snapshot.reading.groups.set_origins(reader.take_part()?);
+        }
         Some(snapshot)
     }
 }

@@ -93,6 +93,9 @@ impl ReplicatedSnapshot {
         if Feature::DeviceRegistry.is_in(feature_level) {
             self.devices.write(sink)?;
         }
+        if Feature::Reserves.is_in(feature_level) {
+            sink.put_part(&self.reading.groups.origins())?;
+        }
         Ok(())
     }
 

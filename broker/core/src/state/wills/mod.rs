@@ -20,6 +20,8 @@ use super::{
     Applier, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,
     lock,
 };
+use crate::budget::{Holding, Load};
+use crate::cluster_state::Feature;
 use crate::personal_data::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
@@ -121,6 +123,18 @@ impl WillStore {
         self.lock().get(client_id).map(|(kept, holder)| (holder, kept.claim))
     }
 
+    /// Visits all wills, without a lock.
+    pub fn show_holdings(&self, mut visit: impl FnMut(Holding<'_>)) {
+        let wills = self.lock().clone();
+        for (client_id, kept) in wills.iter().map(|(id, kept)| (id.as_str(), kept)) {
+            visit(Holding::of(
+                client_id,
+                kept.username.as_deref(),
+                Load::one(kept.bytes(client_id)),
+            ));
+        }
+    }
+
     /// Whether a node has stored wills.
     #[must_use]
     pub fn has_any_of(&self, node: NodeId) -> bool {
@@ -217,7 +231,7 @@ impl Applier<'_> {
             owner: wills.owner_of(holder),
             has_replaced,
         };
-        if wills.totals().1 + kept.bytes(client_id) > bytes_max {
+        if !wills.has_room(client_id, &kept, bytes_max, self.store.has_feature(Feature::Reserves)) {
             return OperationOutcome::Full;
         }
         wills.insert(client_id, holder, kept);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
+use crate::budget::{self, Budget, Load, Owners};
 use crate::message_store::{RangeReader, Sink};
 use crate::router::Message;
 use crate::state::SessionHolder;
@@ -39,6 +40,10 @@ pub(super) struct WillEntry {
 }
 
 impl WillEntry {
+    fn user(&self, client_id: &str) -> Option<budget::Owner> {
+        budget::Owner::of_single(client_id, self.username.as_deref())
+    }
+
     pub(super) fn bytes(&self, client_id: &str) -> u64 {
         let names = client_id.len() + self.username.as_deref().map_or(0, str::len);
         WILL_BYTES + (names + self.message.bytes()) as u64
@@ -61,6 +66,7 @@ pub(in crate::state) struct Wills {
     /// The cursor of the orphan scan.
     cursor: Option<ClientId>,
     bytes: u64,
+    users: Owners,
 }
 
 impl Wills {
@@ -85,11 +91,27 @@ impl Wills {
         known.map_or_else(next, |(number, _)| *number)
     }
 
+    /// Whether a will fits within `bytes_max`, or else in the reserve.
+    pub(super) fn has_room(
+        &self,
+        client_id: &str,
+        kept: &WillEntry,
+        bytes_max: u64,
+        has_reserve: bool,
+    ) -> bool {
+        let item = Load::one(kept.bytes(client_id));
+        let budget =
+            Budget { used: Load::one(self.bytes + item.bytes), limit: Load::one(bytes_max) };
+        budget.is_within_limit()
+            || has_reserve && self.users.admits_single(&budget, kept.user(client_id), item)
+    }
+
     /// Adds the will of a client that has none here.
     pub(super) fn insert(&mut self, client_id: &str, holder: SessionHolder, kept: WillEntry) {
         let new = Owner { holder, wills: 0, is_gone: false };
         self.owners.entry(kept.owner).or_insert(new).wills += 1;
         self.bytes += kept.bytes(client_id);
+        self.users.add(kept.user(client_id), Load::one(kept.bytes(client_id)));
         self.kept.insert_mut(ClientId::new(client_id), kept);
     }
 
@@ -102,6 +124,7 @@ impl Wills {
         let kept = self.kept.get(client_id).filter(|kept| kept.claim <= claim)?.clone();
         self.kept.remove_mut(client_id);
         self.bytes -= kept.bytes(client_id);
+        self.users.remove(kept.user(client_id), Load::one(kept.bytes(client_id)));
         let owner = self.owners.get_mut(&kept.owner)?;
         let holder = owner.holder;
         owner.wills -= 1;

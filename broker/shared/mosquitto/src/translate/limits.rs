@@ -124,7 +124,7 @@ impl Translator<'_> {
             inflight_bytes_max: bytes("max_inflight_bytes"),
             queued_messages_max,
             queued_bytes_max: bytes("max_queued_bytes"),
-            subscriptions_max: SUBSCRIPTIONS_MAX,
+            subscriptions_max: Some(SUBSCRIPTIONS_MAX),
             durable_max: clients.map_or(Sessions::default().durable_max, i64::unsigned_abs),
             ..Sessions::default()
         }

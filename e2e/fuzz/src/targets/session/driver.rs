@@ -89,8 +89,8 @@ fn config() -> EngineConfig {
         it.sessions.expiry_max_seconds = 1000;
         it.sessions.queued_messages_max = 8;
         it.sessions.queued_bytes_max = 2048;
-        it.queued_bytes_share = 4096;
-        it.sessions.subscriptions_max = 8;
+        it.sessions.queued_bytes_total_max = 4096;
+        it.sessions.subscriptions_max = Some(8);
         it.mqtt.output_bytes_max = 1024;
         it.delayed = DelayedLimits {
             messages_max: 4,

@@ -67,9 +67,9 @@ fn a_refusal_does_not_say_that_a_session_is_present() {
     rig.answers.claim = false;
     let a = rig.open();
     rig.send(a, &Packet::Connect(returning("a")));
-    rig.engine.claimed(rig.now, a, ClaimOutcome::Unavailable);
+    rig.engine.claimed(rig.now, a, ClaimOutcome::Superseded);
     rig.settle();
-    assert_eq!(rig.received(a), ["CONNACK 0x88"]);
+    assert_eq!(rig.received(a), ["CONNACK 0x89"]);
     assert!(rig.is_closed(a));
 }
 

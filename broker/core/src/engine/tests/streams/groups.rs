@@ -244,15 +244,35 @@ fn a_group_counts_what_retention_took_from_it() {
 #[test]
 fn members_make_a_limited_number_of_groups() {
     let mut rig = broker();
-    for number in 0..64 {
+    for number in 0..1_024 {
         rig.reader(connect("a"), &format!("$share/{number}/$stream/s/#"), AtLeastOnce);
     }
+    rig.reload_state();
     let late = rig.reader(returning("b"), GROUP, AtLeastOnce);
     assert_eq!(rig.received(late)[1..], ["SUBACK #1 0x97"]);
     assert_eq!(
         (rig.store().stream_groups("s").len(), rig.store().consumers().readers_of("b").len()),
-        (64, 0)
+        (1_024, 0)
     );
+    let incarnation = rig.store().streams().bounds("s").unwrap().incarnation;
+    let selection = crate::state::Selection {
+        stream: "s".into(),
+        incarnation,
+        group: Some("other".into()),
+        filter: "#".into(),
+    };
+    let (start, user) = (Default::default(), crate::budget::NameHash::of("bob"));
+    rig.commit(&Operation::Reading(crate::state::ConsumerOperation::CreateFor {
+        selection,
+        start,
+        user,
+    }));
+    assert_eq!(rig.store().stream_groups("s").len(), 1_025);
+    // A group that has had no members for a week makes room.
+    rig.wait(7 * 24 * 3_600_000);
+    let later = rig.reader(connect("d"), GROUP, AtLeastOnce);
+    assert_eq!(rig.received(later)[1..], ["SUBACK #1 0x01"]);
+    assert_eq!(rig.store().stream_groups("s").len(), 1_025);
 }
 
 fn reject(rig: &mut Rig, member: ConnectionId, got: &Got) {

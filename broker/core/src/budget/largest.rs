@@ -1,0 +1,148 @@
+//! Finds the largest users of a limit in one pass, with bounded memory. Pure.
+
+use std::collections::HashMap;
+
+use broker_admin_api::LimitUser;
+use broker_policy::realm::name_of;
+
+use super::{Load, NameHash, Owner};
+
+/// Beyond this many users, the smaller half is forgotten.
+const TRACKED_MAX: usize = 16_384;
+/// The number of users in the result.
+const NAMED_MAX: usize = 3;
+/// Longer names are cut.
+const NAME_CHARS_MAX: usize = 128;
+
+/// An item in a shared store.
+#[derive(Debug, Clone, Copy)]
+pub struct Holding<'a> {
+    owner: Owner,
+    /// The client ID and stored username, or else the item's topic.
+    label: Result<(&'a str, Option<&'a str>), &'a str>,
+    load: Load,
+}
+
+impl<'a> Holding<'a> {
+    /// What a client holds.
+    #[must_use]
+    pub fn of(client_id: &'a str, username: Option<&'a str>, load: Load) -> Self {
+        Self { owner: Owner::of(client_id, username), label: Ok((client_id, username)), load }
+    }
+
+    /// An item that has only the hashes of its owner's names.
+    pub(crate) const fn on_topic(owner: Owner, topic: &'a str, load: Load) -> Self {
+        Self { owner, label: Err(topic), load }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Total {
+    named: LimitUser,
+    /// The candidate in a majority vote among the user's clients, and its lead.
+    client: NameHash,
+    lead: u64,
+}
+
+/// The use of one limit by user.
+#[derive(Debug)]
+pub struct LargestUsers {
+    is_in_bytes: bool,
+    users: HashMap<NameHash, Total>,
+}
+
+fn cut(name: &str) -> String {
+    name.chars().take(NAME_CHARS_MAX).collect()
+}
+
+impl LargestUsers {
+    /// For a limit in bytes, or in items.
+    #[must_use]
+    pub fn new(is_in_bytes: bool) -> Self {
+        Self { is_in_bytes, users: HashMap::new() }
+    }
+
+    /// Counts an item.
+    pub fn add(&mut self, Holding { owner, label, load }: Holding<'_>) {
+        let amount = if self.is_in_bytes { load.bytes } else { load.count };
+        if amount == 0 {
+            return;
+        }
+        if self.users.len() >= TRACKED_MAX {
+            self.keep_largest(TRACKED_MAX / 2);
+        }
+        let total = self.users.entry(owner.user).or_default();
+        total.named.used += amount;
+        if total.lead > 0 && total.client == owner.client {
+            total.lead += amount;
+        } else if total.lead >= amount {
+            total.lead -= amount;
+        } else {
+            (total.client, total.lead) = (owner.client, amount - total.lead);
+            total.named.username = label.ok().and_then(|(_, user)| name_of(user)).map(cut);
+            total.named.client_id = label.ok().map(|(client_id, _)| cut(client_id));
+            total.named.topic = label.err().map(cut);
+        }
+    }
+
+    /// Takes the names of a client, for the items that have only their hashes.
+    pub fn identify(&mut self, Holding { owner, label, .. }: Holding<'_>) {
+        if let (Some(total), Ok((client_id, username))) = (self.users.get_mut(&owner.user), label) {
+            total.named.username = name_of(username).map(cut);
+            if total.client == owner.client {
+                total.named.client_id = Some(cut(client_id));
+            }
+        }
+    }
+
+    fn keep_largest(&mut self, count: usize) -> Vec<(u64, NameHash)> {
+        let mut order = Vec::from_iter(self.users.iter().map(|(user, it)| (it.named.used, *user)));
+        order.sort_unstable_by(|a, b| b.cmp(a));
+        order.drain(count.min(order.len())..).for_each(|(_, user)| _ = self.users.remove(&user));
+        order
+    }
+
+    /// The largest users, the largest first.
+    #[must_use]
+    pub fn finish(mut self) -> Vec<LimitUser> {
+        let order = self.keep_largest(NAMED_MAX).into_iter();
+        order.filter_map(|(_, user)| Some(self.users.remove(&user)?.named)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_users_and_their_main_clients_are_found_among_very_many() {
+        let mut all = LargestUsers::new(true);
+        for number in 0..3 * TRACKED_MAX {
+            let device = format!("device-{number}");
+            all.add(Holding::of(&device, Some(&device), Load::one(10)));
+            all.add(Holding::of(&device, Some("fleet"), Load::one(1)));
+            all.add(Holding::of("pump", Some("fleet"), Load::one(2)));
+            all.add(Holding::of("tab", None, Load::one(1)));
+            assert!(all.users.len() <= TRACKED_MAX);
+        }
+        let named = Vec::from_iter(all.finish().iter().take(2).map(ToString::to_string));
+        let expected = [
+            r#"user "fleet" with 147456 (client "pump")"#,
+            r#"anonymous clients with 49152 (client "tab")"#,
+        ];
+        assert_eq!(named, expected);
+    }
+
+    #[test]
+    fn an_item_without_names_is_known_by_its_topic_and_by_a_session_of_its_owner() {
+        let named = |session: Option<Holding<'_>>| {
+            let mut all = LargestUsers::new(false);
+            all.add(Holding::on_topic(Owner::of("pump", Some("fleet")), "log/1", Load::one(5)));
+            session.into_iter().for_each(|it| all.identify(it));
+            all.finish()[0].to_string()
+        };
+        assert_eq!(named(None), r#"a user with 1 (topic "log/1")"#);
+        let session = Holding::of("pump", Some("fleet"), Load::default());
+        assert_eq!(named(Some(session)), r#"user "fleet" with 1 (client "pump", topic "log/1")"#);
+    }
+}

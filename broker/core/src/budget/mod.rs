@@ -1,0 +1,189 @@
+//! The one rule for all limits that clients share (ADR 31). Pure.
+//!
+//! Up to the limit, everyone is admitted. Beyond it lies a reserve for small owners: at first for
+//! those with less than a sixteenth of the limit, and that allowance halves as the reserve fills.
+
+mod largest;
+mod owners;
+mod pool;
+
+use std::ops::{Add, Sub};
+
+pub use largest::{Holding, LargestUsers};
+pub use owners::NameHash;
+pub(crate) use owners::{Owner, Owners};
+pub(crate) use pool::{Account, Pool};
+
+/// The first allowance is the limit divided by this.
+const SMALL: u64 = 16;
+/// A reserve is used in this many equal steps, each of which halves the allowance.
+const STEPS: u64 = 16;
+
+/// An amount of messages, or of other items, and their bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Load {
+    /// The number of items.
+    pub count: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl Load {
+    /// One item of this size.
+    #[must_use]
+    pub const fn one(bytes: u64) -> Self {
+        Self { count: 1, bytes }
+    }
+}
+
+impl Add for Load {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { count: self.count + other.count, bytes: self.bytes + other.bytes }
+    }
+}
+
+impl Sub for Load {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self { count: self.count - other.count, bytes: self.bytes - other.bytes }
+    }
+}
+
+/// How far a small owner may take the total beyond its limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reserve {
+    /// An eighth of the limit. Client IDs cost nothing, so one application can use it up.
+    Common = 8,
+    /// Half of the limit, for connected sessions and for users.
+    Last = 2,
+}
+
+/// A shared limit and its use, including the item that asks for admission. The default admits all.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Budget {
+    pub(crate) used: Load,
+    pub(crate) limit: Load,
+}
+
+impl Budget {
+    /// Whether the limit is not exceeded.
+    #[inline]
+    pub(crate) const fn is_within_limit(&self) -> bool {
+        self.used.count <= self.limit.count && self.used.bytes <= self.limit.bytes
+    }
+
+    /// Whether an owner of `held` is admitted.
+    #[inline]
+    pub(crate) fn admits(&self, held: Load, reserve: Reserve) -> bool {
+        self.is_within_limit()
+            || held.count < allowance(self.used.count, self.limit.count, reserve)
+                && held.bytes < allowance(self.used.bytes, self.limit.bytes, reserve)
+    }
+
+    /// Whether a queue takes a message. A connected client that keeps up takes one of any size.
+    #[inline]
+    pub(crate) fn admits_queued(&self, queue: Load, bytes: u64, is_connected: bool) -> bool {
+        match is_connected {
+            true => self.admits(queue, Reserve::Last),
+            false => self.admits(queue + Load::one(bytes), Reserve::Common),
+        }
+    }
+
+    /// Whether nobody is admitted.
+    #[inline]
+    pub(crate) fn is_spent(&self) -> bool {
+        !self.admits(Load::default(), Reserve::Last)
+    }
+
+    /// The bytes that are used beyond the limit and all reserves.
+    pub(crate) const fn excess_bytes(&self) -> u64 {
+        let reserve = self.limit.bytes / Reserve::Last as u64;
+        self.used.bytes.saturating_sub(self.limit.bytes.saturating_add(reserve))
+    }
+
+    /// The same use under a multiple of the limit.
+    pub(crate) const fn times(self, factor: u64) -> Self {
+        let Load { count, bytes } = self.limit;
+        let limit =
+            Load { count: count.saturating_mul(factor), bytes: bytes.saturating_mul(factor) };
+        Self { limit, ..self }
+    }
+}
+
+/// What an owner must stay below to be admitted.
+#[cold]
+fn allowance(used: u64, limit: u64, reserve: Reserve) -> u64 {
+    if used <= limit {
+        return u64::MAX;
+    }
+    match (used - limit) / (limit / reserve as u64 / STEPS).max(1) {
+        step @ ..STEPS => (limit / SMALL) >> step,
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Lets each owner in turn add an item, until none is admitted. Returns the total.
+    fn fill(owners: &mut [Load], bytes: u64, limit: Load, reserve: Reserve) -> Load {
+        let mut used = Load::default();
+        loop {
+            let before = used;
+            for held in &mut *owners {
+                if (Budget { used: used + Load::one(bytes), limit }).admits(*held, reserve) {
+                    (used, *held) = (used + Load::one(bytes), *held + Load::one(bytes));
+                }
+            }
+            if used == before {
+                return used;
+            }
+        }
+    }
+
+    proptest! {
+            #[test]
+            fn greedy_owners_reach_the_limit_and_stay_within_the_reserve(
+                count in 0..5_000_u64,
+                bytes in 0..1_000_000_u64,
+                size in 1..2_000_u64,
+                owners in 1..3_000_usize,
+                reserve in prop_oneof![Just(Reserve::Common), Just(Reserve::Last)],
+            ) {
+                let limit = Load { count, bytes };
+                let used = fill(&mut vec![Load::default(); owners], size, limit, reserve);
+                prop_assert!(used.count >= count || used.bytes + size > bytes);
+                prop_assert!(used.count <= count + count / reserve as u64);
+                prop_assert!(used.bytes <= bytes + bytes / reserve as u64);
+            }
+
+            #[test]
+            fn no_number_of_offline_queues_shuts_out_a_connected_one(
+                size in 1..100_000_u64,
+                owners in 1..20_000_usize,
+            ) {
+                let limit = Load { count: 16_384, bytes: 16 << 20 };
+                let used = fill(&mut vec![Load::default(); owners], size, limit, Reserve::Common);
+                let budget = Budget { used: used + Load::one(1 << 16), limit };
+                let queue = Load { count: 50, bytes: 50_000 };
+    prop_assert!(budget.admits_queued(queue, 1 << 16, true));
+            }
+        }
+
+    #[test]
+    fn beyond_the_limit_the_largest_owners_are_refused_first() {
+        let limit = Load { count: u64::MAX, bytes: 128_000 };
+        let largest = |used| {
+            let budget = Budget { used: Load::one(used), limit };
+            (0..200_000).rev().find(|it| budget.admits(Load::one(*it), Reserve::Common))
+        };
+        let admitted = [128_000, 128_001, 129_000, 130_000, 144_000].map(largest);
+        assert_eq!(admitted, [Some(199_999), Some(7_999), Some(3_999), Some(1_999), None]);
+    }
+}

@@ -1,0 +1,142 @@
+//! Counts what each client and user keeps in a store that all of them share. Pure.
+
+use broker_policy::realm::name_of;
+
+use super::{Budget, Load, Reserve};
+use crate::sorted_list::Sorted;
+
+/// A hash of a client ID or username. Persisted: never change the function.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+pub struct NameHash(pub(crate) u32);
+
+impl NameHash {
+    /// The hash of a name.
+    #[must_use]
+    pub fn of(name: &str) -> Self {
+        Self(crc32fast::hash(name.as_bytes()))
+    }
+
+    /// The hash of a stored username. All anonymous clients count as one user.
+    pub(crate) fn of_user(username: Option<&str>) -> Self {
+        Self::of(name_of(username).unwrap_or("\0"))
+    }
+}
+
+/// Who an item is charged to. The default stands for the broker itself, and for unknown clients.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) client: NameHash,
+    pub(crate) user: NameHash,
+}
+
+impl Owner {
+    pub(crate) fn of(client_id: &str, username: Option<&str>) -> Self {
+        Self { client: NameHash::of(client_id), user: NameHash::of_user(username) }
+    }
+
+    fn names(self) -> impl Iterator<Item = NameHash> {
+        [self.user].into_iter().chain((self.client != self.user).then_some(self.client))
+    }
+
+    /// The owner of an item of which a client has only one, such as its session. That is its user.
+    /// A device that is its own user is always small, so it needs no entry.
+    pub(crate) fn of_single(client_id: &str, username: Option<&str>) -> Option<Self> {
+        let user = (name_of(username) != Some(client_id)).then(|| NameHash::of_user(username))?;
+        Some(Self { client: user, user })
+    }
+}
+
+/// The use of one store, by client and by user. Clones share their entries.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Owners(Sorted<(NameHash, Load)>);
+
+impl Owners {
+    pub(crate) fn held(&self, name: NameHash) -> Load {
+        self.0.value(&name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn add(&mut self, owner: impl Into<Option<Owner>>, item: Load) {
+        for name in owner.into().into_iter().flat_map(Owner::names) {
+            self.0.set(&name, self.held(name) + item);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, owner: impl Into<Option<Owner>>, item: Load) {
+        for name in owner.into().into_iter().flat_map(Owner::names) {
+            match self.held(name) - item {
+                Load { count: 0, .. } => _ = self.0.take(&name),
+                left => self.0.set(&name, left),
+            }
+        }
+    }
+
+    /// Whether the owner may add an item: because its client, or its whole user, holds little.
+    pub(crate) fn admits(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
+        budget.is_within_limit()
+            || budget.admits(self.held(owner.client) + item, Reserve::Common)
+            || budget.admits(self.held(owner.user) + item, Reserve::Last)
+    }
+
+    /// Like [`Self::admits`], for the result of [`Owner::of_single`].
+    pub(crate) fn admits_single(&self, budget: &Budget, owner: Option<Owner>, item: Load) -> bool {
+        let held = || owner.map_or_else(Load::default, |it| self.held(it.user));
+        budget.is_within_limit() || budget.admits(held() + item, Reserve::Common)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Load = Load { count: 1_024, bytes: u64::MAX };
+
+    /// Adds items for these owners while they are admitted, and returns how many.
+    fn flood(owners: &mut Owners, used: &mut Load, all: impl Iterator<Item = Owner>) -> usize {
+        let mut add = |owner| {
+            let budget = Budget { used: *used + Load::one(1), limit: LIMIT };
+            owners.admits(&budget, owner, Load::one(1)) && {
+                owners.add(owner, Load::one(1));
+                *used = budget.used;
+                true
+            }
+        };
+        all.take(10_000).take_while(|owner| add(*owner)).count()
+    }
+
+    #[test]
+    fn a_client_that_fills_a_store_leaves_room_for_the_others_of_its_user() {
+        let (mut owners, mut used) = Default::default();
+        let of = |client_id| std::iter::repeat(Owner::of(client_id, Some("fleet")));
+        assert_eq!(flood(&mut owners, &mut used, of("pump")), 1_024);
+        assert_eq!(flood(&mut owners, &mut used, of("valve").take(10)), 10);
+    }
+
+    #[test]
+    fn a_user_that_fills_a_store_with_random_client_ids_leaves_room_for_other_users() {
+        let (mut owners, mut used) = Default::default();
+        let random = (0..).map(|number| Owner::of(&format!("tab-{number}"), Some("dashboard")));
+        assert!(flood(&mut owners, &mut used, random) >= 1_024);
+        let backend = std::iter::repeat_n(Owner::of("backend-0", Some("backend")), 10);
+        assert_eq!(flood(&mut owners, &mut used, backend), 10);
+    }
+
+    #[test]
+    fn an_owner_without_items_takes_no_memory() {
+        let (mut owners, owner) = (Owners::default(), Owner::of("pump", Some("fleet")));
+        owners.add(owner, Load::one(5));
+        owners.remove(owner, Load::one(5));
+        assert!(owners.0.is_empty());
+    }
+}

@@ -1,0 +1,58 @@
+//! Limits the number of a session's subscriptions.
+//!
+//! By default, those beyond the guaranteed ones draw on a budget of the whole broker.
+
+use super::split_borrows::Deliveries;
+use crate::budget::{Budget, Load, Reserve};
+use crate::codec::ReasonCode;
+use crate::session::{SUBSCRIPTION_BYTES, SessionSlot, Subscription};
+use crate::topic::is_shared;
+
+impl Deliveries<'_> {
+    /// Whether a session with `count` subscriptions may add one, beside uncommitted ones of
+    /// `pending_bytes`. Leaving a group searches the queue, so groups get no more than is guaranteed.
+    pub(super) fn has_subscription_room(
+        &self,
+        filter: &str,
+        count: usize,
+        pending_bytes: u64,
+    ) -> bool {
+        let limits = &self.config.sessions;
+        let budget = || {
+            let stored = self.durable.session_store().map_or(0, |it| {
+                it.sessions().metadata_bytes() + it.totals().away.subscriptions * SUBSCRIPTION_BYTES
+            });
+            Budget {
+                used: Load::one(self.sessions.subscriptions.total_bytes() + stored + pending_bytes),
+                limit: Load::one(limits.queued_bytes_total_max / 2),
+            }
+        };
+        count < limits.subscriptions_guaranteed()
+            || count < limits.subscription_limit()
+                && !is_shared(filter)
+                && budget().admits(Load::one(count as u64 * SUBSCRIPTION_BYTES), Reserve::Common)
+    }
+
+    /// Refuses the filters of a durable session's SUBSCRIBE that do not fit once its uncommitted
+    /// subscriptions count too.
+    pub(super) fn limit_uncommitted(
+        &self,
+        slot: SessionSlot,
+        filters: &mut [Result<Subscription, ReasonCode>],
+    ) {
+        let is_default = self.config.sessions.subscriptions_max.is_none();
+        let Some(session) = self.sessions.get(slot).filter(|_| is_default) else { return };
+        let mut pending = session.durable.as_ref().map_or(0, |view| view.asked.len());
+        for result in filters {
+            let Ok(Subscription { filter, .. }) = result else { continue };
+            if session.subscription(filter).is_some() {
+                continue;
+            }
+            let bytes = pending as u64 * (SUBSCRIPTION_BYTES + filter.len() as u64);
+            match self.has_subscription_room(filter, session.subscriptions.len() + pending, bytes) {
+                true => pending += 1,
+                false => *result = Err(ReasonCode::QuotaExceeded),
+            }
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Tests that a limit which clients share falls on the client that exceeds it.
+
+use super::rig::*;
+use crate::codec::packet::{Connect, Packet, Publish};
+use crate::engine::{DelayedLimits, EngineConfig};
+use crate::state::DelayLimits;
+use crate::types::ConnectionId;
+
+const TOTAL_BYTES: u64 = 1 << 20;
+
+/// An engine with in-memory sessions, and one with durable sessions, under the same total limits.
+fn rigs() -> [Rig; 2] {
+    let config = || {
+        EngineConfig::default().with(|it| {
+            it.sessions.queued_bytes_total_max = TOTAL_BYTES;
+            it.sessions.queued_messages_total_max = 4_096;
+        })
+    };
+    let mut durable = Rig::durable_with(config());
+    durable.state.as_mut().unwrap().limits.bytes_total_max = TOTAL_BYTES;
+    [Rig::with(config(), open_policy()), durable]
+}
+
+impl Rig {
+    fn subscriber(&mut self, connect: Connect<'_>, filter: &str) -> ConnectionId {
+        let at = self.connect(connect);
+        self.subscribe(at, filter, AtLeastOnce);
+        at
+    }
+
+    fn sleeper(&mut self, client_id: &str, filter: &str) {
+        let at = self.subscriber(returning(client_id), filter);
+        self.lose(at);
+    }
+
+    /// Publishes the numbers up to `count`, padded to `bytes`, and returns how many were refused.
+    fn send_numbers(&mut self, topic: &str, count: u32, bytes: usize) -> usize {
+        let from = self.client("publisher");
+        for number in 0..count {
+            self.send(
+                from,
+                &Packet::Publish(publish(
+                    topic,
+                    AtLeastOnce,
+                    1,
+                    &("0".repeat(bytes) + &number.to_string()),
+                )),
+            );
+        }
+        self.received(from).iter().filter(|it| it.contains("0x97")).count()
+    }
+
+    /// What the queues count towards their total limit.
+    fn charged_bytes(&mut self) -> u64 {
+        self.engine.measure_queues();
+        self.engine.counters().charged_bytes
+            + self.state.as_ref().map_or(0, |_| self.store().queue_use().bytes)
+    }
+}
+
+#[test]
+fn a_message_for_many_sleepers_is_charged_once_until_the_last_has_it() {
+    for mut rig in rigs() {
+        (0..100).for_each(|number| rig.sleeper(&format!("meter-{number}"), "firmware"));
+        rig.send_numbers("firmware", 1, 500_000);
+        for number in 0..100 {
+            if number == 50 && rig.state.is_some() {
+                rig.reload_state();
+            }
+            assert!((500_000..510_000).contains(&rig.charged_bytes()), "{number} have it");
+            let meter = rig.connect_returning(&format!("meter-{number}"));
+            match number % 2 {
+                0 => assert_eq!(rig.consume(meter), [0]),
+                _ => _ = rig.client(&format!("meter-{number}")),
+            }
+        }
+        assert_eq!(rig.charged_bytes(), 0);
+    }
+}
+
+#[test]
+fn a_connected_subscriber_that_keeps_up_loses_nothing_to_any_kind_of_neighbour() {
+    type Neighbours = fn(&mut Rig);
+    let neighbours: [(&str, Neighbours); 4] = [
+        ("one abandoned session", |rig| {
+            rig.sleeper("tab", "noise");
+            rig.send_numbers("noise", 200, 10_000);
+        }),
+        ("abandoned sessions with the same messages", |rig| {
+            (0..200).for_each(|number| rig.sleeper(&format!("tab-{number}"), "noise"));
+            rig.send_numbers("noise", 50, 10);
+        }),
+        ("ever more abandoned sessions", |rig| {
+            for number in 0..1_500 {
+                rig.sleeper(&format!("tab-{number}"), &format!("reply/{number}"));
+                rig.send_numbers(&format!("reply/{number}"), 1, 1_000);
+            }
+        }),
+        ("stalled consumers", |rig| {
+            for number in 0..8 {
+                rig.subscriber(returning(&format!("hung-{number}")), &format!("noise/{number}"));
+                rig.send_numbers(&format!("noise/{number}"), 200, 10_000);
+            }
+        }),
+    ];
+    for (name, run) in neighbours {
+        for mut rig in rigs() {
+            let backend = rig.subscriber(returning("backend"), "alarms");
+            run(&mut rig);
+            let dropped = rig.engine.counters().dropped.queue_full;
+            assert!(dropped > 0 && rig.charged_bytes() < TOTAL_BYTES * 3 / 2, "{name}");
+            for _ in 0..5 {
+                assert_eq!(rig.send_numbers("alarms", 10, 100), 0, "{name}");
+                assert_eq!(rig.consume(backend), Vec::from_iter(0..10), "{name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_small_offline_queue_keeps_a_reserve_beside_a_large_one() {
+    for mut rig in rigs() {
+        rig.sleeper("tab", "noise");
+        rig.sleeper("meter", "commands");
+        rig.send_numbers("noise", 200, 10_000);
+        assert!((TOTAL_BYTES - 11_000..=TOTAL_BYTES).contains(&rig.charged_bytes()));
+        rig.send_numbers("commands", 100, 100);
+        let meter = rig.connect_returning("meter");
+        assert_eq!(rig.consume(meter), Vec::from_iter(0..100));
+    }
+}
+
+#[test]
+fn engines_borrow_from_one_total_whatever_their_number() {
+    for engines in [1, 2, 32] {
+        let config = EngineConfig::default().with(|it| it.sessions.queued_messages_total_max = 15);
+        let mut rigs =
+            Vec::from_iter((0..engines).map(|_| Rig::with(config.clone(), open_policy())));
+        for rig in &mut rigs {
+            rig.sleeper("meter", "t");
+            rig.send_numbers("t", 20, 1);
+        }
+        let queued = Vec::from_iter(rigs.iter().map(|it| it.engine.counters().queued_messages));
+        assert_eq!((queued[0], queued.iter().sum()), (15, 15), "{engines} engines");
+    }
+}
+
+#[test]
+fn a_flood_of_delayed_messages_refuses_only_its_publisher() {
+    let kept = DelayLimits { messages_max: 256, bytes_max: u64::MAX };
+    let delayed = DelayedLimits { messages_max: 256, bytes_max: usize::MAX, seconds_max: 60, kept };
+    let config = || EngineConfig { delayed, ..EngineConfig::default() };
+    for mut rig in [Rig::with(config(), open_policy()), Rig::durable_with(config())] {
+        assert_eq!(rig.send_numbers("$delayed/60/noise", 300, 1), 44);
+        let other = rig.client("scheduler");
+        rig.send(other, &Packet::Publish(publish("$delayed/60/t", AtLeastOnce, 1, "x")));
+        assert_eq!(rig.received(other), ["PUBACK #1"]);
+    }
+}
+
+#[test]
+fn a_retained_message_is_charged_to_its_publisher_without_keeping_the_name() {
+    let mut rig = Rig::durable();
+    let pump = rig.client("pump");
+    rig.send(pump, &Packet::Publish(Publish { retain: true, ..publish("t", AtLeastOnce, 1, "x") }));
+    let kept = rig.retained.0.lock().unwrap()["t"].clone();
+    assert_eq!((kept.owner(), kept.author()), (crate::budget::Owner::of("pump", None), None));
+    assert_eq!(kept.publish().unwrap().payload, b"x");
+}
+
+/// How many of these subscriptions a new client is granted.
+fn granted(rig: &mut Rig, connect: Connect<'_>, count: usize) -> usize {
+    let at = rig.connect(connect);
+    (0..count).for_each(|it| rig.send(at, &subscribe(1, &format!("zwave/{it}/state"), AtMostOnce)));
+    rig.received(at).iter().filter(|it| *it == "SUBACK #1 0x00").count()
+}
+
+#[test]
+fn by_default_a_session_may_subscribe_to_20_000_topics() {
+    assert_eq!(granted(&mut Rig::new(), connect("home-assistant"), 20_000), 20_000);
+    assert_eq!(granted(&mut Rig::durable(), returning("home-assistant"), 20_000), 20_000);
+}
+
+#[test]
+fn a_session_with_very_many_subscriptions_leaves_a_thousand_to_every_other() {
+    for mut rig in rigs() {
+        let greedy = granted(&mut rig, returning("greedy"), 3_000);
+        assert!((1_400..2_100).contains(&greedy), "{greedy}");
+        assert_eq!(granted(&mut rig, returning("modest"), 1_001), 1_000);
+    }
+}
+
+#[test]
+fn a_client_that_forgets_one_acknowledgement_is_disconnected_and_gets_the_rest_on_its_return() {
+    for mut rig in [Rig::new(), Rig::durable()] {
+        let (to, from) = (rig.subscriber(returning("forgetful"), "t"), rig.client("from"));
+        rig.put(from, AtLeastOnce, 1, "0");
+        assert_eq!(rig.numbers(to), [0]);
+        let mut later = 0;
+        while !rig.is_closed(to) {
+            assert!(later < 65_535, "delivery has stopped silently");
+            later += 1;
+            rig.put(from, AtLeastOnce, 1, "1");
+            rig.bytes(from);
+            rig.bytes(to);
+            rig.send(to, &Packet::PubAck(ack(later as u16 + 1)));
+        }
+        assert!(later > 65_000 && rig.received(to)[0].starts_with("DISCONNECT 0x82"));
+        let to = rig.connect_returning("forgetful");
+        assert_eq!(rig.consume(to)[0], 0);
+    }
+}
+
+#[test]
+fn uncommitted_subscriptions_count_towards_the_budget() {
+    let [_, mut rig] = rigs();
+    let greedy = rig.connect(returning("greedy"));
+    rig.answers.sessions = false;
+    (0..3_000).for_each(|it| rig.send(greedy, &subscribe(1, &format!("t/{it}"), AtMostOnce)));
+    rig.resume_log();
+    assert!((1_400..2_100).contains(&rig.engine.counters().subscriptions));
+}

@@ -1,0 +1,38 @@
+//! Charges the subscriptions of an engine's sessions to the broker's total.
+
+use crate::budget::{Account, Load};
+
+/// The memory of a subscription in its session and in the routing tables, without its filter.
+pub(crate) const SUBSCRIPTION_BYTES: u64 = 256;
+
+/// The subscriptions of one engine.
+#[derive(Debug, Default)]
+pub(crate) struct SubscriptionAccount {
+    account: Account,
+    own: Load,
+}
+
+const fn cost(filter: &str) -> Load {
+    Load::one(SUBSCRIPTION_BYTES + filter.len() as u64)
+}
+
+impl SubscriptionAccount {
+    pub(crate) fn new(account: Account) -> Self {
+        Self { account, own: Load::default() }
+    }
+
+    pub(crate) fn add(&mut self, filter: &str) {
+        self.own = self.own + cost(filter);
+        self.account.report(self.own);
+    }
+
+    pub(crate) fn remove(&mut self, filter: &str) {
+        self.own = self.own - cost(filter);
+        self.account.report(self.own);
+    }
+
+    /// The memory of the subscriptions of all engines.
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.account.total(self.own).bytes
+    }
+}

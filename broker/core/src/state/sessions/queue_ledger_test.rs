@@ -1,0 +1,98 @@
+//! Tests the total queue limit against a count of what is stored, and across replicas.
+
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
+
+use crate::state::testing::*;
+use crate::state::{Operation, SHARDS};
+use crate::types::QoS;
+
+/// The size of the messages in all queues, each counted once.
+fn stored_bytes(machine: &Machine) -> u64 {
+    let mut messages = BTreeMap::new();
+    for shard in (0..SHARDS).map(|number| machine.store.sessions.shard_at(number)) {
+        let entries = shard.iter().flat_map(|record| record.queue.iter());
+        messages.extend(entries.filter_map(|it| Some((it.stored()?.key(), it.bytes()))));
+    }
+    messages.values().sum()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn each_payload_counts_once_and_a_replica_that_restarts_admits_the_same_messages(
+        devices in prop_oneof![Just(6_usize), Just(130)],
+        steps in proptest::collection::vec((0..8_u8, 0..6_usize, 1..3_000_usize), 1..80),
+    ) {
+        let (mut leader, mut replica) = (Machine::fleet(devices), Machine::fleet(devices));
+        leader.limits.bytes_total_max = 20_000;
+        for (kind, device, size) in steps {
+            let client_id = format!("d{device:04}");
+            let attachment = leader.store.sessions().holding(&client_id).map_or(0, |it| it.1);
+            let own = session(&client_id, attachment);
+            let topic = if kind < 2 { "all/x".to_owned() } else { format!("own/{client_id}/x") };
+            let message = message(&topic, &"x".repeat(size), QoS::AtLeastOnce);
+            let operation = match kind {
+                0..=2 => Operation::Publish {
+                    publisher: None,
+                    shards: u16::MAX,
+                    groups: Vec::new(),
+                    is_retained: false,
+                    message: crate::state::MessageForm::of(&message),
+                },
+                3 => Operation::Acknowledge { session: own, seqs: Vec::from_iter(1..size as u64 % 20) },
+                4 => detach(own, 0),
+                5 => Operation::Discard { client_id: &client_id },
+                6 => Operation::Expire { sessions_max: 1_000 },
+                _ => {
+                    replica.restore();
+                    continue;
+                }
+            };
+            let batch = leader.batch(&[operation]);
+            prop_assert_eq!(leader.apply(&batch).outcomes, replica.apply(&batch).outcomes);
+            for machine in [&leader, &replica] {
+                let counted = machine.store.control().queues.payload_bytes();
+                prop_assert_eq!(counted, stored_bytes(machine));
+            }
+        }
+        for client_id in (0..devices).map(|device| format!("d{device:04}")) {
+            prop_assert_eq!(leader.waiting(&client_id), replica.waiting(&client_id));
+        }
+    }
+}
+
+#[test]
+fn a_user_with_ever_more_sessions_leaves_room_for_the_sessions_of_others() {
+    let mut machine = Machine::fleet(256);
+    machine.limits.sessions_max = 256;
+    let mut attach = |username| {
+        let form = crate::state::AttachForm { username, ..attach_form("new") };
+        machine.one(Operation::Attach(form)) != crate::state::OperationOutcome::Full
+    };
+    assert_eq!([attach(Some("fleet")), attach(None)], [false, true]);
+    let replaced = machine.connect_device("d0000", true).outcomes;
+    assert_ne!(replaced, [crate::state::OperationOutcome::Full], "it needs no more room");
+}
+
+#[test]
+fn a_batch_carries_the_proposers_measurement() {
+    let mut machine = Machine::fleet(1);
+    machine.publish("all/x", "x", QoS::AtLeastOnce);
+    (machine.limits.messages_total_max, machine.limits.refuses) = (7, true);
+    let batch = machine.batch(&[Operation::Expire { sessions_max: 1 }]);
+    assert_eq!(batch.limits.payload_bytes, Some(stored_bytes(&machine)));
+    let encoded = [&batch.header().unwrap()[..], &batch.operations].concat();
+    assert_eq!(crate::state::SessionBatch::decode(&encoded.into()), Some(batch));
+}
+
+#[test]
+fn a_pending_broadcast_counts_once_before_and_after_a_session_has_it() {
+    let mut machine = Machine::fleet(130);
+    machine.publish("all/x", &"x".repeat(10_000), QoS::AtLeastOnce);
+    let before = machine.store.queued_bytes();
+    machine.publish("own/d0001/x", "", QoS::AtLeastOnce);
+    assert_eq!([before / 1_000, machine.store.queued_bytes() / 1_000], [10; 2]);
+}
