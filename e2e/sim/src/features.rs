@@ -39,6 +39,8 @@ pub(crate) struct Features {
     pub(crate) hook_fault: Option<HookFault>,
     /// The device registry, with presence subscribers.
     pub(crate) devices: bool,
+    /// Abandoned sessions fill the total queue limit.
+    pub(crate) neighbours: bool,
 }
 
 /// A message lifetime longer than any run, so that only a wrong clock reaches it.
@@ -72,6 +74,7 @@ impl Features {
                 .get(random.place(5))
                 .copied(),
             devices: random.percent(50),
+            neighbours: !in_memory && !archive && random.percent(60),
         }
     }
 }

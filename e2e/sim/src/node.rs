@@ -263,6 +263,11 @@ fn meta_config(random: &mut Random, features: Features, directory: &DataDirector
         retained_limits: RetainedLimits::default(),
         session_limits: SessionLimits {
             refuses: features.refusing_queues,
+            bytes_total_max: if features.neighbours {
+                crate::client::neighbour::TOTAL_BYTES
+            } else {
+                1 << 30
+            },
             ..SessionLimits::default()
         },
         cache_bytes_max: 2_000,

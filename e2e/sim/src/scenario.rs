@@ -5,8 +5,8 @@ use std::sync::Arc;
 use broker_core::types::QoS;
 
 use crate::client::{
-    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, oversleep,
-    publish, subscribe, wander, watch,
+    FOREVER_SECONDS, Numbers, PublisherPlan, SubscriberPlan, Topic, hurry, listen, neighbour,
+    oversleep, publish, subscribe, wander, watch,
 };
 use crate::cluster::Cluster;
 use crate::environment::{sleep, spawn};
@@ -74,7 +74,7 @@ pub(crate) fn start_subscribers(cluster: &Cluster, random: &mut Random, numbers:
 }
 
 /// Starts the clients that connect during faults: clean sessions, and new durable sessions with
-/// filters that no other client uses.
+/// filters that no other client uses, and careless neighbours.
 fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
     for (number, prefixes) in LATE_PREFIXES.iter().enumerate() {
         let client: Client = format!("{LATE}{number}").into();
@@ -87,6 +87,13 @@ fn start_late(cluster: &Cluster, random: &mut Random, numbers: &Numbers) {
             sleep(pause).await;
             subscribe(cluster, plan, random, numbers).await;
         });
+    }
+    if cluster.features.neighbours {
+        spawn(neighbour::crowd(
+            cluster.clone(),
+            Random::new(random.number(), "neighbour"),
+            numbers.clone(),
+        ));
     }
     for number in (0..LIVE_CLIENTS).filter(|_| cluster.features.visitors) {
         let client: Client = format!("{LIVE}{number}").into();

@@ -4,6 +4,7 @@ mod connect_race;
 mod connection;
 mod expired_session;
 mod live_subscriber;
+pub(crate) mod neighbour;
 mod offline_time;
 mod packet;
 pub(crate) mod presence;
