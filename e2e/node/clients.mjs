@@ -18,8 +18,8 @@ const expect = (condition, sentence) => {
 const within = (promise, what) =>
   Promise.race([promise, new Promise((_, fail) => setTimeout(() => fail(new Error(`${what}: not in time`)), WITHIN).unref())])
 
-const eventually = async (holds, what) => {
-  const deadline = Date.now() + WITHIN
+const eventually = async (holds, what, millis = WITHIN) => {
+  const deadline = Date.now() + millis
   while (!holds()) {
     expect(Date.now() < deadline, `${what}: not in time`)
     await new Promise((done) => setTimeout(done, 10))
@@ -201,6 +201,22 @@ const checks = {
     for (const device of [...members, sender]) await device.leave()
   },
 
+  // The library ignores the broker's Receive Maximum.
+  async burst(place) {
+    if (!place.name.startsWith(Object.keys(settings.urls)[0])) return
+    for (const qos of [1, 2]) {
+      const listener = await Device.in(place, `backend-${place.name}-${qos}`, {clean: false, expiry: 300})
+      await listener.subscribe(own(place, `burst/${qos}`))
+      const sender = await Device.in(place, `gateway-${place.name}`)
+      const numbers = [...Array(3000).keys()]
+      const sent = Promise.all(numbers.map((n) => sender.client.publishAsync(own(place, `burst/${qos}`), `${n}`, {qos})))
+      for (const n of numbers) expect((await listener.receive()).payload === `${n}`, `QoS ${qos}: message ${n}`)
+      await within(sent, "the acknowledgements")
+      await sender.leave()
+      await listener.leave()
+    }
+  },
+
   async refusals(place) {
     const refusal = async (options) => new Device(place, `refused-${place.name}`, options).answered.then(() => null, (error) => error)
     const wrong = await within(refusal({password: "wrong"}), "a refusal")
@@ -230,7 +246,32 @@ const checks = {
   },
 }
 
+// Clients with the default reconnection settings arrive while the brokers in `settings.paused` are stopped for ten seconds.
+async function lostQuorum() {
+  const after = (millis) => new Promise((done) => setTimeout(done, millis))
+  const urls = Object.values(settings.urls)
+  const acknowledged = new Set()
+  const clients = [...Array(24).keys()]
+  settings.paused.forEach((pid) => process.kill(pid, "SIGSTOP"))
+  for (const n of clients) {
+    void after(n * 150).then(() => {
+      const client = mqtt.connect(urls[n % urls.length], {
+        ca, clientId: `pump-17-${n}`, clean: false, protocolVersion: 4 + n % 2, username: settings.username, password: settings.password,
+        properties: {sessionExpiryInterval: 300},
+      })
+      client.on("error", (error) => console.error(`client ${n}: ${error.message}`))
+      const publish = () => client.publish("fleet/pump-17/telemetry/quorum", `${n}`, {qos: 1}, (error) => error ? publish() : acknowledged.add(n))
+      publish()
+    })
+  }
+  await after(10_000)
+  settings.paused.forEach((pid) => process.kill(pid, "SIGCONT"))
+  await eventually(() => acknowledged.size === clients.length, "all clients reconnect and publish", 6 * WITHIN)
+  process.exit(0)
+}
+
 const check = process.argv[2]
+if (check === "lost_quorum") await lostQuorum()
 for (const [transport, url] of Object.entries(settings.urls)) {
   for (const version of [4, 5]) {
     const place = {name: `${transport}-${version}`, url, version}
