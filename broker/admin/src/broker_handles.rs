@@ -44,6 +44,8 @@ pub struct AdminParts {
     pub listeners: Vec<(String, Arc<ListenerCounters>)>,
     /// Connection counts and limits.
     pub admission: Arc<Admission>,
+    /// The limits that the workers share.
+    pub budgets: broker_core::engine::Budgets,
     /// The memory budget.
     pub memory: Arc<MemoryCounters>,
     /// Whether the broker accepts clients.

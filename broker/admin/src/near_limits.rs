@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use broker_admin_api::{Fill, LimitUser, NearLimit};
 use broker_core::admin_scan::{DelayedKey, HeldMessage};
-use broker_core::budget::{Holding, LargestUsers, Load};
+use broker_core::budget::{Budget, Holding, LargestUsers, Load, SUBSCRIPTION_BYTES, SessionLoad};
 use broker_core::engine::Inspector;
+
 use broker_core::types::Millis;
+use broker_policy::team::TeamId;
 use tokio::time::Instant;
 
 use super::api_error::ApiError;
@@ -40,10 +42,30 @@ enum Store {
     DurableDelayed,
     MemoryDelayed,
     Wills,
+    Subscriptions,
+    Groups,
 }
 
-/// Each limit's store, whether it is in bytes, its name and its use.
-fn limits(context: &AdminContext) -> Vec<(Store, bool, &'static str, Fill)> {
+impl Store {
+    /// The names of its limits in items and in bytes.
+    const fn names(self) -> [&'static str; 2] {
+        match self {
+            Self::Sessions => ["durable sessions"; 2],
+            Self::DurableQueues | Self::MemoryQueues => ["queued messages", "queued bytes"],
+            Self::Retained => ["retained messages", "retained bytes"],
+            Self::DurableDelayed | Self::MemoryDelayed => ["delayed messages", "delayed bytes"],
+            Self::Wills => ["will bytes"; 2],
+            Self::Subscriptions => ["subscription bytes"; 2],
+            Self::Groups => ["consumer groups"; 2],
+        }
+    }
+}
+
+/// A store, whether the limit is in bytes, and the team if it is a quota.
+type Limit = (Store, bool, Option<TeamId>);
+
+/// Each store's use and limit. A limit of 0 does not apply.
+fn totals(context: &AdminContext) -> [(Store, Load, Load); 9] {
     let (config, state) = (&context.config, context.meta.state());
     let (sessions, totals, kept) =
         (config.sessions, state.totals(), context.meta.retained().totals());
@@ -53,50 +75,79 @@ fn limits(context: &AdminContext) -> Vec<(Store, bool, &'static str, Fill)> {
         engines.fold(Load::default(), |sum, it| sum + load(it.delayed_messages, it.delayed_bytes));
     let queued_max = |bytes| load(sessions.queued_messages_total_max, bytes);
     let delayed_max = load(config.delayed.messages_max.into(), config.delayed.bytes_max);
-    let (queues, delays) =
-        (["queued messages", "queued bytes"], ["delayed messages", "delayed bytes"]);
-    let stores = [
-        (
-            Store::Sessions,
-            ["durable sessions"; 2],
-            load(totals.sessions, 0),
-            load(sessions.durable_max, 0),
-        ),
-        (Store::DurableQueues, queues, state.queue_use(), queued_max(sessions.durable_bytes_max)),
-        (
-            Store::MemoryQueues,
-            queues,
-            super::resource_usage::in_memory(context),
-            queued_max(sessions.queued_bytes_total_max),
-        ),
-        (
-            Store::Retained,
-            ["retained messages", "retained bytes"],
-            load(kept.messages, kept.bytes),
-            load(config.retained.messages_max, config.retained.bytes_max),
-        ),
-        (
-            Store::DurableDelayed,
-            delays,
-            load(totals.delayed_messages, totals.delayed_bytes),
-            delayed_max,
-        ),
-        (Store::MemoryDelayed, delays, delayed, delayed_max),
-        (
-            Store::Wills,
-            ["will bytes"; 2],
-            load(0, state.wills().totals().1),
-            load(0, sessions.queued_bytes_total_max / 2),
-        ),
-    ];
-    let both =
-        |(store, [of_count, of_bytes], used, max): (Store, [&'static str; 2], Load, Load)| {
-            [
-                (store, false, of_count, Fill { used: used.count, max: max.count }),
-                (store, true, of_bytes, Fill { used: used.bytes, max: max.bytes }),
-            ]
-        };
-    stores.into_iter().flat_map(both).collect()
+    let (half, groups) = (load(0, sessions.queued_bytes_total_max / 2), state.undeclared_groups());
+    let subscribed = sessions
+        .subscriptions_max
+        .is_none()
+        .then(|| context.budgets.subscription_bytes(Some(&state)));
+    let in_memory = super::resource_usage::in_memory(context);
+    let retained_max = load(config.retained.messages_max, config.retained.bytes_max);
+    [
+        (Store::Sessions, load(totals.sessions, 0), load(sessions.durable_max, 0)),
+        (Store::DurableQueues, state.queue_use(), queued_max(sessions.durable_bytes_max)),
+        (Store::MemoryQueues, in_memory, queued_max(sessions.queued_bytes_total_max)),
+        (Store::Retained, load(kept.messages, kept.bytes), retained_max),
+        (Store::DurableDelayed, load(totals.delayed_messages, totals.delayed_bytes), delayed_max),
+        (Store::MemoryDelayed, delayed, delayed_max),
+        (Store::Wills, load(0, state.wills().totals().1), half),
+        (Store::Subscriptions, load(0, subscribed.unwrap_or(0)), half),
+        (Store::Groups, groups.used, groups.limit),
+    ]
+}
+
+/// A team's use and limit in a store with this total limit.
+fn quota(
+    context: &AdminContext,
+    (team, percent): (TeamId, u8),
+    store: Store,
+    total: Load,
+) -> Option<Budget> {
+    let state = context.meta.state();
+    let ([sessions, wills, delayed], [queued, waiting]) =
+        (state.of_team(team), context.budgets.of_team(team));
+    let used = match store {
+        Store::DurableQueues => {
+            return Some(Budget::of_team(state.team_uses().get(&team)?.load(), total, percent));
+        }
+        Store::MemoryQueues => return Some(Budget::of_team(queued, total, percent)),
+        Store::Sessions => sessions,
+        Store::Retained => context.meta.retained().of_team(team),
+        Store::DurableDelayed => delayed,
+        Store::MemoryDelayed => waiting,
+        Store::Wills => wills,
+        Store::Subscriptions | Store::Groups => return None,
+    };
+    Some(Budget { used, limit: total.percent(percent) })
+}
+
+/// The limits and quotas that are nearly reached, without their users.
+fn near_limits(context: &AdminContext) -> Vec<(Limit, NearLimit)> {
+    let (policy, mut near) = (context.records.current(), Vec::new());
+    for (store, used, limit) in totals(context) {
+        let quotas = policy.team_quotas().iter().filter_map(|(id, it)| {
+            Some((
+                Some((id, it.namespace.as_str())),
+                quota(context, (id, it.percent), store, limit)?,
+            ))
+        });
+        for (team, Budget { used, limit }) in
+            [(None, Budget { used, limit })].into_iter().chain(quotas)
+        {
+            let (id, namespace) = team.unzip();
+            for (is_in_bytes, used, max) in
+                [(false, used.count, limit.count), (true, used.bytes, limit.bytes)]
+            {
+                let (name, usage) = (store.names()[usize::from(is_in_bytes)], Fill { used, max });
+                if usage.percent() >= Some(NearLimit::PERCENT) {
+                    near.push((
+                        (store, is_in_bytes, id),
+                        NearLimit::new(name, namespace, usage, Vec::new()),
+                    ));
+                }
+            }
+        }
+    }
+    near
 }
 
 struct Finding {
@@ -107,27 +158,25 @@ struct Finding {
 
 /// Keeps [`NearLimits`] up to date, and logs them.
 pub(super) async fn watch(context: AdminContext) {
-    let mut findings = BTreeMap::<(Store, bool), Finding>::new();
+    let mut findings = BTreeMap::<Limit, Finding>::new();
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         let mut earlier = std::mem::take(&mut findings);
-        for (store, is_in_bytes, limit, usage) in limits(&context) {
-            if usage.percent() < Some(NearLimit::PERCENT) {
-                continue;
-            }
-            let (now, known) = (Instant::now(), earlier.remove(&(store, is_in_bytes)));
+        for (limit, mut near) in near_limits(&context) {
+            let (now, known, usage) = (Instant::now(), earlier.remove(&limit), near.usage);
             let is_reached = |usage: Fill| usage.used >= usage.max;
             let known = known.filter(|it| is_reached(it.near.usage) >= is_reached(usage));
             let logged_at =
                 known.as_ref().map(|it| it.logged_at).filter(|at| now - *at < LOG_EVERY);
             let (largest, named_at) = match known.filter(|it| now - it.named_at < NAMES_KEPT) {
                 Some(known) => (known.near.largest, known.named_at),
-                None => (largest(&context, store, is_in_bytes).await.unwrap_or_default(), now),
+                None => (largest(&context, limit).await.unwrap_or_default(), now),
             };
-            let near = NearLimit::new(limit, usage, largest);
+            near.largest = largest;
             if logged_at.is_none() {
                 tracing::warn!(
-                    limit,
+                    limit = near.limit,
+                    team = near.team,
                     used = usage.used,
                     max = usage.max,
                     largest_users = %near.largest_text(),
@@ -136,7 +185,7 @@ pub(super) async fn watch(context: AdminContext) {
                 );
             }
             let logged_at = logged_at.unwrap_or(now);
-            findings.insert((store, is_in_bytes), Finding { near, named_at, logged_at });
+            findings.insert(limit, Finding { near, named_at, logged_at });
         }
         *context.near_limits.0.lock().unwrap_or_else(PoisonError::into_inner) =
             findings.values().map(|it| it.near.clone()).collect();
@@ -149,22 +198,27 @@ fn held(message: HeldMessage<'_>) -> Holding<'_> {
 
 async fn largest(
     context: &AdminContext,
-    store: Store,
-    is_in_bytes: bool,
+    (store, is_in_bytes, team): Limit,
 ) -> Result<Vec<LimitUser>, ApiError> {
+    const QUEUE: SessionLoad = |queue, _| queue;
+    const SUBSCRIPTIONS: SessionLoad = |_, count| Load { count, bytes: count * SUBSCRIPTION_BYTES };
     let (state, retained) = (context.meta.state(), context.meta.retained());
     let policy = context.records.current();
     let scan = move || {
-        let mut users = LargestUsers::new(is_in_bytes);
+        let mut users = LargestUsers::new(is_in_bytes, team);
         match store {
-            Store::Sessions => state.show_sessions(|_| Load::one(0), |it| users.add(it)),
-            Store::DurableQueues => state.show_sessions(|queue| queue, |it| users.add(it)),
-            Store::Retained => {
-                retained.show_holdings(|it| users.add(it));
+            Store::Sessions => state.show_sessions(|_, _| Load::one(0), |it| users.add(it)),
+            Store::DurableQueues => state.show_sessions(QUEUE, |it| users.add(it)),
+            Store::Subscriptions => state.show_sessions(SUBSCRIPTIONS, |it| users.add(it)),
+            Store::Retained | Store::Groups => {
+                match store {
+                    Store::Groups => state.show_groups(|it| users.add(it)),
+                    _ => retained.show_holdings(|it| users.add(it)),
+                }
                 for name in policy.clients().map(|it| it.username.as_str()) {
                     users.identify(Holding::of(name, Some(name), Load::default()));
                 }
-                state.show_sessions(|queue| queue, |it| users.identify(it));
+                state.show_sessions(QUEUE, |it| users.identify(it));
             }
             Store::DurableDelayed => {
                 let mut next = Some(FIRST_DELAYED);
@@ -181,13 +235,19 @@ async fn largest(
     let users = match store {
         Store::MemoryQueues => {
             on_workers(context, users, 0, |it, _, users, from| {
-                it.show_queues(from, |it| users.add(it))
+                it.show_sessions(from, QUEUE, |it| users.add(it))
             })
             .await?
         }
-        Store::Retained => {
+        Store::Subscriptions => {
             on_workers(context, users, 0, |it, _, users, from| {
-                it.show_queues(from, |it| users.identify(it))
+                it.show_sessions(from, SUBSCRIPTIONS, |it| users.add(it))
+            })
+            .await?
+        }
+        Store::Retained | Store::Groups => {
+            on_workers(context, users, 0, |it, _, users, from| {
+                it.show_sessions(from, QUEUE, |it| users.identify(it))
             })
             .await?
         }

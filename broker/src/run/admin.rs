@@ -86,6 +86,7 @@ pub(super) fn parts(
         files: broker.policy.clone().map(|files| Arc::new(files) as _),
         listeners,
         admission: Arc::clone(&watch.admission),
+        budgets: broker.workers.budgets.clone(),
         memory: Arc::clone(&watch.counters),
         gate,
     }

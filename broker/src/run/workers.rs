@@ -83,6 +83,7 @@ pub(super) struct Workers {
     handles: Arc<[WorkerHandle]>,
     threads: Vec<JoinHandle<io::Result<()>>>,
     logins: Arc<Logins>,
+    pub(super) budgets: broker_core::engine::Budgets,
     pub(super) http: Arc<worker::HttpShared>,
     pub(super) schemas: ActiveSchemas,
     pub(super) extensions: broker_kinds::extensions::ActiveExtensions,
@@ -96,7 +97,7 @@ impl Workers {
         handles: Arc<[WorkerHandle]>,
         inboxes: Inboxes,
     ) -> Result<Self, StartError> {
-        let hub = shared.hub.clone();
+        let (hub, budgets) = (shared.hub.clone(), shared.engine.budgets.clone());
         let threads = handles
             .iter()
             .zip(inboxes)
@@ -104,7 +105,7 @@ impl Workers {
             .collect::<io::Result<_>>()
             .map_err(|source| StartError::Thread { name: "worker", source })?;
         let WorkerShared { logins, http, schemas, extensions, .. } = shared;
-        Ok(Self { handles, threads, logins, http, schemas, extensions, hub })
+        Ok(Self { budgets, handles, threads, logins, http, schemas, extensions, hub })
     }
 
     pub(super) fn logins(&self) -> Arc<Logins> {
@@ -175,8 +176,9 @@ mod tests {
         threads: Vec<JoinHandle<io::Result<()>>>,
         hub: mpsc::Sender<ToHub>,
     ) -> String {
-        let (logins, http, schemas, extensions) = Default::default();
-        let mut workers = Workers { handles, threads, logins, http, schemas, extensions, hub };
+        let (logins, http, schemas, extensions, budgets) = Default::default();
+        let mut workers =
+            Workers { handles, threads, logins, http, schemas, extensions, budgets, hub };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         runtime.block_on(workers.failure())
     }

@@ -82,10 +82,13 @@ impl Worker {
 
     /// Writes the socket's pending engine and TLS output without blocking.
     pub(super) fn write(self: &Rc<Self>, socket: &Rc<Socket>) {
-        if socket.phase() == Phase::Gone || socket.awaits_room.get() {
+        if socket.phase() == Phase::Gone {
             return;
         }
         let connection = socket.connection;
+        if socket.awaits_room.get() {
+            return self.engine.borrow_mut().output_blocked(connection);
+        }
         loop {
             let engine = self.engine.borrow();
             let output = engine.output(connection);
@@ -107,6 +110,7 @@ impl Worker {
                     self.engine.borrow_mut().output_written(self.now(), connection, bytes);
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    self.engine.borrow_mut().output_blocked(connection);
                     return write_when_there_is_room(self, socket);
                 }
                 Err(error) => return self.write_failed(socket, error.kind()),

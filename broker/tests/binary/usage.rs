@@ -73,3 +73,16 @@ fn a_limit_that_is_reached_names_its_largest_users_in_the_status_and_the_log() {
         "{line}"
     );
 }
+
+#[test]
+fn the_limit_of_subscriptions_names_its_largest_users() {
+    let broker = Broker::founded_with(|raw| raw.sessions.queued_bytes_total_max = 2 << 20);
+    let mut client = broker.plain("requester");
+    let filter = |number| format!("replies/{number}/{}", "x".repeat(1_000));
+    (0..800).for_each(|number| client.subscribe(&filter(number), 0));
+    eventually("the status names the user", || {
+        let near = broker.status().near_limits.pop()?;
+        (near.limit == "subscription bytes" && near.largest_text().contains("requester"))
+            .then_some(())
+    });
+}

@@ -51,6 +51,7 @@ fn session(payload: &[u8]) -> SessionBatch {
         origin,
         now: Millis(1),
         limits: Default::default(),
+        teams: Default::default(),
         operations: operations.into(),
     }
 }

@@ -74,6 +74,12 @@ spec:
                           -
                             message: "must be the name of one namespace: lower-case letters, digits and -"
                             rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                      quotaPercent:
+                        description: "The percentage of each limit on queues, durable sessions, wills, and retained and delayed\nmessages that its clients may use; default: no quota."
+                        format: "int32"
+                        maximum: 100.0
+                        minimum: 1.0
+                        type: "integer"
                       topicPrefixes:
                         description: "The topics that its MqttAcls control: each of these, and all levels below it."
                         items:

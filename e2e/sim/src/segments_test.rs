@@ -56,7 +56,13 @@ fn entry(index: u64) -> CommandBatch {
     let (limits, operations) = (Default::default(), operations.into());
     let commands = [
         Command::RaiseFeatureLevel { level: if index < 8 { 5 } else { FEATURE_LEVEL_MAX } },
-        Command::Sessions(SessionBatch { origin, now: Millis(1), limits, operations }),
+        Command::Sessions(SessionBatch {
+            origin,
+            now: Millis(1),
+            limits,
+            teams: Default::default(),
+            operations,
+        }),
     ];
     CommandBatch::new(Default::default(), &commands.map(|command| command.encode().unwrap()))
 }

@@ -14,7 +14,7 @@ const TEAM: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttUser, metada
 const ALLOWED: &str = "allowedNamespaces: [{name: paint, topicPrefixes: [paint]}]";
 
 #[test]
-fn a_team_publishes_below_its_prefix_until_its_namespace_is_removed() {
+fn a_team_publishes_below_its_prefix_and_within_its_quota_until_its_namespace_is_removed() {
     let Some(mut env) = LocalFixture::with_one_broker() else { return };
     env.write("team.yaml", TEAM);
     env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));
@@ -36,7 +36,17 @@ fn a_team_publishes_below_its_prefix_until_its_namespace_is_removed() {
     assert!(says(&format!("{pump} $share/paint.workers/{filter}"), "MqttAcl paint/booth"));
     assert!(says(&format!("{pump} $share/workers/{filter}"), "k8s:team/paint"));
 
-    env.edit("cluster.yaml", ALLOWED, "");
+    let quota = ALLOWED.replace("]}]", "], quotaPercent: 20}]\n  retained: {messagesMax: 10}");
+    env.edit("cluster.yaml", ALLOWED, &quota);
+    let retains = |topic| publishes(&format!("--qos 1 --retain paint/{topic}"));
+    env.until("it has used its quota", || {
+        retains(1)
+            && retains(2)
+            && says("why", "Team paint uses 100 % of its limit of retained messages")
+    });
+    assert!(!retains(3) && retains(1));
+
+    env.edit("cluster.yaml", &quota, "");
     env.until("it is refused", || !publishes("paint/1"));
     assert!(says("-n paint why user/pump-17", "NamespaceNotAllowed"));
     env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));

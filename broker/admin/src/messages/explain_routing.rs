@@ -234,7 +234,8 @@ fn retained(
     payload: &[u8],
 ) -> WayRetained {
     let meta = &context.meta;
-    let owner = meta.state().has_feature(Feature::Reserves).then_some(author);
+    let policy = context.records.current();
+    let owner = meta.state().has_feature(Feature::Reserves).then(|| (author, policy.team_quotas()));
     if payload.is_empty() {
         WayRetained::Removed
     } else if meta.state().is_disk_low()

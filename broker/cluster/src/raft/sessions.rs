@@ -93,7 +93,7 @@ impl<E: Environment> SessionProposer<E> {
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
         let limits = self.state.limits_to_propose(self.limits);
-        let batch = SessionBatch { origin, now, limits, operations };
+        let batch = SessionBatch { origin, now, limits, teams: self.state.team_uses(), operations };
         // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use broker_admin_api::LimitUser;
 use broker_policy::realm::name_of;
+use broker_policy::team::TeamId;
 
 use super::{Load, NameHash, Owner};
 
@@ -13,6 +14,9 @@ const TRACKED_MAX: usize = 16_384;
 const NAMED_MAX: usize = 3;
 /// Longer names are cut.
 const NAME_CHARS_MAX: usize = 128;
+
+/// What a session holds of a limit, given its queue and the number of its subscriptions.
+pub type SessionLoad = fn(Load, u64) -> Load;
 
 /// An item in a shared store.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +52,7 @@ struct Total {
 #[derive(Debug)]
 pub struct LargestUsers {
     is_in_bytes: bool,
+    team: Option<TeamId>,
     users: HashMap<NameHash, Total>,
 }
 
@@ -56,16 +61,16 @@ fn cut(name: &str) -> String {
 }
 
 impl LargestUsers {
-    /// For a limit in bytes, or in items.
+    /// For a limit in bytes or in items, and for everyone or one team's quota.
     #[must_use]
-    pub fn new(is_in_bytes: bool) -> Self {
-        Self { is_in_bytes, users: HashMap::new() }
+    pub fn new(is_in_bytes: bool, team: Option<TeamId>) -> Self {
+        Self { is_in_bytes, team, users: HashMap::new() }
     }
 
     /// Counts an item.
     pub fn add(&mut self, Holding { owner, label, load }: Holding<'_>) {
         let amount = if self.is_in_bytes { load.bytes } else { load.count };
-        if amount == 0 {
+        if amount == 0 || self.team.is_some_and(|team| team != owner.team) {
             return;
         }
         if self.users.len() >= TRACKED_MAX {
@@ -116,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_largest_users_and_their_main_clients_are_found_among_very_many() {
-        let mut all = LargestUsers::new(true);
+        let mut all = LargestUsers::new(true, None);
         for number in 0..3 * TRACKED_MAX {
             let device = format!("device-{number}");
             all.add(Holding::of(&device, Some(&device), Load::one(10)));
@@ -136,7 +141,7 @@ mod tests {
     #[test]
     fn an_item_without_names_is_known_by_its_topic_and_by_a_session_of_its_owner() {
         let named = |session: Option<Holding<'_>>| {
-            let mut all = LargestUsers::new(false);
+            let mut all = LargestUsers::new(false, None);
             all.add(Holding::on_topic(Owner::of("pump", Some("fleet")), "log/1", Load::one(5)));
             session.into_iter().for_each(|it| all.identify(it));
             all.finish()[0].to_string()

@@ -9,10 +9,13 @@ mod pool;
 
 use std::ops::{Add, Sub};
 
-pub use largest::{Holding, LargestUsers};
+pub use largest::{Holding, LargestUsers, SessionLoad};
 pub use owners::NameHash;
 pub(crate) use owners::{Owner, Owners};
 pub(crate) use pool::{Account, Pool};
+
+/// The memory of a subscription in its session and in the routing tables, without its filter.
+pub const SUBSCRIPTION_BYTES: u64 = 256;
 
 /// The first allowance is the limit divided by this.
 const SMALL: u64 = 16;
@@ -33,6 +36,13 @@ impl Load {
     #[must_use]
     pub const fn one(bytes: u64) -> Self {
         Self { count: 1, bytes }
+    }
+
+    /// This percentage of a limit.
+    #[must_use]
+    pub fn percent(self, percent: u8) -> Self {
+        let part = |all| u64::try_from(u128::from(all) * u128::from(percent) / 100).unwrap_or(all);
+        Self { count: part(self.count), bytes: part(self.bytes) }
     }
 }
 
@@ -64,11 +74,20 @@ pub(crate) enum Reserve {
 /// A shared limit and its use, including the item that asks for admission. The default admits all.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Budget {
-    pub(crate) used: Load,
-    pub(crate) limit: Load,
+    /// The use.
+    pub used: Load,
+    /// The limit, without its reserves.
+    pub limit: Load,
 }
 
 impl Budget {
+    /// The budget of a team's queues, whose reserves lie within its percentage of the total limit.
+    #[must_use]
+    pub fn of_team(used: Load, total: Load, percent: u8) -> Self {
+        let Load { count, bytes } = total.percent(percent);
+        Self { used, limit: Load { count: count / 3 * 2, bytes: bytes / 3 * 2 } }
+    }
+
     /// Whether the limit is not exceeded.
     #[inline]
     pub(crate) const fn is_within_limit(&self) -> bool {

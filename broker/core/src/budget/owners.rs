@@ -1,6 +1,7 @@
-//! Counts what each client and user keeps in a store that all of them share. Pure.
+//! Counts what each client, user and team keeps in a store that all of them share. Pure.
 
 use broker_policy::realm::name_of;
+use broker_policy::team::{Quotas, TeamId};
 
 use super::{Budget, Load, Reserve};
 use crate::sorted_list::Sorted;
@@ -34,65 +35,93 @@ impl NameHash {
     }
 }
 
-/// Who an item is charged to. The default stands for the broker itself, and for unknown clients.
+/// Who an item is charged to. Default values stand for nobody, as in the broker's own messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) client: NameHash,
     pub(crate) user: NameHash,
+    pub(crate) team: TeamId,
 }
 
 impl Owner {
     pub(crate) fn of(client_id: &str, username: Option<&str>) -> Self {
-        Self { client: NameHash::of(client_id), user: NameHash::of_user(username) }
-    }
-
-    fn names(self) -> impl Iterator<Item = NameHash> {
-        [self.user].into_iter().chain((self.client != self.user).then_some(self.client))
+        let team = TeamId::of(client_id, username);
+        Self { client: NameHash::of(client_id), user: NameHash::of_user(username), team }
     }
 
     /// The owner of an item of which a client has only one, such as its session. That is its user.
     /// A device that is its own user is always small, so it needs no entry.
-    pub(crate) fn of_single(client_id: &str, username: Option<&str>) -> Option<Self> {
-        let user = (name_of(username) != Some(client_id)).then(|| NameHash::of_user(username))?;
-        Some(Self { client: user, user })
+    pub(crate) fn of_single(client_id: &str, username: Option<&str>) -> Self {
+        let user = (name_of(username) != Some(client_id)).then(|| NameHash::of_user(username));
+        Self { user: user.unwrap_or_default(), team: TeamId::of_name(client_id), ..Self::default() }
+    }
+
+    fn accounts(self) -> impl Iterator<Item = Key> {
+        let client = (self.client != self.user).then_some(Key::Name(self.client));
+        let all = [Key::Name(self.user), Key::Team(self.team)].into_iter().chain(client);
+        all.filter(|key| !matches!(key, Key::Name(NameHash(0)) | Key::Team(TeamId(0))))
     }
 }
 
-/// The use of one store, by client and by user. Clones share their entries.
+/// Teams are kept apart, because a client can choose an ID with any hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Name(NameHash),
+    Team(TeamId),
+}
+
+/// The use of one store, by client, user and team. Clones share their entries.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Owners(Sorted<(NameHash, Load)>);
+pub(crate) struct Owners(Sorted<(Key, Load)>);
 
 impl Owners {
-    pub(crate) fn held(&self, name: NameHash) -> Load {
-        self.0.value(&name).copied().unwrap_or_default()
+    fn held(&self, key: Key) -> Load {
+        self.0.value(&key).copied().unwrap_or_default()
     }
 
-    pub(crate) fn add(&mut self, owner: impl Into<Option<Owner>>, item: Load) {
-        for name in owner.into().into_iter().flat_map(Owner::names) {
-            self.0.set(&name, self.held(name) + item);
-        }
+    pub(crate) fn of_team(&self, team: TeamId) -> Load {
+        self.held(Key::Team(team))
     }
 
-    pub(crate) fn remove(&mut self, owner: impl Into<Option<Owner>>, item: Load) {
-        for name in owner.into().into_iter().flat_map(Owner::names) {
-            match self.held(name) - item {
-                Load { count: 0, .. } => _ = self.0.take(&name),
-                left => self.0.set(&name, left),
+    pub(crate) fn add(&mut self, owner: Owner, item: Load) {
+        owner.accounts().for_each(|key| self.0.set(&key, self.held(key) + item));
+    }
+
+    pub(crate) fn remove(&mut self, owner: Owner, item: Load) {
+        for key in owner.accounts() {
+            match self.held(key) - item {
+                Load { count: 0, .. } => _ = self.0.take(&key),
+                left => self.0.set(&key, left),
             }
         }
+    }
+
+    /// Whether the team may add this much. A quota applies only to an amount that grows.
+    pub(crate) fn fits_quota(
+        &self,
+        quotas: &Quotas,
+        team: TeamId,
+        more: Load,
+        limit: Load,
+    ) -> bool {
+        quotas.percent(team).is_none_or(|percent| {
+            let (used, quota) = (self.of_team(team) + more, limit.percent(percent));
+            (more.count == 0 || used.count <= quota.count)
+                && (more.bytes == 0 || used.bytes <= quota.bytes)
+        })
     }
 
     /// Whether the owner may add an item: because its client, or its whole user, holds little.
     pub(crate) fn admits(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
         budget.is_within_limit()
-            || budget.admits(self.held(owner.client) + item, Reserve::Common)
-            || budget.admits(self.held(owner.user) + item, Reserve::Last)
+            || budget.admits(self.held(Key::Name(owner.client)) + item, Reserve::Common)
+            || budget.admits(self.held(Key::Name(owner.user)) + item, Reserve::Last)
     }
 
     /// Like [`Self::admits`], for the result of [`Owner::of_single`].
-    pub(crate) fn admits_single(&self, budget: &Budget, owner: Option<Owner>, item: Load) -> bool {
-        let held = || owner.map_or_else(Load::default, |it| self.held(it.user));
-        budget.is_within_limit() || budget.admits(held() + item, Reserve::Common)
+    pub(crate) fn admits_single(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
+        budget.is_within_limit()
+            || budget.admits(self.held(Key::Name(owner.user)) + item, Reserve::Common)
     }
 }
 

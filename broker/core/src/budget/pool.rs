@@ -19,8 +19,19 @@ struct Totals {
 impl Pool {
     /// The sum of what the engines last reported.
     #[inline]
-    fn load(&self) -> Load {
+    pub(crate) fn load(&self) -> Load {
         Load { count: self.0.count.load(Relaxed), bytes: self.0.bytes.load(Relaxed) }
+    }
+
+    /// Adds a load that belongs to no account.
+    pub(crate) fn add(&self, load: Load) {
+        self.0.count.fetch_add(load.count, Relaxed);
+        self.0.bytes.fetch_add(load.bytes, Relaxed);
+    }
+
+    /// The opposite of [`Self::add`].
+    pub(crate) fn subtract(&self, load: Load) {
+        self.add(Load { count: load.count.wrapping_neg(), bytes: load.bytes.wrapping_neg() });
     }
 
     /// The number of engines.

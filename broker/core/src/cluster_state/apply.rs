@@ -195,7 +195,7 @@ impl ClusterState {
                 }
                 Command::Checksum => Outcome::Checksum,
                 Command::Retain(change) => {
-                    retain(&mut retained, change, limits, self.feature_level)
+                    retain(&mut retained, change, limits, self.feature_level, &self.records.policy)
                 }
                 Command::DeleteRetained(topic) => retained.delete(&topic),
                 Command::ExpireRetained { now, messages_max } => {
@@ -238,6 +238,7 @@ impl ClusterState {
         }
         drop(retained);
         if self.policy().serial() != serial {
+            self.replicated.follow_quotas(self.policy().team_quotas());
             effects.push(Effect::PolicyChanged);
         }
         let scope = if is_structural { Scope::Structure } else { Scope::Messages };
@@ -265,7 +266,7 @@ fn apply_sessions(
 
     let mut retain = |change| {
         matches!(
-            retain(&mut retained.borrow_mut(), change, limits, feature_level),
+            retain(&mut retained.borrow_mut(), change, limits, feature_level, policy),
             Outcome::Retained
         )
     };
@@ -302,12 +303,13 @@ fn retain(
     change: crate::retained::RetainedChange,
     limits: RetainedLimits,
     feature_level: u16,
+    policy: &Policy,
 ) -> Outcome {
     let has_births = Feature::BirthHistory.is_in(feature_level);
-    let has_reserve = Feature::Reserves.is_in(feature_level);
+    let quotas = Feature::Reserves.is_in(feature_level).then(|| policy.team_quotas());
     let is_birth = has_births && change.topic.starts_with("$sparkplug/certificates/");
     let superseded = is_birth.then(|| change.topic.clone());
-    let Err(refusal) = retained.apply(change, limits, has_reserve) else {
+    let Err(refusal) = retained.apply(change, limits, quotas) else {
         return Outcome::Retained;
     };
     if let Some(topic) = superseded {

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use broker_policy::team::{Quotas, TeamId};
+
 use super::command::{Outcome, RetainedLimits};
 use super::retained_journal::Journal;
 use crate::budget::{Budget, Holding, Load, Owner, Owners};
@@ -59,6 +61,9 @@ pub enum RetainedRefusal {
         /// The limit.
         max: u64,
     },
+    /// The publisher's team has used its quota.
+    #[error("the team's quota of retained messages is used: raise its quotaPercent or clear some")]
+    Quota,
 }
 
 #[derive(Debug, Default)]
@@ -107,19 +112,25 @@ impl RetainedStore {
         items.map(|item| Arc::clone(&item.message)).collect()
     }
 
-    /// Whether the limits would let this message be retained.
+    /// Whether the limits would let this message be retained. Below feature level 10, nobody is charged.
     #[must_use]
     pub fn has_room(
         &self,
         message: &RetainedMessage,
         limits: RetainedLimits,
-        author: Option<Author<'_>>,
+        charged: Option<(Author<'_>, &Quotas)>,
     ) -> bool {
-        let owned = author
+        let owned = charged
             .iter()
-            .fold(message.clone(), |it, by| it.owned_by(Owner::of(by.client_id, by.username)));
+            .fold(message.clone(), |it, (by, _)| it.owned_by(Owner::of(by.client_id, by.username)));
         let item = Item { topic: message.topic().into(), message: Arc::new(owned) };
-        self.read().check_room(&item, limits, author.is_some()).is_ok()
+        self.read().check_room(&item, limits, charged.map(|it| it.1)).is_ok()
+    }
+
+    /// What a team's clients have retained.
+    #[must_use]
+    pub fn of_team(&self, team: TeamId) -> Load {
+        self.read().owners.of_team(team)
     }
 
     /// When the next message expires; `None` when none of them does.
@@ -181,7 +192,7 @@ impl RetainedWriter<'_> {
         &mut self,
         change: RetainedChange,
         limits: RetainedLimits,
-        has_reserve: bool,
+        quotas: Option<&Quotas>,
     ) -> Result<(), RetainedRefusal> {
         let content = self.content();
         let Some(message) = change.message else {
@@ -191,7 +202,7 @@ impl RetainedWriter<'_> {
             return Ok(());
         };
         let item = Item { topic: Arc::from(change.topic), message: Arc::new(message) };
-        content.check_room(&item, limits, has_reserve)?;
+        content.check_room(&item, limits, quotas)?;
         content.journal.note(&item.topic, Some(&item.message));
         content.set(item);
         Ok(())
@@ -229,13 +240,25 @@ impl RetainedWriter<'_> {
 }
 
 impl Content {
+    /// Without `quotas`, as below feature level 10, there is no reserve either.
     fn check_room(
         &self,
         item: &Item,
         limits: RetainedLimits,
-        has_reserve: bool,
+        quotas: Option<&Quotas>,
     ) -> Result<(), RetainedRefusal> {
-        let (replaced, totals) = (self.item(&item.topic).map(Item::bytes), self.totals);
+        let (earlier, owner, totals) = (self.item(&item.topic), item.message.owner(), self.totals);
+        let limit = Load { count: limits.messages_max, bytes: limits.bytes_max };
+        if let Some(quotas) = quotas.filter(|it| it.percent(owner.team).is_some()) {
+            let more = match earlier.filter(|it| it.message.owner().team == owner.team) {
+                Some(own) => Load { count: 0, bytes: item.bytes().saturating_sub(own.bytes()) },
+                None => Load::one(item.bytes()),
+            };
+            if !self.owners.fits_quota(quotas, owner.team, more, limit) {
+                return Err(RetainedRefusal::Quota);
+            }
+        }
+        let replaced = earlier.map(Item::bytes);
         let messages = totals.messages + u64::from(replaced.is_none());
         let bytes = totals.bytes - replaced.unwrap_or(0) + item.bytes();
         // A limit applies only to a change that adds to it.
@@ -243,11 +266,10 @@ impl Content {
             count: if messages > totals.messages { messages } else { 0 },
             bytes: if bytes > totals.bytes { bytes } else { 0 },
         };
-        let budget =
-            Budget { used, limit: Load { count: limits.messages_max, bytes: limits.bytes_max } };
+        let budget = Budget { used, limit };
         let growth = Load::one(bytes.saturating_sub(totals.bytes));
         if budget.is_within_limit()
-            || has_reserve && self.owners.admits(&budget, item.message.owner(), growth)
+            || quotas.is_some() && self.owners.admits(&budget, owner, growth)
         {
             return Ok(());
         }

@@ -238,3 +238,31 @@ fn a_flood_of_retained_messages_refuses_only_its_publisher_from_feature_level_10
         assert_eq!(retain("pump", 0), is_admitted);
     }
 }
+
+#[test]
+fn a_team_retains_no_more_than_its_quota_whichever_client_or_protocol_it_uses() {
+    use broker_policy::{Policy, Record, records::Opaque, team::Quota};
+    let quota = Opaque::of(&Quota { namespace: "paint".into(), percent: 10 }).unwrap();
+    let (mut state, limits) =
+        (ClusterState::default(), RetainedLimits { messages_max: 100, bytes_max: u64::MAX });
+    let change = Policy::default().change(vec![Record::Other(quota)], Vec::new()).unwrap();
+    apply(
+        &mut state,
+        limits,
+        &[Command::RaiseFeatureLevel { level: 10 }, Command::ApplyPolicy(change)],
+    );
+    let mut retain = |client_id: &str, username, topic: &str| {
+        let message = message(topic, b"x", Millis::NEVER).owned_by(Owner::of(client_id, username));
+        let change = RetainedChange { topic: topic.into(), message: Some(message) };
+        apply(&mut state, limits, &[Command::Retain(change)]) == [Outcome::Retained]
+    };
+    let ids = (0..30).map(|number| format!("paint.{number}"));
+    assert_eq!(ids.filter(|id| retain(id, None, id)).count(), 10);
+    assert!(!retain("#http", Some("paint.booth"), "t"));
+    assert!(!retain("#http", Some("system:serviceaccount:paint:app"), "t"));
+    assert!(
+        retain("weld.1", None, "t") && !retain("paint.1", None, "t"),
+        "it would become the owner"
+    );
+    assert!(retain("paint.1", None, "paint.2"), "it replaces one of the team's");
+}

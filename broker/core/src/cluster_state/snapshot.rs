@@ -136,7 +136,8 @@ impl StateSnapshot {
     #[must_use]
     pub fn prepare(self, store: &ReplicatedState) -> PreparedState {
         let Self { records, retained, sessions, secret, feature_level } = self;
-        let (retained, sessions) = (RetainedStore::prepare(retained), store.prepare(sessions));
+        let sessions = store.prepare(sessions, records.policy.team_quotas());
+        let retained = RetainedStore::prepare(retained);
         PreparedState { records, retained, sessions, secret, feature_level }
     }
 

@@ -1,6 +1,7 @@
 //! Per-connection state, and the engine's connection table. Pure.
 
 mod auth_exchange;
+mod blocked_output;
 mod external_acl_cache;
 mod flow;
 mod hook_state;
@@ -162,6 +163,7 @@ pub(crate) struct Connection {
     pub(crate) pauses: Pauses,
     /// Whether a pause has taken effect: the driver has stopped reading, and expects `Effect::Resume`.
     pub(crate) is_paused: bool,
+
     /// A partial packet, or input received while paused.
     pub(crate) input: Vec<u8>,
     pub(crate) last_received: Millis,
@@ -225,6 +227,7 @@ impl Connection {
             is_touched: false,
             pauses: Pauses::default(),
             is_paused: false,
+
             input: Vec::new(),
             last_received: now,
             counts: MessageCounts::default(),
@@ -310,6 +313,7 @@ pub(crate) struct Connections {
     generation: u32,
     /// The slot at which [`Self::not_closing`] resumes.
     drained_to: usize,
+    blocked: blocked_output::BlockedOutput,
     buffered: RollingSums<1>,
     waiting: RollingSums<2>,
     pub(crate) touched: Vec<ConnectionId>,
@@ -389,6 +393,7 @@ impl Connections {
         self.get(id)?;
         let mut connection = self.slots.try_remove(slot_of(id) as usize)?;
         connection.output.release(&mut self.pool);
+        self.blocked.set(id, 0);
         Some(connection)
     }
 
@@ -417,6 +422,7 @@ impl Connections {
             return 0;
         }
         connection.output.consume(bytes, &mut self.pool);
+        self.blocked.written(connection);
         connection.output.len()
     }
 

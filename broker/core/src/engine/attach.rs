@@ -253,6 +253,7 @@ impl Engine {
             durable,
             handover: None,
             new_subscriptions: None,
+            team: None,
         };
         let mut subscriptions = Vec::new();
         if let Some(state) = state {

@@ -25,6 +25,7 @@ use crate::router::{Author, Message};
 use crate::session::SessionSlot;
 use crate::state::{DelayLimits, lock};
 use crate::types::{ClientId, Millis, QoS};
+use broker_policy::Policy;
 
 const PREFIX: &str = "$delayed/";
 /// Maximum messages published per event-loop iteration. The next one follows immediately.
@@ -149,7 +150,7 @@ impl Engine {
             client_id: session.client_id.clone(),
             username: session.identity.username.clone(),
         };
-        if !self.config.has_delayed_room(held.owner(), bytes) {
+        if !self.config.has_delayed_room(held.owner(), bytes, &self.policy) {
             return Err(ReasonCode::QuotaExceeded);
         }
         let (total, owners) = &mut *lock(&self.config.budgets.delayed);
@@ -237,11 +238,13 @@ impl Engine {
 
 impl EngineConfig {
     /// Whether the engines may hold another delayed message of this owner and size.
-    pub(super) fn has_delayed_room(&self, owner: Owner, bytes: u64) -> bool {
+    pub(super) fn has_delayed_room(&self, owner: Owner, bytes: u64, policy: &Policy) -> bool {
         let (total, owners) = &*lock(&self.budgets.delayed);
         let limit =
             Load { count: self.delayed.messages_max as u64, bytes: self.delayed.bytes_max as u64 };
-        owners.admits(&Budget { used: *total + Load::one(bytes), limit }, owner, Load::one(bytes))
+        let item = Load::one(bytes);
+        owners.fits_quota(policy.team_quotas(), owner.team, item, limit)
+            && owners.admits(&Budget { used: *total + item, limit }, owner, item)
     }
 
     /// The delay in seconds, and the real topic after rewrites; `None` if either is invalid.

@@ -126,7 +126,7 @@ impl Deliveries<'_> {
             return;
         };
         let slot = connection.id.0 as ConnectionSlot;
-        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
+        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
         if let Some(asked) = &connection.asked
             && asked.stops(now, session, outgoing.publish.topic)
         {
@@ -154,10 +154,9 @@ impl Deliveries<'_> {
         }
         // Another member of the group may get it should this session end.
         let is_kept = session.is_persistent() || outgoing.share.is_some();
-        let delivery = match is_kept || self.config.may_fill_by_bytes(window) {
-            true => outgoing.delivery(qos, retain, ids).map(|it| self.sessions.charged(it)),
-            false => None,
-        };
+        let is_kept = is_kept || self.config.may_fill_by_bytes(window);
+        let delivery = if is_kept { outgoing.delivery(qos, retain, ids) } else { None };
+        let delivery = delivery.map(|it| self.sessions.charged(target.session, it));
         if let Some(kept) = &delivery
             && !self.may_keep(target.session, kept.message.bytes())
         {
@@ -208,7 +207,7 @@ impl Deliveries<'_> {
     ) {
         let Some(delivery) = delivery else { return };
         self.note_queue_change(slot);
-        let delivery = self.sessions.charged(delivery);
+        let delivery = self.sessions.charged(slot, delivery);
         let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let limits = self.config.drop_limits(&budget, session, publish.qos, &delivery);
@@ -269,7 +268,7 @@ impl Deliveries<'_> {
         }
         let is_kept = session.is_persistent() || delivery.share.is_some();
         let kept = (is_kept || self.config.may_fill_by_bytes(window))
-            .then(|| self.sessions.charged(delivery.clone()));
+            .then(|| self.sessions.charged(slot, delivery.clone()));
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let packet_id =
             session.in_flight.push(delivery.qos, kept, delivery.since.or(Since::at(now)));
@@ -391,7 +390,7 @@ impl Outputs<'_> {
     pub(super) fn has_room(&self, connection: ConnectionSlot) -> bool {
         self.connections.at(connection).is_some_and(|connection| {
             connection.is_open()
-                && connection.owed_bytes() <= self.config.mqtt.output_bytes_max as usize
+                && !self.connections.is_behind(connection, self.config.mqtt.output_bytes_max)
         })
     }
 

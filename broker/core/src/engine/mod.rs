@@ -199,10 +199,13 @@ impl Engine {
         let rules = DurabilityRules::new(&config.durability_rules, config.seed);
         let here = MemberHolder { node: config.node, worker: config.worker };
         let router = Router::new(config.seed, here).with_durability(rules);
+        let mut sessions = Sessions::new(&config.budgets.queues, &config.budgets.subscriptions);
+        sessions.set_teams(config.budgets.teams(policy.team_quotas()));
+        let connections = Connections::new(config.budgets.blocked_output.clone());
         Self {
             random: random::Random::new(config.seed),
             details: events::ConnectionDetails::default(),
-            sessions: Sessions::new(&config.budgets.queues, &config.budgets.subscriptions),
+            sessions,
             listener_limits: config
                 .budgets
                 .listeners
@@ -223,7 +226,7 @@ impl Engine {
             config,
             policy,
             retained,
-            connections: Connections::default(),
+            connections,
             callers: HashMap::default(),
 
             router,

@@ -40,6 +40,11 @@ impl Engine {
         self.connections.get(connection).map_or(&[], |connection| connection.output.pending())
     }
 
+    /// Reports that the socket takes none of the remaining [`output`](Self::output) for now.
+    pub fn output_blocked(&mut self, connection: ConnectionId) {
+        self.connections.block(connection, self.config.sessions.queued_bytes_total_max / 2);
+    }
+
     /// Reports that the first `bytes` of [`output`](Self::output) were written. Queued messages may
     /// refill the buffer, which marks the connection as touched again.
     pub fn output_written(&mut self, now: Millis, connection: ConnectionId, bytes: usize) {

@@ -67,6 +67,7 @@ impl Engine {
     pub fn begin_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         let earlier = std::mem::replace(&mut self.policy, policy);
         self.follow_bans(now);
+        self.sessions.set_teams(self.config.budgets.teams(self.policy.team_quotas()));
         let policy = Arc::clone(&self.policy);
         let mut renewal = policy.renewal_since(&earlier);
         if renewal.is_empty() {

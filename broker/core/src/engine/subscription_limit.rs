@@ -3,9 +3,9 @@
 //! By default, those beyond the guaranteed ones draw on a budget of the whole broker.
 
 use super::split_borrows::Deliveries;
-use crate::budget::{Budget, Load, Reserve};
+use crate::budget::{Budget, Load, Reserve, SUBSCRIPTION_BYTES};
 use crate::codec::ReasonCode;
-use crate::session::{SUBSCRIPTION_BYTES, SessionSlot, Subscription};
+use crate::session::{SessionSlot, Subscription};
 use crate::topic::is_shared;
 
 impl Deliveries<'_> {
@@ -19,11 +19,9 @@ impl Deliveries<'_> {
     ) -> bool {
         let limits = &self.config.sessions;
         let budget = || {
-            let stored = self.durable.session_store().map_or(0, |it| {
-                it.sessions().metadata_bytes() + it.totals().away.subscriptions * SUBSCRIPTION_BYTES
-            });
+            let used = self.config.budgets.subscription_bytes(self.durable.session_store());
             Budget {
-                used: Load::one(self.sessions.subscriptions.total_bytes() + stored + pending_bytes),
+                used: Load::one(used + pending_bytes),
                 limit: Load::one(limits.queued_bytes_total_max / 2),
             }
         };

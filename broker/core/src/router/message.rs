@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use broker_policy::team::TeamId;
 use broker_policy::{Action, Policy};
 use serde::de::{Deserializer, Visitor};
 use serde::ser::Serializer;
@@ -111,9 +112,13 @@ impl Message {
     }
 
     /// The same message, charged to a client whose name it does not keep. It must have no author.
-    pub(crate) fn owned_by(self, Owner { client, user }: Owner) -> Self {
-        let parts = [&self.frame[..], &OWNER_MARK, &client.0.to_le_bytes(), &user.0.to_le_bytes()];
-        Self { frame: parts.concat().into(), ..self }
+    pub(crate) fn owned_by(self, Owner { client, user, team }: Owner) -> Self {
+        let hashes = [client.0, user.0, team.0].map(u32::to_le_bytes);
+        let hashes = &hashes[..if team == TeamId::default() { 2 } else { 3 }];
+        Self {
+            frame: [&self.frame[..], &OWNER_MARK, hashes.as_flattened()].concat().into(),
+            ..self
+        }
     }
 
     /// Who it is charged to while it is retained.
@@ -264,9 +269,13 @@ fn split(frame: &[u8]) -> Option<(Publish<'_>, Option<Author<'_>>)> {
 }
 
 fn read_owner(bytes: &[u8]) -> Option<Owner> {
-    let ([client, user], []) = bytes.strip_prefix(&OWNER_MARK)?.as_chunks() else { return None };
-    let hash = |bytes: &[u8; 4]| NameHash(u32::from_le_bytes(*bytes));
-    Some(Owner { client: hash(client), user: hash(user) })
+    let [client, user, team] = match bytes.strip_prefix(&OWNER_MARK)?.as_chunks() {
+        (&[client, user], []) => [client, user, [0; 4]],
+        (&[client, user, team], []) => [client, user, team],
+        _ => return None,
+    }
+    .map(u32::from_le_bytes);
+    Some(Owner { client: NameHash(client), user: NameHash(user), team: TeamId(team) })
 }
 
 #[cold]

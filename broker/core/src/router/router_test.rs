@@ -25,6 +25,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
         let client_id = ClientId::new(&number.to_string());
         let username: Option<Arc<str>> = Some("u".into());
         let session = Session {
+            team: None,
             authorizer: policy.authorizer(username.as_deref(), client_id.as_str()),
             client_id,
             serial: sessions.next_serial(),

@@ -41,13 +41,13 @@ pub(crate) use inspect::Since;
 pub(crate) use lazy_box::LazyBox;
 pub(crate) use new_subscriptions::NewSubscriptions;
 pub(crate) use queue::{Queue, QueueLimits};
-pub(crate) use queue_account::{Charge, QueueAccount};
+pub(crate) use queue_account::{Charge, QueueAccount, TeamAccount};
 pub(crate) use reader_tag::ReaderTag;
 pub(crate) use retained_cursors::{RetainedCursor, RetainedCursors};
 pub use serialised_state::{
     DeliveryState, HandoverItem, InFlightState, RetainedProgress, SessionState, SubscriptionState,
 };
-pub(crate) use subscription_account::{SUBSCRIPTION_BYTES, SubscriptionAccount};
+pub(crate) use subscription_account::SubscriptionAccount;
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use table::Sessions;
 
@@ -76,6 +76,8 @@ pub(crate) struct Session {
     pub(crate) claim: Claim,
     pub(crate) identity: Identity,
     pub(crate) authorizer: Authorizer,
+    /// Present if its team has a quota.
+    pub(crate) team: Option<Arc<TeamAccount>>,
     /// Whether queued or in-flight messages were authorised under earlier ACLs.
     pub(crate) is_recheck_due: bool,
     /// Whether its subscriptions have yet to be checked against a new policy.

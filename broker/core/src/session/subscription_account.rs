@@ -1,9 +1,6 @@
 //! Charges the subscriptions of an engine's sessions to the broker's total.
 
-use crate::budget::{Account, Load};
-
-/// The memory of a subscription in its session and in the routing tables, without its filter.
-pub(crate) const SUBSCRIPTION_BYTES: u64 = 256;
+use crate::budget::{Account, Load, SUBSCRIPTION_BYTES};
 
 /// The subscriptions of one engine.
 #[derive(Debug, Default)]
@@ -29,10 +26,5 @@ impl SubscriptionAccount {
     pub(crate) fn remove(&mut self, filter: &str) {
         self.own = self.own - cost(filter);
         self.account.report(self.own);
-    }
-
-    /// The memory of the subscriptions of all engines.
-    pub(crate) fn total_bytes(&self) -> u64 {
-        self.account.total(self.own).bytes
     }
 }

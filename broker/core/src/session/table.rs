@@ -1,11 +1,16 @@
 //! The sessions of an engine, by slot, user and Client Identifier. Pure.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 
 use broker_policy::Reauthorization;
+use broker_policy::team::TeamId;
 
 use super::by_client_id::ByClientId;
-use super::{ByUser, Delivery, QueueAccount, Session, SessionSlot, SubscriptionAccount, UserHash};
+use super::{
+    ByUser, Delivery, QueueAccount, Session, SessionSlot, SubscriptionAccount, TeamAccount,
+    UserHash,
+};
 use crate::budget::Pool;
 use crate::paged_slab::Slots;
 
@@ -22,6 +27,8 @@ pub(crate) struct Sessions {
     /// The session whose queue was the fullest when it last grew.
     pub(crate) fullest_queue: SessionSlot,
     pub(crate) account: QueueAccount,
+    /// The teams with a quota.
+    teams: BTreeMap<TeamId, Arc<TeamAccount>>,
     pub(crate) subscriptions: SubscriptionAccount,
 }
 
@@ -36,20 +43,38 @@ impl Sessions {
     }
 
     /// Charges a message that a session is about to keep.
-    pub(crate) fn charged(&mut self, mut delivery: Delivery) -> Delivery {
-        self.account.charge(&mut delivery);
+    pub(crate) fn charged(&mut self, slot: SessionSlot, mut delivery: Delivery) -> Delivery {
+        let session = self.slots.get(slot as usize).filter(|_| !self.teams.is_empty());
+        self.account.charge(&mut delivery, session.and_then(|it| it.team.as_deref()));
         delivery
     }
 
-    /// Charges the messages that a session has brought from another engine.
+    /// Finds a session's team, and charges the messages that it already has.
     pub(crate) fn charge_all(&mut self, slot: SessionSlot) {
         let Some(session) = self.slots.get_mut(slot as usize) else { return };
+        let id = (!self.teams.is_empty()).then(|| TeamId::of_name(session.client_id.as_str()));
+        session.team = id.and_then(|id| self.teams.get(&id)).cloned();
+        let team = session.team.as_deref();
         if session.in_flight.bytes() > 0 {
-            session.in_flight.deliveries_mut().for_each(|it| self.account.charge(it));
+            session.in_flight.deliveries_mut().for_each(|it| self.account.charge(it, team));
         }
         if !session.queue.is_empty() {
-            session.queue.iter_mut().for_each(|it| self.account.charge(it));
+            session.queue.iter_mut().for_each(|it| self.account.charge(it, team));
         }
+    }
+
+    /// Replaces the teams with a quota.
+    pub(crate) fn set_teams(&mut self, teams: BTreeMap<TeamId, Arc<TeamAccount>>) {
+        let earlier = std::mem::replace(&mut self.teams, teams);
+        if earlier.keys().eq(self.teams.keys()) {
+            return;
+        }
+        let has_changed = |(_, session): &(SessionSlot, &Session)| {
+            session.team.is_some()
+                != self.teams.contains_key(&TeamId::of_name(session.client_id.as_str()))
+        };
+        let slots = Vec::from_iter(self.iter().filter(has_changed).map(|it| it.0));
+        slots.into_iter().for_each(|slot| self.charge_all(slot));
     }
 
     /// The session's client, as the author of a message.

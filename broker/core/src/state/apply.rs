@@ -30,6 +30,7 @@ impl ReplicatedState {
         context: ApplyContext<'a>,
     ) -> SessionBatchResult {
         let mut applying = Applier::new(self, batch.origin, batch.now, batch.limits, context);
+        applying.control.queues.teams.begin_batch(&batch.teams);
         if let Some(outcomes) = applying.begin(&batch.operations) {
             return SessionBatchResult { outcomes, ..applying.applied };
         }

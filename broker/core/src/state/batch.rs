@@ -4,6 +4,7 @@ use broker_config::SharedSubscriptionStrategy as Strategy;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::TeamUses;
 use crate::budget::{Budget, Load};
 use crate::types::{Millis, NodeId};
 
@@ -105,6 +106,8 @@ pub struct SessionBatch {
     pub now: Millis,
     /// The session limits.
     pub limits: SessionLimits,
+    /// The proposer's measurement of the teams' queues. Encoded with [`SessionLimits::payload_bytes`].
+    pub teams: TeamUses,
     /// Concatenated [`super::Operation`]s.
     pub operations: Bytes,
 }
@@ -115,7 +118,7 @@ const REFUSES: u8 = 0x7F;
 const STRATEGIES: [(u8, Strategy); 3] =
     [(0x7E, Strategy::HashTopic), (0x7D, Strategy::HashClient), (0x7C, Strategy::Sticky)];
 
-/// Precedes [`SessionLimits::messages_total_max`] and [`SessionLimits::payload_bytes`].
+/// Precedes [`SessionLimits::messages_total_max`], [`SessionLimits::payload_bytes`] and the teams.
 const MEASURED: u8 = 0x7B;
 
 #[derive(Serialize, Deserialize)]
@@ -134,7 +137,8 @@ impl SessionBatch {
         bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
         match self.limits.payload_bytes {
             Some(used) => {
-                postcard::to_extend(&(MEASURED, self.limits.messages_total_max, used), bytes).ok()
+                let measured = (MEASURED, self.limits.messages_total_max, used, &self.teams);
+                postcard::to_extend(&measured, bytes).ok()
             }
             None => Some(bytes),
         }
@@ -151,12 +155,14 @@ impl SessionBatch {
             (limits.strategy, operations) = (*strategy, &operations[1..]);
         }
         limits.messages_total_max = u64::MAX;
+        let mut teams = TeamUses::new();
         if let Some((&MEASURED, rest)) = operations.split_first() {
-            let ((messages_max, used), rest) = postcard::take_from_bytes(rest).ok()?;
-            (limits.messages_total_max, limits.payload_bytes, operations) =
-                (messages_max, Some(used), rest);
+            let used;
+            ((limits.messages_total_max, used, teams), operations) =
+                postcard::take_from_bytes(rest).ok()?;
+            limits.payload_bytes = Some(used);
         }
-        Some(Self { origin, now, limits, operations: body.slice_ref(operations) })
+        Some(Self { origin, now, limits, teams, operations: body.slice_ref(operations) })
     }
 }
 

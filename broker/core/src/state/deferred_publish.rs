@@ -12,6 +12,7 @@ use super::{
     BatchOrigin, DurableGroup, DurableRoute, GroupForm, LiveAudience, LiveBody, MessageForm,
     OperationOutcome, Pick,
 };
+use crate::budget::Owner;
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Author, Message, hash_topic, scale};
@@ -125,12 +126,15 @@ impl Applier<'_> {
     ) {
         let Some(publish) = message.publish() else { return };
         // The state machine cannot know whether a broker will need the publisher.
-        let is_named = publish.retain
-            && is_own_topic
-            && !publish.payload.is_empty()
-            && self.store.has_feature(Feature::RetainedAuthors);
-        let author = Author { client_id: client_id.as_str(), username };
-        let message = message.by(is_named.then_some(author));
+        let is_retained = publish.retain && !publish.payload.is_empty();
+        let message =
+            if is_retained && is_own_topic && self.store.has_feature(Feature::RetainedAuthors) {
+                message.by(Some(Author { client_id: client_id.as_str(), username }))
+            } else if is_retained && self.store.has_feature(Feature::Reserves) {
+                message.owned_by(Owner::of(client_id.as_str(), username))
+            } else {
+                message
+            };
         let topic = message.topic();
         if !topic.starts_with(EVENTS_PREFIX) && self.store.feeds().want(topic) {
             let stamp = Stamp::of(self.now, client_id.as_str(), username);

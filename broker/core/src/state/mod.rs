@@ -95,6 +95,7 @@ pub use sessions::reassignment::{DeclinedLimit, ReassignForm, Window};
 pub use sessions::record::Outbound;
 pub(crate) use sessions::rewind::needs_release;
 pub use sessions::subscription_index::{DurableGroup, DurableRoute};
+pub use sessions::team_queues::{TeamUse, TeamUses};
 pub use sessions::{SessionStore, SessionView};
 pub(crate) use snapshot::PreparedSnapshot;
 pub use snapshot::{

@@ -300,6 +300,7 @@ impl Applier<'_> {
         if kept.sessions > 0 {
             self.payload_bytes = self.payload_bytes.map(|stored| stored.saturating_add(bytes));
         }
+        self.control.queues.teams.end_message(bytes);
         self.count_full(kept.full);
     }
 

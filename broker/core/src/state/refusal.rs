@@ -138,10 +138,13 @@ impl Applier<'_> {
         bytes: u64,
         limits: &SessionLimits,
     ) -> bool {
-        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, limits))
+        shard
+            .table
+            .at(slot)
+            .is_none_or(|it| it.has_room(bytes, limits, &self.control.queues.teams.of_batch))
             || shard.table.at_mut(slot).is_some_and(|record| {
                 record.drop_expired(self.now, limits, &mut self.control.queues, &mut self.applied);
-                record.has_room(bytes, limits)
+                record.has_room(bytes, limits, &self.control.queues.teams.of_batch)
             })
     }
 }

@@ -33,6 +33,8 @@ pub struct ReplicatedState {
     /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
+    /// The same for each team with a quota.
+    pub(super) team_uses: Mutex<super::TeamUses>,
     pub(super) has_unvalidated: AtomicBool,
     /// The last time at which a connected session with a long queue made progress.
     pub(super) congested_at: AtomicU64,
@@ -75,6 +77,7 @@ impl ReplicatedState {
             sessions: SessionStore::new(seed),
             queued_messages: AtomicU64::default(),
             queued_bytes: AtomicU64::default(),
+            team_uses: Mutex::default(),
             confirmed_until: AtomicU64::new(u64::MAX),
             has_unvalidated: AtomicBool::default(),
             congested_at: AtomicU64::default(),
@@ -295,6 +298,7 @@ impl ReplicatedState {
     pub(super) fn publish_totals(&self, control: &Bookkeeping) {
         let bytes = match self.has_feature(Feature::Reserves) {
             true => {
+                *lock(&self.team_uses) = control.queues.teams.measure();
                 control.queues.payload_bytes() + control.broadcasts.payload_bytes(&control.queues)
             }
             false => control.queues.queued.bytes,

@@ -94,7 +94,8 @@ impl Machine {
         let origin = BatchOrigin { node: NodeId(7), start, seq, settled: seq };
         let payload_bytes = self.store.limits_to_propose(self.limits).payload_bytes;
         let limits = SessionLimits { payload_bytes, ..self.limits };
-        SessionBatch { origin, now: self.now, limits, operations: encoded.into() }
+        let teams = self.store.team_uses();
+        SessionBatch { origin, now: self.now, limits, teams, operations: encoded.into() }
     }
 
     pub(super) fn apply(&mut self, batch: &SessionBatch) -> SessionBatchResult {
@@ -216,6 +217,7 @@ impl Machine {
         assert_eq!(reader.left(), 0);
         let before = std::mem::take(&mut self.store);
         self.store.at_once = before.at_once;
+        self.store.follow_quotas(before.control().queues.teams.quotas());
         if before.has_feature(crate::cluster_state::Feature::Broadcasts) {
             self.store.set_feature_level(FEATURE_LEVEL_MAX);
         }

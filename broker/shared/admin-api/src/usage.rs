@@ -29,6 +29,8 @@ impl Fill {
 pub struct NearLimit {
     /// What it limits, such as `queued bytes` or `retained messages`.
     pub limit: String,
+    /// The namespace, if this is a team's quota.
+    pub team: Option<String>,
     /// Its use.
     pub usage: Fill,
     /// Up to three users, the largest first.
@@ -41,8 +43,8 @@ impl NearLimit {
 
     /// Creates the report of one limit.
     #[must_use]
-    pub fn new(limit: &str, usage: Fill, largest: Vec<LimitUser>) -> Self {
-        Self { limit: limit.to_owned(), usage, largest }
+    pub fn new(limit: &str, team: Option<&str>, usage: Fill, largest: Vec<LimitUser>) -> Self {
+        Self { limit: limit.to_owned(), team: team.map(str::to_owned), usage, largest }
     }
 
     /// The largest users as one line of text.
@@ -61,7 +63,7 @@ pub struct LimitUser {
     pub username: Option<String>,
     /// One of its clients: the one that holds more than half, if there is one.
     pub client_id: Option<String>,
-    /// The topic of one of that client's retained messages.
+    /// The topic of one of that client's retained messages, or one of the user's consumer groups.
     pub topic: Option<String>,
     /// The amount, in the unit of the limit. A queued message counts for each of its sessions.
     pub used: u64,

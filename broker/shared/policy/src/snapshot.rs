@@ -11,6 +11,7 @@ use crate::catalogue_indexes::Indexes;
 use crate::record::{Client, Group, InvalidRecord, Record, RecordKey, RecordKind, Role, Settings};
 use crate::record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, RecordSet};
 use crate::scram::ScramCost;
+use crate::team::Quotas;
 
 /// An immutable policy. Cloning it or applying a change is cheap, because unchanged records and
 /// compiled rule sets are shared.
@@ -20,6 +21,7 @@ pub struct Policy {
     /// Indexes over the records.
     pub(crate) catalogue: Indexes,
     pub(crate) compiled: Arc<RuleSetCache>,
+    quotas: Quotas,
     serial: u64,
 }
 
@@ -45,7 +47,8 @@ impl From<RecordSet> for Policy {
 
 impl From<Catalogue> for Policy {
     fn from(records: Catalogue) -> Self {
-        Self { catalogue: Indexes::new(&records), records, compiled: Arc::default(), serial: 0 }
+        let (catalogue, quotas) = (Indexes::new(&records), Quotas::of(&records));
+        Self { catalogue, records, compiled: Arc::default(), quotas, serial: 0 }
     }
 }
 
@@ -77,7 +80,8 @@ impl Policy {
 
     fn derived(&self, records: Catalogue) -> Self {
         let catalogue = self.catalogue.updated(&self.records, &records);
-        Self { records, catalogue, compiled: Arc::clone(&self.compiled), serial: self.serial }
+        let (compiled, quotas) = (Arc::clone(&self.compiled), Quotas::of(&records));
+        Self { records, catalogue, compiled, quotas, serial: self.serial }
     }
 
     /// A single edit that transforms `earlier` into this policy.
@@ -163,6 +167,11 @@ impl Policy {
     /// The settings, or the default ones.
     pub fn settings(&self) -> &Settings {
         self.catalogue.settings()
+    }
+
+    /// The teams' quotas.
+    pub const fn team_quotas(&self) -> &Quotas {
+        &self.quotas
     }
 
     /// All clients, by name.

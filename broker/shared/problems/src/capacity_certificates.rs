@@ -1,5 +1,7 @@
 //! Capacity and certificate problems. Pure.
 
+use std::cmp::Reverse;
+
 use std::collections::BTreeMap;
 
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
@@ -18,7 +20,7 @@ const NOTICE_IN_CLUSTER_SECONDS: i64 = 3_600;
 /// The resource name, its usage unless only a [`NearLimit`] has it, the effect of reaching the limit, and the next step.
 type Limit = (&'static str, fn(&Usage) -> Fill, &'static str, &'static str);
 
-const LIMITS: [Limit; 11] = [
+const LIMITS: [Limit; 13] = [
     (
         "disk space",
         |usage| match usage.disk.max.saturating_sub(usage.disk.used) < AMPLE_DISK_BYTES {
@@ -58,6 +60,18 @@ const LIMITS: [Limit; 11] = [
         "the largest users' wills are not replicated",
         "Use smaller wills, or raise the limit.",
     ),
+    (
+        "subscription bytes",
+        |_| Fill::default(),
+        "the largest sessions get no new subscriptions",
+        "Unsubscribe from unused topics, or give the broker more memory.",
+    ),
+    (
+        "consumer groups",
+        |_| Fill::default(),
+        "the users with the most groups of a stream get no new ones",
+        "Give all replicas of an application the same group name.",
+    ),
 ];
 const LONG_QUEUES: &str =
     "Sort the clients by queue length. Delete abandoned sessions, or raise the limit.";
@@ -73,7 +87,7 @@ pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Prob
         let near = |of: &BrokerStatus| {
             of.near_limits
                 .iter()
-                .filter(|it| it.limit == what)
+                .filter(|it| it.limit == what && it.team.is_none())
                 .max_by_key(|it| it.usage.percent())
                 .cloned()
         };
@@ -103,7 +117,22 @@ pub fn limits(statuses: &[&BrokerStatus], severity: ProblemSeverity) -> Vec<Prob
         );
         Some(problem(severity, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
     };
-    LIMITS.into_iter().filter_map(one).collect()
+    let quotas = (severity == Warning).then(|| quotas(statuses)).into_iter().flatten();
+    LIMITS.into_iter().filter_map(one).chain(quotas).collect()
+}
+
+/// The team quotas that are nearly used. They are only warnings, since the cluster works as specified.
+fn quotas<'a>(statuses: &[&'a BrokerStatus]) -> impl Iterator<Item = Problem> + use<'a> {
+    let mut all = Vec::from_iter(statuses.iter().flat_map(|it| &it.near_limits));
+    all.sort_by_key(|it| (&it.team, &it.limit, Reverse(it.usage.percent())));
+    all.dedup_by_key(|it| (&it.team, &it.limit));
+    all.into_iter().filter_map(|near| {
+        let (team, percent) = (near.team.as_ref()?, near.usage.percent()?);
+        let title = format!("Team {team} uses {percent} % of its limit of {}", near.limit);
+        let detail = format!("Largest users: {}.", near.largest_text());
+        let next_step = "Ask the team to use less, or raise its quotaPercent.";
+        Some(problem(Warning, ProblemSubject::Capacity, None, [&title, &detail, next_step]))
+    })
 }
 
 impl HealthInputs<'_> {

@@ -71,6 +71,11 @@ pub struct AllowedNamespace {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::topic_prefixes")]
     pub topic_prefixes: Vec<String>,
+    /// The percentage of each limit on queues, durable sessions, wills, and retained and delayed
+    /// messages that its clients may use; default: no quota.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub quota_percent: Option<i32>,
 }
 
 /// Login with a projected ServiceAccount token as the password.

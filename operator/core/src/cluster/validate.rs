@@ -97,6 +97,8 @@ pub struct ValidatedCluster {
     pub authentication: Vec<IdentitySource>,
     /// The audience of ServiceAccount tokens; `None` if pods cannot log in with them.
     pub token_audience: Option<String>,
+    /// Whether a team has a quota.
+    pub has_team_quotas: bool,
     /// The endpoint at which devices get their certificates.
     pub enrolment: Option<operator_api::latest::Enrolment>,
     /// The console's own port, and its logins.
@@ -260,6 +262,7 @@ fn typed(
         listeners: spec.listeners.clone(),
         authentication: spec.authentication.clone(),
         token_audience: super::service_accounts::audience(cluster, &facts.platform),
+        has_team_quotas: spec.allowed_namespaces.iter().any(|it| it.quota_percent.is_some()),
         enrolment: spec.enrolment.clone(),
         console: spec.console.clone(),
         metrics_token: spec.monitoring.token_secret_ref.clone(),

@@ -22,6 +22,9 @@ const DEVICES_LEVEL: u32 = 9;
 /// The feature level required for the settings that emulate EMQX.
 const EMQX_LEVEL: u32 = 9;
 
+/// The feature level required to enforce team quotas.
+const QUOTAS_LEVEL: u32 = 10;
+
 impl ValidatedCluster {
     /// The brokers don't raise the feature level above this.
     pub(crate) fn level_cap(&self) -> Option<u32> {
@@ -60,6 +63,8 @@ impl ValidatedCluster {
         let proxies = self.hold_back_proxies(history);
         let accounts = self.hold_back_service_accounts(history);
         let emqx = self.hold_back_emqx(history);
+        // Older brokers store a quota without enforcing it, so nothing needs to be removed.
+        let quotas = self.too_old(history, QUOTAS_LEVEL, &["allowedNamespaces.quotaPercent"]);
         level_4
             .or(enrolment)
             .or(certificates)
@@ -72,6 +77,7 @@ impl ValidatedCluster {
             .or(proxies)
             .or(accounts)
             .or(emqx)
+            .or(quotas.filter(|_| self.has_team_quotas))
     }
 
     /// Defers the first such provider with all later ones, which could accept clients that it rejects.

@@ -60,7 +60,11 @@ impl<'a> Provenances<'a> {
             (RecordKind::Group, Some(role)) => self.of_role(&role.name),
             (RecordKind::Group, None) => (format!("spec.groups of MqttUsers in {namespace}"), None),
             (RecordKind::Settings, _) => self.of_cluster(),
-            (RecordKind::Other, _) if key.kind_name() == Shard::KIND => self.of_cluster(),
+            (RecordKind::Other, _)
+                if [Shard::KIND, team::Quota::KIND].contains(&key.kind_name()) =>
+            {
+                self.of_cluster()
+            }
             (RecordKind::Other, _) if is_of_module(key) => {
                 (format!("spec.module of MqttExtensions in {namespace}"), None)
             }

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use broker_policy::records::Opaque;
 use broker_policy::{Record, RoleAssignment, service_account, team};
 use operator_api::acl::{RuleAction, TopicMatch};
 use operator_api::cluster::{Access, PolicySettings};
@@ -22,9 +23,9 @@ use super::users::CompiledUser;
 /// The largest absolute `priority` of an MqttAcl.
 const PRIORITY_MAX: i32 = 1000;
 
-/// The namespaces that a cluster admits, with their topic prefixes.
+/// The namespaces that a cluster admits, with their topic prefixes and quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Teams(BTreeMap<String, Vec<String>>);
+pub struct Teams(BTreeMap<String, (Vec<String>, Option<u8>)>);
 
 /// Users and ACLs that refer to a cluster and have no effect on it, each with the reason.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +47,8 @@ impl Teams {
             let prefixes = prefixes.filter(|it| {
                 !it.is_empty() && !it.starts_with('$') && !it.contains(['+', '#', '%'])
             });
-            (allowed.name.clone(), prefixes.map(str::to_owned).collect())
+            let quota = allowed.quota_percent.map(|percent| percent.clamp(1, 100) as u8);
+            (allowed.name.clone(), (prefixes.map(str::to_owned).collect(), quota))
         });
         Self(all.collect())
     }
@@ -119,7 +121,8 @@ impl Teams {
         })
     }
 
-    /// Assigns each team's [role](team::role) to its users and ServiceAccounts, and returns the roles.
+    /// Assigns each team's [role](team::role) to its users and ServiceAccounts, and returns the roles
+    /// and quotas.
     pub(super) fn assign_roles(
         &self,
         home: &str,
@@ -140,13 +143,17 @@ impl Teams {
                 ));
             }
         }
-        self.namespaces().map(|namespace| Record::Role(team::role(namespace))).collect()
+        let quotas = self.0.iter().filter_map(|(namespace, (_, percent))| {
+            Opaque::of(&team::Quota { namespace: namespace.clone(), percent: (*percent)? }).ok()
+        });
+        let roles = self.namespaces().map(|namespace| Record::Role(team::role(namespace)));
+        roles.chain(quotas.map(Record::Other)).collect()
     }
 
     /// Restricts a team's rules to its prefixes. An Allow outside them is skipped and reported. A
     /// Deny keeps the part that is inside.
     pub(super) fn confine(&self, namespace: &str, rules: &mut [ValidRule<'_>]) {
-        let prefixes = self.0.get(namespace).map_or(&[][..], Vec::as_slice);
+        let prefixes = self.0.get(namespace).map_or(&[][..], |it| &it.0);
         for rule in rules {
             let (index, allows) = (rule.index, rule.allows());
             let mut skip = |reason, why: String| {

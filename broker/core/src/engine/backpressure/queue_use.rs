@@ -10,11 +10,14 @@ fn percent(used: u64, limit: u64) -> u64 {
 }
 
 impl Session {
-    /// Whether the total limit lets this session hold another message of this size.
+    /// Whether the total limit and its team's quota let this session hold another message of this size.
     #[inline]
     pub(in crate::engine) fn is_admitted(&self, budget: &Budget, bytes: usize) -> bool {
-        budget.is_within_limit()
-            || budget.admits_queued(self.load(), bytes as u64, self.connection.is_some())
+        let admits = |budget: &Budget| {
+            budget.is_within_limit()
+                || budget.admits_queued(self.load(), bytes as u64, self.connection.is_some())
+        };
+        admits(budget) && self.team.as_ref().is_none_or(|team| admits(&team.budget(budget.limit)))
     }
 
     /// Its queued messages, and the bytes of those and of the ones in flight.

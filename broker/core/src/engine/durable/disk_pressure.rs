@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use super::{Durable, DurablePart};
+use crate::budget::{Account, Load};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{PendingConnect, slot_of};
@@ -30,9 +31,27 @@ pub(super) struct DiskAdmission {
     /// Large payloads that may be uncommitted, oldest first, and their total size.
     pending: VecDeque<(ProposalId, u64)>,
     pending_bytes: u64,
+    /// The same size for all engines.
+    account: Account,
     /// A proposal whose acknowledgement delays rejections. Until they are sent, an accepted message
     /// could overtake the retransmission of a rejected one.
     rejects_until: Option<ProposalId>,
+}
+
+impl DiskAdmission {
+    pub(super) fn new(account: Account) -> Self {
+        Self { account, ..Self::default() }
+    }
+
+    /// Forgets the completed proposals, and returns the pending bytes of all engines.
+    fn settle(&mut self, is_open: impl Fn(&ProposalId) -> bool) -> u64 {
+        while let Some((_, bytes)) = self.pending.pop_front_if(|it| !is_open(&it.0)) {
+            self.pending_bytes -= bytes;
+        }
+        let own = Load { count: 0, bytes: self.pending_bytes };
+        self.account.report(own);
+        self.account.total(own).bytes
+    }
 }
 
 impl Durable {
@@ -170,9 +189,12 @@ impl Engine {
         }
     }
 
-    /// Prolongs disk pressure until its rejections have been sent.
+    /// Reports the pending bytes, and prolongs disk pressure until its rejections have been sent.
     pub(super) fn track_rejections(&mut self, has_rejected: bool) {
         let Some(Durable { disk, store, .. }) = self.durable.get_mut() else { return };
+        if !disk.pending.is_empty() {
+            disk.settle(|it| self.proposals.contains_key(it));
+        }
         disk.rejects_until.take_if(|proposal| !self.proposals.contains_key(proposal));
         if has_rejected && disk.rejects_until.is_none() && store.is_disk_low() {
             disk.rejects_until = self.proposals.keys().max().copied();
@@ -183,14 +205,9 @@ impl Engine {
     #[inline(never)]
     pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
         let Some(durable) = self.durable.get_mut() else { return false };
-        let disk = &mut durable.disk;
-        while let Some((_, bytes)) =
-            disk.pending.pop_front_if(|it| !self.proposals.contains_key(&it.0))
-        {
-            disk.pending_bytes -= bytes;
-        }
+        let pending = durable.disk.settle(|it| self.proposals.contains_key(it));
         let mut is_rejected =
-            disk.pending_bytes > durable.store.burst_bytes_max() || durable.rejects_messages();
+            pending > durable.store.burst_bytes_max() || durable.rejects_messages();
         if is_rejected && publish.retain && publish.payload.is_empty() {
             // Deleting a retained message is allowed even if queues or streams store the deletion.
             let mut budget = usize::MAX;

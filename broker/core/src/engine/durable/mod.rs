@@ -190,7 +190,7 @@ impl Engine {
             marked: Vec::new(),
             buffer: Vec::new(),
             turned_down: Vec::new(),
-            disk: Default::default(),
+            disk: disk_pressure::DiskAdmission::new(self.config.budgets.uncommitted.open()),
             events: Events::default(),
         }));
         self

@@ -256,9 +256,10 @@ impl Inspector<'_> {
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
         let has_room = match store {
             Some(store) => {
-                !store.is_disk_low() && store.may_delay(owner, bytes, self.0.config.delayed.kept)
+                !store.is_disk_low()
+                    && store.may_delay(owner, bytes, self.0.config.delayed.kept, &self.0.policy)
             }
-            None => self.0.config.has_delayed_room(owner, bytes),
+            None => self.0.config.has_delayed_room(owner, bytes, &self.0.policy),
         };
         has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
     }

@@ -15,7 +15,7 @@ pub use dry_run::{Admission, AdmissionError};
 use super::Engine;
 use super::delayed::Held;
 use crate::admin_scan::{DELAYED_STEP, DelayedKey, HeldMessage};
-use crate::budget::Holding;
+use crate::budget::{Holding, SessionLoad};
 use crate::connection::WillOwner;
 use crate::connection_history::TimelinePage;
 use crate::incremental_scan::Scan;
@@ -64,11 +64,23 @@ impl<'e> Inspector<'e> {
         (found, scan.cursor())
     }
 
-    /// Visits one batch of sessions with what they hold in memory, and returns the next cursor.
-    pub fn show_queues(&self, from: usize, mut visit: impl FnMut(Holding<'_>)) -> Option<usize> {
+    /// Visits one batch of sessions with what `load` derives from their queue and number of
+    /// subscriptions, and returns the next cursor.
+    pub fn show_sessions(
+        &self,
+        from: usize,
+        load: SessionLoad,
+        mut visit: impl FnMut(Holding<'_>),
+    ) -> Option<usize> {
         let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
             let Some(it) = self.0.sessions.get(slot as SessionSlot) else { return 0 };
-            visit(Holding::of(it.client_id.as_str(), it.identity.username.as_deref(), it.load()));
+            // The replicated state shows a durable session's subscriptions.
+            let own = if it.durable.is_some() { 0 } else { it.subscriptions.len() as u64 };
+            visit(Holding::of(
+                it.client_id.as_str(),
+                it.identity.username.as_deref(),
+                load(it.load(), own),
+            ));
             1
         });
         scan.cursor()

@@ -124,7 +124,7 @@ impl DryRun<'_> {
 
     fn connected(&self, session: &Session, connection: &Connection, qos: QoS) -> DeliveryOutcome {
         let (config, window) = (&self.engine.config, connection.send_window);
-        let is_behind = connection.owed_bytes() > config.mqtt.output_bytes_max as usize;
+        let is_behind = self.engine.connections.is_behind(connection, config.mqtt.output_bytes_max);
         if qos == QoS::AtMostOnce {
             return if is_behind { DeliveryOutcome::SlowConsumer } else { DeliveryOutcome::Sent };
         }

@@ -97,7 +97,7 @@ impl Engine {
         // Some clients expect their SUBACK before a backlog.
         let is_subscribed = connection.flow.as_ref().is_none_or(|it| it.subscribes == 0);
         (connection.is_open() && is_subscribed).then_some(())?;
-        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
+        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
         let room = session.in_flight.room(connection.send_window);
         let is_durable = member.subscriber.is_served_by_state;
         let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));

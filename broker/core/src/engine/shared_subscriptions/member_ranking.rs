@@ -68,7 +68,7 @@ impl Deliveries<'_> {
         let Some(connection) = self.connections.of(session).filter(|it| it.is_open()) else {
             return if keeps { Readiness::Keeps } else { Readiness::None };
         };
-        let is_behind = connection.owed_bytes() > self.config.mqtt.output_bytes_max as usize;
+        let is_behind = self.connections.is_behind(connection, self.config.mqtt.output_bytes_max);
         let has_window =
             session.queue.is_empty() && session.in_flight.has_room(connection.send_window);
         match (is_behind, is_droppable) {

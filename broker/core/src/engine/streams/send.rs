@@ -194,7 +194,7 @@ impl Engine {
             let is_kept = is_persistent && reader.selection.group.is_none();
             let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
             let delivery = delivery.map(|it| Delivery { share: Some(reader.tag.to_share()), ..it });
-            let delivery = delivery.map(|it| self.sessions.charged(it));
+            let delivery = delivery.map(|it| self.sessions.charged(slot, it));
             Some(self.sessions.get_mut(slot)?.in_flight.push(qos, delivery, Since::at(turn.now)))
         });
         let packet_id = packet_id.flatten();

@@ -1,5 +1,8 @@
 //! Tests that a limit which clients share falls on the client that exceeds it.
 
+use broker_policy::records::{Opaque, Owner};
+use broker_policy::{Edit, Record, team};
+
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
 use crate::engine::{DelayedLimits, EngineConfig};
@@ -31,6 +34,18 @@ impl Rig {
     fn sleeper(&mut self, client_id: &str, filter: &str) {
         let at = self.subscriber(returning(client_id), filter);
         self.lose(at);
+    }
+
+    /// Gives the team `paint` a quota.
+    fn set_quota(&mut self, percent: u8) {
+        let quota = Opaque::of(&team::Quota { namespace: "paint".into(), percent }).unwrap();
+        let edit = Edit::new(Owner::Console).put(Record::Other(quota));
+        let policy = self.engine.policy().edited(&edit).unwrap();
+        if let Some(state) = &mut self.state {
+            state.store.follow_quotas(policy.team_quotas());
+            state.policy = policy.clone();
+        }
+        self.engine.set_policy(self.now, policy.into());
     }
 
     /// Publishes the numbers up to `count`, padded to `bytes`, and returns how many were refused.
@@ -128,6 +143,101 @@ fn a_small_offline_queue_keeps_a_reserve_beside_a_large_one() {
         let meter = rig.connect_returning("meter");
         assert_eq!(rig.consume(meter), Vec::from_iter(0..100));
     }
+}
+
+#[test]
+fn a_teams_queues_stay_within_its_quota_and_its_connected_clients_lose_nothing() {
+    // The quota is set at the start, or once the team has a backlog.
+    for (mut rig, early) in rigs().into_iter().zip([0; 2]).chain(rigs().into_iter().zip([10; 2])) {
+        let backend = rig.subscriber(returning("paint.backend"), "alarms");
+        for number in 0..300 {
+            if number == early {
+                rig.set_quota(25);
+            }
+            if number == 100 && rig.state.is_some() {
+                rig.reload_state();
+            }
+            rig.sleeper(&format!("paint.tab-{number}"), &format!("reply/{number}"));
+            rig.send_numbers(&format!("reply/{number}"), 2, if number < 20 { 10_000 } else { 200 });
+        }
+        let used = rig.charged_bytes();
+        assert!((TOTAL_BYTES / 6..TOTAL_BYTES / 5).contains(&used), "{used}");
+        for _ in 0..5 {
+            rig.send_numbers("alarms", 2, 100);
+            assert_eq!(rig.consume(backend), [0, 1]);
+        }
+
+        rig.sleeper("weld.meter", "commands");
+        rig.send_numbers("commands", 50, 10_000);
+        let other = rig.connect_returning("weld.meter");
+        assert_eq!(rig.consume(other), Vec::from_iter(0..50));
+    }
+}
+
+#[test]
+fn a_team_is_charged_once_for_a_broadcast_and_regains_its_quota() {
+    for mut rig in rigs() {
+        rig.set_quota(25);
+        for _ in 0..3 {
+            (0..20).for_each(|number| rig.sleeper(&format!("paint.{number}"), "firmware"));
+            rig.send_numbers("firmware", 2, 150_000);
+            for number in 0..10 {
+                let meter = rig.connect_returning(&format!("paint.{number}"));
+                assert_eq!(rig.consume(meter), [0]);
+                rig.client(&format!("paint.{}", number + 10));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_team_gets_no_more_delayed_messages_or_durable_sessions_than_its_quota() {
+    let kept = DelayLimits { messages_max: 100, bytes_max: u64::MAX };
+    let delayed = DelayedLimits { messages_max: 100, bytes_max: usize::MAX, seconds_max: 60, kept };
+    let config = || EngineConfig { delayed, ..EngineConfig::default() };
+    for mut rig in [Rig::with(config(), open_policy()), Rig::durable_with(config())] {
+        rig.set_quota(25);
+        let mut delays = |client_id: String| {
+            let at = rig.client(&client_id);
+            rig.send(at, &Packet::Publish(publish("$delayed/60/t", AtLeastOnce, 1, "x")));
+            rig.received(at) == ["PUBACK #1"]
+        };
+        let counts = ["paint", "weld"]
+            .map(|team| (0..40).filter(|it| delays(format!("{team}.{it}"))).count());
+        assert_eq!(counts, [25, 40]);
+    }
+    let mut rig = Rig::durable();
+    rig.state.as_mut().unwrap().limits.sessions_max = 100;
+    rig.set_quota(25);
+    for client_id in (0..40).flat_map(|it| [format!("paint.{it}"), format!("weld.{it}")]) {
+        let at = rig.open();
+        rig.send(at, &Packet::Connect(returning(&client_id)));
+    }
+    assert_eq!(rig.store().totals().sessions, 25 + 40);
+}
+
+#[test]
+fn consumers_that_read_nothing_share_one_limit_for_their_output() {
+    let [mut rig, _] = rigs();
+    let mut reader = |client_id: &str| {
+        let at = rig.client(client_id);
+        rig.subscribe(at, "video", AtMostOnce);
+        at
+    };
+    let (stalled, backend) =
+        (Vec::from_iter((0..30).map(|it| reader(&format!("tab-{it}")))), reader("backend"));
+    let (camera, frame) = (rig.client("camera"), "0".repeat(2_000));
+    let frame = Packet::Publish(publish("video", AtMostOnce, 0, &frame));
+    for _ in 0..200 {
+        rig.send(camera, &frame);
+        stalled.iter().for_each(|it| rig.engine.output_blocked(*it));
+        assert_eq!(rig.received(backend).len(), 1);
+    }
+    let buffered: usize = stalled.iter().map(|it| rig.engine.output(*it).len()).sum();
+    assert!(buffered < TOTAL_BYTES as usize * 3 / 4, "{buffered}");
+    rig.received(stalled[0]);
+    rig.send(camera, &frame);
+    assert_eq!(rig.received(stalled[0]).len(), 1, "it has caught up");
 }
 
 #[test]

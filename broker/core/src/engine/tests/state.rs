@@ -110,7 +110,8 @@ impl Rig {
             payload_bytes: state.store.limits_to_propose(state.limits).payload_bytes,
             ..state.limits
         };
-        let batch = SessionBatch { origin, now, limits, operations: operations.into() };
+        let teams = state.store.team_uses();
+        let batch = SessionBatch { origin, now, limits, teams, operations: operations.into() };
         let retained = &self.retained;
         let mut retain = |change: crate::retained::RetainedChange| {
             (!state.is_retained_full).then(|| retained.commit(change)).is_some()

@@ -172,11 +172,12 @@ impl Applier<'_> {
             entry.by(id.map(|id| [id].into()), Some(Arc::clone(&share)))
         });
         let entries: Vec<Entry> = entries.collect();
-        Some(
-            self.with_current(session, |record, _| {
-                entries.into_iter().for_each(|it| record.push(it))
-            }),
-        )
+        Some(self.with_current(session, |record, ledger| {
+            for entry in entries {
+                ledger.teams.hold(record.team, &entry);
+                record.push(entry);
+            }
+        }))
     }
 
     /// Streams can wait, so readers leave half of the queue free for live messages.
@@ -185,7 +186,7 @@ impl Applier<'_> {
         let limits = &self.with_budget(self.limits, 0);
         (self.payload_bytes.is_some() || self.control.queues.queued.bytes < limits.bytes_total_max)
             && self.store.sessions.shard(client_id).get(client_id).is_some_and(|record| {
-                record.has_room(0, limits)
+                record.has_room(0, limits, &self.control.queues.teams.of_batch)
                     && record.messages <= limits.in_flight_max + limits.messages_max / 2
                     && record.bytes <= limits.bytes_max / 2
             })

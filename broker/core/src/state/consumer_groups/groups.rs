@@ -20,7 +20,7 @@ use crate::topic::{covers, overlaps};
 use crate::types::{Millis, NodeId};
 
 /// The limit of undeclared groups per stream, and the one below feature level 10.
-const GROUPS_MAX: u64 = 1_024;
+pub(super) const GROUPS_MAX: u64 = 1_024;
 const GROUPS_WITHOUT_RESERVE_MAX: usize = 64;
 /// How long an undeclared group must have had no members before a new group may replace it.
 const UNUSED_MILLIS: u64 = 7 * 24 * 3_600_000;
@@ -230,6 +230,16 @@ impl Groups {
         let groups = self.streams.values().flat_map(|stream| &stream.groups);
         let names = groups.flat_map(|(name, group)| group.queues.keys().chain([name]));
         names.map(|name| crate::state::ENTRY_BYTES + name.len() as u64).sum()
+    }
+
+    /// The undeclared groups of the stream that has the most: its name, theirs and their creator.
+    pub(super) fn of_fullest_stream(&self) -> impl Iterator<Item = (&str, &str, NameHash)> {
+        let count = |it: &StreamGroups| it.groups.values().filter(|it| !it.is_declared).count();
+        let fullest = self.streams.iter().max_by_key(|(_, it)| count(it));
+        fullest.into_iter().flat_map(|(stream, all)| {
+            let undeclared = all.groups.iter().filter(|(_, it)| !it.is_declared);
+            undeclared.map(move |(name, it)| (&**stream, &**name, it.origin.user))
+        })
     }
 
     /// Whether each group is ordered, and the schedules of its queues.

@@ -20,6 +20,7 @@ pub use operation::{
 pub(crate) use work_queue::{Finished, Job, SUPPLY};
 
 use super::store::lock;
+use crate::budget::{Budget, Holding, Load, NameHash, Owner};
 use crate::message_store::{RangeReader, Sink};
 use crate::types::ClientId;
 
@@ -97,6 +98,30 @@ impl ConsumerStore {
         let reading = self.lock();
         let mut readers = reading.readers.get(client_id)?.iter();
         readers.find(|reader| reader.tag.text() == text).map(|reader| reader.position)
+    }
+}
+
+impl super::ReplicatedState {
+    /// The number of undeclared groups of the stream that has the most, and its limit.
+    #[must_use]
+    pub fn undeclared_groups(&self) -> Budget {
+        let count = self.consumers.lock().groups.of_fullest_stream().count() as u64;
+        Budget {
+            used: Load { count, bytes: 0 },
+            limit: Load { count: groups::GROUPS_MAX, bytes: 0 },
+        }
+    }
+
+    /// Visits those groups.
+    pub fn show_groups(&self, mut visit: impl FnMut(Holding<'_>)) {
+        for (stream, name, user) in self.consumers.lock().groups.of_fullest_stream() {
+            let owner = Owner { client: NameHash::of(name), user, ..Owner::default() };
+            visit(Holding::on_topic(
+                owner,
+                &format!("$share/{name}/$stream/{stream}"),
+                Load::one(0),
+            ));
+        }
     }
 }
 

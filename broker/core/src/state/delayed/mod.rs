@@ -22,6 +22,8 @@ use crate::personal_data::{has_topic, is_user};
 use crate::router::Message;
 use crate::sorted_list::Sorted;
 use crate::types::{ClientId, Millis};
+use broker_policy::Policy;
+use broker_policy::team::{Quotas, TeamId};
 
 /// Maximum bytes awaiting validation. Beyond it, wills are dropped and delayed messages wait.
 const UNJUDGED_BYTES_MAX: u64 = 256 << 20;
@@ -91,16 +93,27 @@ impl Delayed {
         (self.messages.len() as u64, self.bytes)
     }
 
-    /// Without an owner, there is no reserve.
-    fn has_room(&self, owner: Option<Owner>, bytes: u64, limits: DelayLimits) -> bool {
+    pub(super) fn of_team(&self, team: TeamId) -> Load {
+        self.owners.of_team(team)
+    }
+
+    /// Without `quotas`, there is no reserve either.
+    fn has_room(
+        &self,
+        owner: Owner,
+        bytes: u64,
+        limits: DelayLimits,
+        quotas: Option<&Quotas>,
+    ) -> bool {
         // Otherwise due messages would accumulate while validation is stalled.
         let count = (self.messages.len() + self.unjudged.len()) as u64;
         let budget = Budget {
             used: Load { count, bytes: self.bytes + self.unjudged_bytes } + Load::one(bytes),
             limit: Load { count: limits.messages_max, bytes: limits.bytes_max },
         };
-        budget.is_within_limit()
-            || owner.is_some_and(|it| self.owners.admits(&budget, it, Load::one(bytes)))
+        let Some(quotas) = quotas else { return budget.is_within_limit() };
+        self.owners.fits_quota(quotas, owner.team, Load::one(bytes), budget.limit)
+            && self.owners.admits(&budget, owner, Load::one(bytes))
     }
 
     /// A limited number of messages, starting at `first`.
@@ -241,12 +254,14 @@ impl ReplicatedState {
     }
 
     /// Whether another delayed message of this owner and size fits.
-    pub(crate) fn may_delay(&self, owner: Owner, bytes: u64, limits: DelayLimits) -> bool {
-        self.control().delayed.has_room(
-            self.has_feature(Feature::Reserves).then_some(owner),
-            bytes,
-            limits,
-        )
+    pub(crate) fn may_delay(
+        &self,
+        owner: Owner,
+        bytes: u64,
+        limits: DelayLimits,
+        policy: &Policy,
+    ) -> bool {
+        self.control().delayed.has_room(owner, bytes, limits, self.quotas(policy))
     }
 }
 
@@ -283,9 +298,9 @@ impl Applier<'_> {
         if message.publish().is_none() {
             return OperationOutcome::Malformed;
         }
-        let owner =
-            self.store.has_feature(Feature::Reserves).then(|| Owner::of(client_id, username));
-        if !self.control.delayed.has_room(owner, message.bytes() as u64, limits) {
+        let (owner, quotas) =
+            (Owner::of(client_id, username), self.store.quotas(self.context.policy));
+        if !self.control.delayed.has_room(owner, message.bytes() as u64, limits, quotas) {
             return match self.can_refuse(message.topic()) {
                 true => OperationOutcome::QueueFull,
                 false => OperationOutcome::Full,

@@ -13,7 +13,7 @@ use super::table::Slot;
 use crate::admin_scan::{
     DELAYED_STEP, DelayedKey, HeldMessage, STEP_WORK, SessionInfo, SubscriptionVisitor, show,
 };
-use crate::budget::{Budget, Holding, Load};
+use crate::budget::{Budget, Holding, Load, SessionLoad};
 use crate::codec::packet::SubscriptionOptions;
 use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::state::{ReplicatedState, SHARDS};
@@ -71,8 +71,11 @@ impl ReplicatedState {
                 (qos, fate)
             };
             // A full queue is searched for expired messages.
-            let is_full =
-                !record.has_room(probe.message.bytes() as u64, &self.in_effect(probe.limits));
+            let is_full = !record.has_room(
+                probe.message.bytes() as u64,
+                &self.in_effect(probe.limits),
+                &self.team_uses(),
+            );
             let searched = if is_full { record.queue.len() } else { 0 };
             Some(searched + probe.show(topic, holder, record.filters(), decide, visit))
         });
@@ -96,25 +99,27 @@ impl ReplicatedState {
     ) -> Option<DeliveryOutcome> {
         let (bytes, limits) = (probe.message.bytes() as u64, &self.in_effect(probe.limits));
         let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit: limits.total() };
+        let teams = self.team_uses();
         if probe.is_state_full
+            || !record.fits_quota(bytes, limits, &teams)
             || !self.has_queue_room(limits.total(), bytes)
             || !budget.admits_queued(record.load(), bytes, record.holder.is_some())
         {
             return Some(DeliveryOutcome::StateFull);
         }
-        let has_room = record.has_room(bytes, limits)
+        let has_room = record.has_room(bytes, limits, &teams)
             || record.holder.is_none() && record.expired(now).next().is_some();
         (!has_room).then_some(DeliveryOutcome::QueueFull)
     }
 
-    /// Visits each durable session, with the load that `of_queue` derives from its queue's.
-    pub fn show_sessions(&self, of_queue: fn(Load) -> Load, mut visit: impl FnMut(Holding<'_>)) {
+    /// Visits each durable session, with what `load` derives from its queue and number of subscriptions.
+    pub fn show_sessions(&self, load: SessionLoad, mut visit: impl FnMut(Holding<'_>)) {
         self.sessions.scan(|_, _, it| {
             if !it.is_remnant() {
                 visit(Holding::of(
                     it.client_id.as_str(),
                     it.username.as_deref(),
-                    of_queue(it.load()),
+                    load(it.load(), it.subscriptions.len() as u64),
                 ));
             }
         });

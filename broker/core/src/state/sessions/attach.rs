@@ -6,7 +6,6 @@ use broker_policy::realm::may_resume;
 
 use super::record::{SessionRecord, StoredWill};
 use crate::budget::{Budget, Load, Owner};
-use crate::cluster_state::Feature;
 use crate::session::SubscriptionState;
 use crate::state::{Applier, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef};
 use crate::types::{Claim, ClientId, Millis};
@@ -86,7 +85,9 @@ impl Applier<'_> {
         self.control.hold(Some(holder));
         let control = &mut self.control;
         let mut shard = self.store.sessions.shard(client_id);
-        control.users.remove(shard.get(client_id).and_then(|it| it.owner()), Load::one(0));
+        control
+            .users
+            .remove(shard.get(client_id).map(|it| it.owner()).unwrap_or_default(), Load::one(0));
         shard.set_user(client_id, asked.username);
         shard.change(client_id, |record| {
             control.users.add(record.owner(), Load::one(0));
@@ -110,13 +111,17 @@ impl Applier<'_> {
         OperationOutcome::Attached { attachment, session_present: goes_on }
     }
 
-    fn has_room_for_session(&self, others: u64, is_replaced: bool, owner: Option<Owner>) -> bool {
+    fn has_room_for_session(&self, others: u64, is_replaced: bool, owner: Owner) -> bool {
         let sessions = |count| Load { count, bytes: 0 };
         let budget =
             Budget { used: sessions(others + 1), limit: sessions(self.limits.sessions_max) };
-        budget.is_within_limit()
-            || self.store.has_feature(Feature::Reserves)
-                && (is_replaced || self.control.users.admits_single(&budget, owner, sessions(1)))
+        let Some(quotas) = self.store.quotas(self.context.policy) else {
+            return budget.is_within_limit();
+        };
+        let users = &self.control.users;
+        is_replaced
+            || users.fits_quota(quotas, owner.team, sessions(1), budget.limit)
+                && users.admits_single(&budget, owner, sessions(1))
     }
 
     /// Adds Subscriptions that the session does not have.

@@ -271,6 +271,7 @@ impl Applier<'_> {
         one.owed -= settled;
         all.owed_bytes -= settled * one.message.bytes() as u64;
         queues.hold(&message, kept.sessions as u32, true);
+        queues.teams.end_message(0);
         self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
         self.count_full(kept.full);
     }

@@ -58,8 +58,10 @@ fn taking_and_swapping_in_a_snapshot_touch_no_record() {
     assert_eq!(Arc::strong_count(&one), 2);
     machine.publish("own/d0001/x", "later", QOS);
     machine.one(Operation::Discard { client_id: "d0002" });
-    let (prepared, later) =
-        (machine.store.prepare(snapshots[1].clone()), record(&machine, "d0001"));
+    let (prepared, later) = (
+        machine.store.prepare(snapshots[1].clone(), &Default::default()),
+        record(&machine, "d0001"),
+    );
     let mut earlier = None;
     assert_eq!(looks(|| earlier.replace(machine.store.swap(prepared))), 0);
     assert_eq!(Arc::strong_count(&later), 2, "the caller frees the earlier state");

@@ -35,6 +35,7 @@ pub(super) mod shard;
 pub(super) mod shared_subscription;
 pub(super) mod subscription_index;
 pub(super) mod table;
+pub(super) mod team_queues;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

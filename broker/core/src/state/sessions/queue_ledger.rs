@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use broker_policy::team::TeamId;
+
 use super::queue_entry::Entry;
 use super::record::SessionRecord;
+use super::team_queues::TeamQueues;
 use crate::budget::Load;
 use crate::message_store::{MessageKey, StoredMessage};
 
@@ -22,6 +25,7 @@ pub(in crate::state) struct QueueLedger {
     shared: BTreeMap<MessageKey, u32>,
     /// The bytes that `queued` counts more than once.
     repeated_bytes: u64,
+    pub(in crate::state) teams: TeamQueues,
 }
 
 impl QueueLedger {
@@ -57,13 +61,14 @@ impl QueueLedger {
 
     /// Releases all entries of a session that has been removed.
     pub(in crate::state) fn release_all(&mut self, record: &SessionRecord) {
-        if !self.shared.is_empty() {
-            record.queue.iter().for_each(|entry| self.release(entry));
+        if !self.shared.is_empty() || self.teams.is_counted(record.team) {
+            record.queue.iter().for_each(|entry| self.release(record.team, entry));
         }
     }
 
     /// Notes that an entry no longer holds its message.
-    pub(in crate::state) fn release(&mut self, entry: &Entry) {
+    pub(in crate::state) fn release(&mut self, team: TeamId, entry: &Entry) {
+        self.teams.release(team, entry);
         let Some(key) = entry.stored().map(StoredMessage::key) else { return };
         match self.shared.get_mut(&key) {
             None => {}

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use broker_policy::records::Opaque;
+use broker_policy::team::Quota;
+use broker_policy::{Policy, Record};
 use proptest::prelude::*;
 
 use crate::state::testing::*;
@@ -18,18 +21,33 @@ fn stored_bytes(machine: &Machine) -> u64 {
     messages.values().sum()
 }
 
+fn quota() -> Policy {
+    let quota = Opaque::of(&Quota { namespace: "paint".into(), percent: 50 }).unwrap();
+    Policy::from_records([Record::Other(quota)]).unwrap()
+}
+
+fn fleet(devices: usize) -> Machine {
+    let mut machine = Machine::fleet(0);
+    (0..devices).for_each(|it| _ = machine.connect_device(&format!("paint.d{it:04}"), false));
+    machine
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn each_payload_counts_once_and_a_replica_that_restarts_admits_the_same_messages(
+        has_quota in any::<bool>(),
         devices in prop_oneof![Just(6_usize), Just(130)],
         steps in proptest::collection::vec((0..8_u8, 0..6_usize, 1..3_000_usize), 1..80),
     ) {
-        let (mut leader, mut replica) = (Machine::fleet(devices), Machine::fleet(devices));
+        let (mut leader, mut replica) = (fleet(devices), fleet(devices));
         leader.limits.bytes_total_max = 20_000;
+        for machine in [&leader, &replica].into_iter().filter(|_| has_quota) {
+            machine.store.follow_quotas(quota().team_quotas());
+        }
         for (kind, device, size) in steps {
-            let client_id = format!("d{device:04}");
+            let client_id = format!("paint.d{device:04}");
             let attachment = leader.store.sessions().holding(&client_id).map_or(0, |it| it.1);
             let own = session(&client_id, attachment);
             let topic = if kind < 2 { "all/x".to_owned() } else { format!("own/{client_id}/x") };
@@ -56,9 +74,12 @@ proptest! {
             for machine in [&leader, &replica] {
                 let counted = machine.store.control().queues.payload_bytes();
                 prop_assert_eq!(counted, stored_bytes(machine));
+                let of_team = machine.store.team_uses().into_values().next().map(|it| it.load());
+                let all = super::queue_ledger::cost(machine.store.queued_messages(), counted);
+                prop_assert_eq!(of_team, has_quota.then_some(all));
             }
         }
-        for client_id in (0..devices).map(|device| format!("d{device:04}")) {
+        for client_id in (0..devices).map(|device| format!("paint.d{device:04}")) {
             prop_assert_eq!(leader.waiting(&client_id), replica.waiting(&client_id));
         }
     }
@@ -79,7 +100,8 @@ fn a_user_with_ever_more_sessions_leaves_room_for_the_sessions_of_others() {
 
 #[test]
 fn a_batch_carries_the_proposers_measurement() {
-    let mut machine = Machine::fleet(1);
+    let mut machine = fleet(1);
+    machine.store.follow_quotas(quota().team_quotas());
     machine.publish("all/x", "x", QoS::AtLeastOnce);
     (machine.limits.messages_total_max, machine.limits.refuses) = (7, true);
     let batch = machine.batch(&[Operation::Expire { sessions_max: 1 }]);

@@ -255,6 +255,7 @@ impl Applier<'_> {
                 for &seq in seqs {
                     let Some(entry) = record.finish(seq, ledger) else { continue };
                     entry.stored().into_iter().for_each(|message| ledger.hold(message, 1, false));
+                    ledger.teams.hold(record.team, &entry);
                     record.push(entry);
                 }
             });

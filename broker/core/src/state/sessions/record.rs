@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use broker_policy::team::TeamId;
+
 use super::queue::Queue;
 use super::queue_entry::{Entry, Progress};
 use super::queue_ledger::QueueLedger;
+use super::team_queues::TeamUses;
 use crate::budget::{Load, Owner};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
@@ -75,6 +78,8 @@ pub struct Outbound {
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::state) struct SessionRecord {
     pub(in crate::state) client_id: ClientId,
+    /// Derived from the client ID. Not replicated.
+    pub(in crate::state) team: TeamId,
     pub(in crate::state) username: Option<Arc<str>>,
     pub(in crate::state) expiry_seconds: u32,
     /// The latest attachment ID.
@@ -122,6 +127,7 @@ pub(super) const SHORT_QUEUE_MAX: usize = 2_048;
 impl SessionRecord {
     pub(in crate::state) fn new(client_id: ClientId) -> Self {
         Self {
+            team: TeamId::of_name(client_id.as_str()),
             client_id,
             username: None,
             expiry_seconds: 0,
@@ -193,7 +199,12 @@ impl SessionRecord {
 
     /// Whether a message of this size fits. A connected client's in-flight window adds to the
     /// limit.
-    pub(in crate::state) fn has_room(&self, bytes: u64, limits: &SessionLimits) -> bool {
+    pub(in crate::state) fn has_room(
+        &self,
+        bytes: u64,
+        limits: &SessionLimits,
+        teams: &TeamUses,
+    ) -> bool {
         let in_flight = if self.holder.is_some() { limits.in_flight_max } else { 0 };
         let messages_max = limits.messages_max.saturating_add(in_flight);
         // Completed messages still occupy entries after an incomplete one.
@@ -202,10 +213,17 @@ impl SessionRecord {
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
             && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
             && limits.budget.admits_queued(self.load(), bytes, self.holder.is_some())
+            && self.fits_quota(bytes, limits, teams)
+    }
+
+    /// Whether its team's quota admits a message of this size.
+    pub(super) fn fits_quota(&self, bytes: u64, limits: &SessionLimits, teams: &TeamUses) -> bool {
+        let budget = teams.get(&self.team).map(|it| it.budget(bytes, limits.total()));
+        budget.is_none_or(|it| it.admits_queued(self.load(), bytes, self.holder.is_some()))
     }
 
     /// Who the session counts for.
-    pub(in crate::state) fn owner(&self) -> Option<Owner> {
+    pub(in crate::state) fn owner(&self) -> Owner {
         Owner::of_single(self.client_id.as_str(), self.username.as_deref())
     }
 
@@ -293,7 +311,7 @@ impl SessionRecord {
         self.messages -= 1;
         self.is_dropping &= self.messages > 0;
         self.bytes -= finished.bytes();
-        ledger.release(&finished);
+        ledger.release(self.team, &finished);
         Some(finished)
     }
 
@@ -305,7 +323,7 @@ impl SessionRecord {
         if entry.progress() == Progress::Waiting && entry.qos() == QoS::ExactlyOnce {
             let received = entry.spend(Progress::Received);
             self.bytes -= received.bytes();
-            ledger.release(&received);
+            ledger.release(self.team, &received);
         }
     }
 

@@ -262,9 +262,9 @@ fn keep(
     // A message that could not be refused, such as a broadcast, exceeds the limit instead.
     let is_forced = incoming.limits.refuses && entry.share().is_none();
     let bytes = entry.bytes();
-    if !is_forced && !record.has_room(bytes, incoming.limits) {
+    if !is_forced && !record.has_room(bytes, incoming.limits, &ledger.teams.of_batch) {
         let has_dropped = record.drop_expired(incoming.now, incoming.limits, ledger, applied);
-        if !has_dropped || !record.has_room(bytes, incoming.limits) {
+        if !has_dropped || !record.has_room(bytes, incoming.limits, &ledger.teams.of_batch) {
             kept.full += 1;
             // Another group member may have capacity.
             if entry.share().is_none() {
@@ -283,6 +283,7 @@ fn keep(
         }
     }
     entry.set_since(Since::at(incoming.now));
+    ledger.teams.admit(record.team, &entry);
     record.push(entry);
     ledger.count(Load::default(), Load::one(bytes));
     kept.sessions += 1;

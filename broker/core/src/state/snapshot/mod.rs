@@ -41,6 +41,7 @@ use super::streams::StreamsState;
 use super::wills::Wills;
 use super::{Garbage, ReplicatedState, SessionTotals, lock};
 use crate::state::sessions::Windows;
+use broker_policy::team::Quotas;
 
 pub use damaged_messages::{DamageScan, DamagedMessage, Loss, MessageAddress};
 pub use portable_sessions::PlainSession;
@@ -113,18 +114,24 @@ impl ReplicatedState {
     }
 
     /// Builds the input of [`Self::swap`]. Slow, but locks no session.
-    pub(crate) fn prepare(&self, snapshot: ReplicatedSnapshot) -> PreparedSnapshot {
+    pub(crate) fn prepare(
+        &self,
+        snapshot: ReplicatedSnapshot,
+        quotas: &Quotas,
+    ) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
         let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, .. } = snapshot;
         let empty = Bookkeeping::default();
         let mut control =
             Bookkeeping { attachments, proposers, delayed, broadcasts, sweeps, keys, ..empty };
+        control.queues.teams.follow(quotas);
         let (mut index, mut shards) = (Index::new(self.seed), Vec::new());
         for (number, mut table) in Arc::unwrap_or_clone(snapshot.records.0).into_iter().enumerate()
         {
             for slot in Vec::from_iter(table.slots_after(None)) {
                 let Some(record) = table.at(slot) else { continue };
                 control.enter(record);
+                control.queues.teams.hold_all(record);
                 for message in record.queue.iter().filter_map(|entry| entry.stored()) {
                     control.queues.hold(message, 1, message.is_shared());
                 }
@@ -180,6 +187,7 @@ impl ReplicatedState {
     /// Replaces the state with a snapshot.
     #[cfg(test)]
     pub(crate) fn install(&self, snapshot: ReplicatedSnapshot) {
-        self.swap(self.prepare(snapshot));
+        let quotas = self.control().queues.teams.quotas().clone();
+        self.swap(self.prepare(snapshot, &quotas));
     }
 }

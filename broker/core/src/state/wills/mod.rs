@@ -21,7 +21,6 @@ use super::{
     lock,
 };
 use crate::budget::{Holding, Load};
-use crate::cluster_state::Feature;
 use crate::personal_data::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
@@ -231,7 +230,7 @@ impl Applier<'_> {
             owner: wills.owner_of(holder),
             has_replaced,
         };
-        if !wills.has_room(client_id, &kept, bytes_max, self.store.has_feature(Feature::Reserves)) {
+        if !wills.has_room(client_id, &kept, bytes_max, self.store.quotas(self.context.policy)) {
             return OperationOutcome::Full;
         }
         wills.insert(client_id, holder, kept);

@@ -13,6 +13,7 @@ use crate::message_store::{RangeReader, Sink};
 use crate::router::Message;
 use crate::state::SessionHolder;
 use crate::types::{Claim, ClientId};
+use broker_policy::team::{Quotas, TeamId};
 
 /// Memory overhead per will, excluding its message and names.
 const WILL_BYTES: u64 = 256;
@@ -40,7 +41,7 @@ pub(super) struct WillEntry {
 }
 
 impl WillEntry {
-    fn user(&self, client_id: &str) -> Option<budget::Owner> {
+    fn user(&self, client_id: &str) -> budget::Owner {
         budget::Owner::of_single(client_id, self.username.as_deref())
     }
 
@@ -97,13 +98,19 @@ impl Wills {
         client_id: &str,
         kept: &WillEntry,
         bytes_max: u64,
-        has_reserve: bool,
+        quotas: Option<&Quotas>,
     ) -> bool {
         let item = Load::one(kept.bytes(client_id));
         let budget =
             Budget { used: Load::one(self.bytes + item.bytes), limit: Load::one(bytes_max) };
-        budget.is_within_limit()
-            || has_reserve && self.users.admits_single(&budget, kept.user(client_id), item)
+        let Some(quotas) = quotas else { return budget.is_within_limit() };
+        let (owner, more) = (kept.user(client_id), Load { count: 0, ..item });
+        self.users.fits_quota(quotas, owner.team, more, budget.limit)
+            && self.users.admits_single(&budget, owner, item)
+    }
+
+    pub(in crate::state) fn of_team(&self, team: TeamId) -> Load {
+        self.users.of_team(team)
     }
 
     /// Adds the will of a client that has none here.

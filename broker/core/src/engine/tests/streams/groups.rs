@@ -268,6 +268,9 @@ fn members_make_a_limited_number_of_groups() {
         user,
     }));
     assert_eq!(rig.store().stream_groups("s").len(), 1_025);
+    let mut users = crate::budget::LargestUsers::new(false, None);
+    rig.store().show_groups(|it| users.add(it));
+    assert_eq!(Vec::from_iter(users.finish().iter().map(|it| it.used)), [1_024, 1]);
     // A group that has had no members for a week makes room.
     rig.wait(7 * 24 * 3_600_000);
     let later = rig.reader(connect("d"), GROUP, AtLeastOnce);
