@@ -38,7 +38,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
 /// How long a follower under disk pressure may make no progress before it replaces its replica.
 const STUCK_MAX: Duration = Duration::from_secs(5);
 
-/// An engine's uncommitted payloads may take this fraction of the headroom and one log segment.
+/// Uncommitted payloads may take this fraction of the headroom and one log segment.
 const BURST_SHARE: u64 = 8;
 
 /// The latest report of each connected peer.

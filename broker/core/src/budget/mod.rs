@@ -19,6 +19,8 @@ pub const SUBSCRIPTION_BYTES: u64 = 256;
 
 /// The first allowance is the limit divided by this.
 const SMALL: u64 = 16;
+/// A team's connected client can always queue the team's limit divided by this.
+const TINY: u64 = 1_024;
 /// A reserve is used in this many equal steps, each of which halves the allowance.
 const STEPS: u64 = 16;
 
@@ -109,6 +111,17 @@ impl Budget {
             true => self.admits(queue, Reserve::Last),
             false => self.admits(queue + Load::one(bytes), Reserve::Common),
         }
+    }
+
+    /// The same for a team, whose backlog may be above a lowered quota. That must not shut out its
+    /// connected clients, so each of them can always queue a small part of the limit.
+    #[cold]
+    pub(crate) fn admits_of_team(&self, queue: Load, bytes: u64, is_connected: bool) -> bool {
+        let Load { count, bytes: held } = queue + Load::one(bytes);
+        self.admits_queued(queue, bytes, is_connected)
+            || is_connected
+                && count <= self.limit.count.div_ceil(TINY)
+                && held <= self.limit.bytes / TINY
     }
 
     /// Whether nobody is admitted.

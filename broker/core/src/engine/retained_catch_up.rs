@@ -297,8 +297,8 @@ impl Deliveries<'_> {
         let connection = self.connections.of(session);
         let Some(new) = &mut session.new_subscriptions else { return };
         // QoS 0 reaches only open connections that keep up.
-        let bytes_max = self.config.mqtt.output_bytes_max as usize;
-        if connection.is_some_and(|it| it.is_open() && it.owed_bytes() <= bytes_max)
+        let bytes_max = self.config.mqtt.output_bytes_max;
+        if connection.is_some_and(|it| it.is_open() && !self.connections.is_behind(it, bytes_max))
             || publish.qos.min(target.qos) != QoS::AtMostOnce
         {
             let payload = payload_digest(publish.payload);

@@ -55,6 +55,8 @@ impl ReplicatedState {
                     OperationOutcome::Malformed
                 }
             };
+            // Moved entries add no payload.
+            applying.control.queues.teams.end_message(0);
             applying.applied.outcomes.push(outcome);
         }
         applying.end()

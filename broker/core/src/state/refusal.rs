@@ -3,9 +3,13 @@
 //! With `whenFull: Refuse`, a message is checked before anything stores it, so that its
 //! retransmission reaches no queue twice.
 
+use broker_policy::team::prefix_of;
+
+use super::SHARDS;
 use super::apply::Applier;
 use super::sessions::shard::Shard;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
+use super::sessions::subscription_index::Index;
 use super::sessions::table::Slot;
 use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionLimits, SessionStore};
 use crate::feed::Stamp;
@@ -81,7 +85,7 @@ impl Applier<'_> {
         self.is_refused_by_queue(topic, message, Some(stamp), route.shards, &groups)
     }
 
-    /// A broadcast is checked only against the total limit, and may then exceed a session's own.
+    /// A broadcast is checked only against the total limit and quotas, and may then exceed a session's own.
     fn sessions_refuse(
         &mut self,
         topic: &str,
@@ -97,7 +101,11 @@ impl Applier<'_> {
         let (index, mut matched) = (sessions.read_index(), Vec::new());
         let count = if shards == 0 { 0 } else { index.matching(topic, count_max, &mut matched) };
         let is_session_full = match count > count_max {
-            true => self.control.broadcasts.is_full() || !limits.budget.is_within_limit(),
+            true => {
+                self.control.broadcasts.is_full()
+                    || !limits.budget.is_within_limit()
+                    || self.reaches_full_team(&index, topic, bytes)
+            }
             false => {
                 let visits_all = self.payload_bytes.is_some();
                 let mut full = matched.iter().filter(|it| {
@@ -128,6 +136,21 @@ impl Applier<'_> {
         is_session_full
             || groups.iter().any(is_group_full)
             || (count > 0 || !groups.is_empty()) && self.lacks_room_for(bytes)
+    }
+
+    /// Whether a topic has a subscriber in a team that is at its limit.
+    fn reaches_full_team(&self, index: &Index, topic: &str, bytes: u64) -> bool {
+        self.context.policy.team_quotas().iter().any(|(team, quota)| {
+            let measured = self.control.queues.teams.of_batch.get(&team);
+            let subscribes = |number| {
+                let (shard, prefix) =
+                    (self.store.sessions.shard_at(number), prefix_of(&quota.namespace));
+                let first = index.receivers(topic, (number, &shard.table), Some(&prefix), 1);
+                first.iter().filter_map(|slot| shard.table.at(*slot)).any(|it| it.team == team)
+            };
+            measured.is_some_and(|it| !it.budget(bytes, self.limits.total()).is_within_limit())
+                && (0..SHARDS).any(subscribes)
+        })
     }
 
     /// Whether a session has room for a message, if necessary after dropping expired ones.

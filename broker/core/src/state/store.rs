@@ -155,12 +155,12 @@ impl ReplicatedState {
         self.is_disk_low.store(is_low, Ordering::Relaxed);
     }
 
-    /// The uncommitted payload bytes per engine that the disks can absorb.
+    /// The uncommitted payload bytes of all engines that the disks can absorb.
     pub(crate) fn burst_bytes_max(&self) -> u64 {
         self.burst_bytes_max.load(Ordering::Relaxed)
     }
 
-    /// Limits each engine's uncommitted payload bytes. Does not affect replicated state.
+    /// Limits the engines' uncommitted payload bytes. Does not affect replicated state.
     pub fn set_burst_bytes_max(&self, bytes: u64) {
         self.burst_bytes_max.store(bytes, Ordering::Relaxed);
     }

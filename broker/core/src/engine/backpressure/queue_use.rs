@@ -13,11 +13,11 @@ impl Session {
     /// Whether the total limit and its team's quota let this session hold another message of this size.
     #[inline]
     pub(in crate::engine) fn is_admitted(&self, budget: &Budget, bytes: usize) -> bool {
-        let admits = |budget: &Budget| {
-            budget.is_within_limit()
-                || budget.admits_queued(self.load(), bytes as u64, self.connection.is_some())
-        };
-        admits(budget) && self.team.as_ref().is_none_or(|team| admits(&team.budget(budget.limit)))
+        let (bytes, is_connected) = (bytes as u64, self.connection.is_some());
+        (budget.is_within_limit() || budget.admits_queued(self.load(), bytes, is_connected))
+            && self.team.as_ref().is_none_or(|team| {
+                team.budget(budget.limit).admits_of_team(self.load(), bytes, is_connected)
+            })
     }
 
     /// Its queued messages, and the bytes of those and of the ones in flight.

@@ -206,8 +206,10 @@ impl Engine {
     pub(super) fn lacks_disk_space(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
         let Some(durable) = self.durable.get_mut() else { return false };
         let pending = durable.disk.settle(|it| self.proposals.contains_key(it));
-        let mut is_rejected =
-            pending > durable.store.burst_bytes_max() || durable.rejects_messages();
+        // The clients of an engine that has no part in a burst are not rejected for it.
+        let mut is_rejected = durable.disk.pending_bytes > 0
+            && pending > durable.store.burst_bytes_max()
+            || durable.rejects_messages();
         if is_rejected && publish.retain && publish.payload.is_empty() {
             // Deleting a retained message is allowed even if queues or streams store the deletion.
             let mut budget = usize::MAX;

@@ -173,6 +173,7 @@ impl Engine {
         let (owed, window) =
             (connection.owed_bytes(), if is_tight { 1 } else { connection.send_window });
         let has_room = owed <= OUTPUT_BYTES.min(config.mqtt.output_bytes_max as usize / 2)
+            && !self.connections.is_behind(connection, config.mqtt.output_bytes_max)
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()
                     && self.deliveries().has_window(slot, window, bytes));

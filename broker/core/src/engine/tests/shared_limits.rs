@@ -175,6 +175,20 @@ fn a_teams_queues_stay_within_its_quota_and_its_connected_clients_lose_nothing()
 }
 
 #[test]
+fn a_quota_below_a_teams_backlog_does_not_shut_out_its_connected_clients() {
+    for mut rig in rigs() {
+        let backend = rig.subscriber(returning("paint.backend"), "alarms");
+        rig.sleeper("paint.tab", "noise");
+        rig.send_numbers("noise", 50, 10_000);
+        rig.set_quota(25);
+        let before = rig.charged_bytes();
+        rig.send_numbers("noise", 5, 10);
+        rig.send_numbers("alarms", 1, 10);
+        assert_eq!((rig.consume(backend), rig.charged_bytes()), (vec![0], before));
+    }
+}
+
+#[test]
 fn a_team_is_charged_once_for_a_broadcast_and_regains_its_quota() {
     for mut rig in rigs() {
         rig.set_quota(25);

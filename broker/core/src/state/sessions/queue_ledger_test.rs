@@ -118,3 +118,17 @@ fn a_pending_broadcast_counts_once_before_and_after_a_session_has_it() {
     machine.publish("own/d0001/x", "", QoS::AtLeastOnce);
     assert_eq!([before / 1_000, machine.store.queued_bytes() / 1_000], [10; 2]);
 }
+
+#[test]
+fn refusing_queues_take_no_broadcast_beyond_their_teams_quota() {
+    let mut machine = fleet(130);
+    (0..130).for_each(|it| _ = machine.connect_device(&format!("weld.d{it:04}"), false));
+    (machine.limits.bytes_total_max, machine.limits.refuses) = (300_000, true);
+    machine.policy = quota();
+    machine.store.follow_quotas(quota().team_quotas());
+    for _ in 0..20 {
+        machine.publish("all/x", &"x".repeat(10_000), QoS::AtLeastOnce);
+        machine.settle(|it| it.messages);
+    }
+    assert_eq!(machine.waiting("paint.d0000").len(), 8);
+}

@@ -219,7 +219,7 @@ impl SessionRecord {
     /// Whether its team's quota admits a message of this size.
     pub(super) fn fits_quota(&self, bytes: u64, limits: &SessionLimits, teams: &TeamUses) -> bool {
         let budget = teams.get(&self.team).map(|it| it.budget(bytes, limits.total()));
-        budget.is_none_or(|it| it.admits_queued(self.load(), bytes, self.holder.is_some()))
+        budget.is_none_or(|it| it.admits_of_team(self.load(), bytes, self.holder.is_some()))
     }
 
     /// Who the session counts for.

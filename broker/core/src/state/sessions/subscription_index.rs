@@ -242,7 +242,7 @@ impl Index {
 
     /// The next sessions of a shard that match a topic, in the order of their Client Identifiers: at
     /// most `count_max`, and none only at the shard's end.
-    pub(super) fn receivers(
+    pub(in crate::state) fn receivers(
         &self,
         topic: &str,
         (shard, table): (usize, &Table),

@@ -36,7 +36,7 @@ impl TeamUse {
     }
 
     /// The team's part of the `total` limit, including a message of this size.
-    pub(super) fn budget(&self, bytes: u64, total: Load) -> Budget {
+    pub(in crate::state) fn budget(&self, bytes: u64, total: Load) -> Budget {
         Budget::of_team(self.load() + cost(1, bytes), total, self.percent)
     }
 }
