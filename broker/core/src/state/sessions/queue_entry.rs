@@ -55,6 +55,7 @@ impl Entry {
     }
 
     /// Restores an entry from a snapshot. Only a waiting entry has a message.
+    #[inline]
     pub(in crate::state) fn restored(
         message: Option<&StoredMessage>,
         progress: Progress,

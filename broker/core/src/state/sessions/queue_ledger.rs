@@ -68,7 +68,9 @@ impl QueueLedger {
 
     /// Notes that an entry no longer holds its message.
     pub(in crate::state) fn release(&mut self, team: TeamId, entry: &Entry) {
-        self.teams.release(team, entry);
+        if team != TeamId::default() {
+            self.teams.release(team, entry);
+        }
         let Some(key) = entry.stored().map(StoredMessage::key) else { return };
         match self.shared.get_mut(&key) {
             None => {}

@@ -199,6 +199,7 @@ impl SessionRecord {
 
     /// Whether a message of this size fits. A connected client's in-flight window adds to the
     /// limit.
+    #[inline]
     pub(in crate::state) fn has_room(
         &self,
         bytes: u64,
@@ -213,10 +214,11 @@ impl SessionRecord {
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
             && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
             && limits.budget.admits_queued(self.load(), bytes, self.holder.is_some())
-            && self.fits_quota(bytes, limits, teams)
+            && (teams.is_empty() || self.fits_quota(bytes, limits, teams))
     }
 
     /// Whether its team's quota admits a message of this size.
+    #[inline(never)]
     pub(super) fn fits_quota(&self, bytes: u64, limits: &SessionLimits, teams: &TeamUses) -> bool {
         let budget = teams.get(&self.team).map(|it| it.budget(bytes, limits.total()));
         budget.is_none_or(|it| it.admits_of_team(self.load(), bytes, self.holder.is_some()))

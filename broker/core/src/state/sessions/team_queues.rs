@@ -92,6 +92,7 @@ impl TeamQueues {
     }
 
     /// The opposite of [`Self::hold`].
+    #[inline(never)]
     pub(super) fn release(&mut self, team: TeamId, entry: &Entry) {
         let Some(count) = self.counts.get_mut(&team) else { return };
         let Some(key) = entry.stored().map(StoredMessage::key) else { return };
@@ -113,7 +114,11 @@ impl TeamQueues {
     }
 
     /// Notes that a team's queue has taken the current message.
+    #[inline(always)]
     pub(super) fn admit(&mut self, team: TeamId, entry: &Entry) {
+        if team == TeamId::default() {
+            return;
+        }
         self.hold(team, entry);
         if self.of_batch.contains_key(&team) {
             *self.added.entry(team).or_default() += 1;
@@ -121,8 +126,11 @@ impl TeamQueues {
     }
 
     /// Ends the current message, which adds this much to each team that has taken it.
+    #[inline(always)]
     pub(in crate::state) fn end_message(&mut self, bytes: u64) {
-        while let Some((team, entries)) = self.added.pop_first() {
+        while !self.added.is_empty()
+            && let Some((team, entries)) = self.added.pop_first()
+        {
             self.of_batch.entry(team).and_modify(|it| {
                 it.entries += entries;
                 it.payload_bytes += bytes;
