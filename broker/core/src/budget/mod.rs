@@ -2,6 +2,7 @@
 //!
 //! Up to the limit, everyone is admitted. Beyond it lies a reserve for small owners: at first for
 //! those with less than a sixteenth of the limit, and that allowance halves as the reserve fills.
+//! Publishers wait before a connected client that keeps up reaches its allowance.
 
 mod largest;
 mod owners;
@@ -23,6 +24,9 @@ const SMALL: u64 = 16;
 const TINY: u64 = 1_024;
 /// A reserve is used in this many equal steps, each of which halves the allowance.
 const STEPS: u64 = 16;
+/// Publishers wait for a queue that would not be admitted at this multiple of its size. The rest is
+/// for the messages that other engines have accepted already.
+const HEADROOM: u64 = 4;
 
 /// An amount of messages, or of other items, and their bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -38,6 +42,10 @@ impl Load {
     #[must_use]
     pub const fn one(bytes: u64) -> Self {
         Self { count: 1, bytes }
+    }
+
+    pub(crate) const fn times(self, factor: u64) -> Self {
+        Self { count: self.count.saturating_mul(factor), bytes: self.bytes.saturating_mul(factor) }
     }
 
     /// This percentage of a limit.
@@ -69,7 +77,7 @@ impl Sub for Load {
 pub(crate) enum Reserve {
     /// An eighth of the limit. Client IDs cost nothing, so one application can use it up.
     Common = 8,
-    /// Half of the limit, for connected sessions and for users.
+    /// From there to half of the limit, for connected sessions and for users.
     Last = 2,
 }
 
@@ -124,6 +132,40 @@ impl Budget {
                 && held <= self.limit.bytes / TINY
     }
 
+    /// The budget if a queue in it were [`HEADROOM`] times as long.
+    #[inline]
+    fn with_headroom(&self, queue: Load) -> Self {
+        Self { used: self.used + queue.times(HEADROOM - 1), ..*self }
+    }
+
+    /// Whether a connected client's queue is so near its allowance that publishers should wait.
+    #[inline]
+    pub(crate) fn is_crowded_by(&self, queue: Load) -> bool {
+        !self.with_headroom(queue).admits(queue.times(HEADROOM), Reserve::Last)
+            && queue != Load::default()
+    }
+
+    /// The same for a team.
+    #[cold]
+    pub(crate) fn is_team_crowded_by(&self, queue: Load) -> bool {
+        !self.with_headroom(queue).admits_of_team(queue.times(HEADROOM), 0, true)
+            && queue != Load::default()
+    }
+
+    /// Whether any queue of at most this size could crowd the budget.
+    #[inline]
+    pub(crate) fn may_be_crowded(&self, queue_max: Load) -> bool {
+        let Load { count, bytes } = self.used;
+        let longest = Load { count: count.min(queue_max.count), bytes: bytes.min(queue_max.bytes) };
+        !self.with_headroom(longest).is_within_limit()
+    }
+
+    /// Whether half of [`Reserve::Last`] is still free.
+    pub(crate) const fn has_half_reserve(&self) -> bool {
+        self.used.count <= self.limit.count.saturating_add(self.limit.count / 16 * 5)
+            && self.used.bytes <= self.limit.bytes.saturating_add(self.limit.bytes / 16 * 5)
+    }
+
     /// Whether nobody is admitted.
     #[inline]
     pub(crate) fn is_spent(&self) -> bool {
@@ -138,10 +180,7 @@ impl Budget {
 
     /// The same use under a multiple of the limit.
     pub(crate) const fn times(self, factor: u64) -> Self {
-        let Load { count, bytes } = self.limit;
-        let limit =
-            Load { count: count.saturating_mul(factor), bytes: bytes.saturating_mul(factor) };
-        Self { limit, ..self }
+        Self { limit: self.limit.times(factor), ..self }
     }
 }
 
@@ -151,7 +190,9 @@ fn allowance(used: u64, limit: u64, reserve: Reserve) -> u64 {
     if used <= limit {
         return u64::MAX;
     }
-    match (used - limit) / (limit / reserve as u64 / STEPS).max(1) {
+    let start = if reserve == Reserve::Last { limit / Reserve::Common as u64 } else { 0 };
+    let step_size = ((limit / reserve as u64 - start) / STEPS).max(1);
+    match (used - limit).saturating_sub(start) / step_size {
         step @ ..STEPS => (limit / SMALL) >> step,
         _ => 0,
     }

@@ -41,7 +41,7 @@ impl Engine {
             && self.proposals().resend_one(now, slot, connection)
         {}
         while self.outputs().has_room(connection) && self.send_queued(now, slot, connection) {}
-        self.deliveries().note_queue_change(slot);
+        self.deliveries().note_queue_change(now, slot);
         self.sessions.end_recheck(slot);
         self.send_retained(now, slot);
     }
@@ -158,7 +158,7 @@ impl Deliveries<'_> {
         let delivery = if is_kept { outgoing.delivery(qos, retain, ids) } else { None };
         let delivery = delivery.map(|it| self.sessions.charged(target.session, it));
         if let Some(kept) = &delivery
-            && !self.may_keep(target.session, kept.message.bytes())
+            && !self.may_keep(now, target.session, kept.message.bytes())
         {
             self.enqueue(now, target.session, outgoing.publish, delivery);
             return;
@@ -206,11 +206,12 @@ impl Deliveries<'_> {
         delivery: Option<Delivery>,
     ) {
         let Some(delivery) = delivery else { return };
-        self.note_queue_change(slot);
         let delivery = self.sessions.charged(slot, delivery);
         let budget = self.sessions.budget(self.config, self.counters, Load::one(0));
+        self.note_queue_change(now, slot);
+        self.note_growth(now, slot, &budget, delivery.message.bytes());
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        let limits = self.config.drop_limits(&budget, session, publish.qos, &delivery);
+        let limits = self.config.drop_limits(now, &budget, session, publish.qos, &delivery);
         let bytes = delivery.message.bytes() as u64;
         let named = self.durable.wants_authors().then(|| delivery.message.clone());
         if let Some(limits) = limits
@@ -233,9 +234,18 @@ impl Deliveries<'_> {
         }
     }
 
-    fn note_queue_change(&mut self, slot: SessionSlot) {
+    fn note_queue_change(&mut self, now: Millis, slot: SessionSlot) {
         if self.config.sessions.refuses() {
-            self.sessions.changed_queues.insert(slot);
+            self.sessions.changed_queues.insert(slot, now);
+        }
+    }
+
+    /// Notes a queue that publishers must wait for once it has a message of this size.
+    #[inline]
+    fn note_growth(&mut self, now: Millis, slot: SessionSlot, budget: &Budget, bytes: usize) {
+        let more = Load::one(bytes as u64);
+        if self.sessions.get(slot).is_some_and(|it| it.is_awaited(now, budget, more)) {
+            self.sessions.changed_queues.insert(slot, now);
         }
     }
 
@@ -282,8 +292,9 @@ impl Deliveries<'_> {
     }
 
     /// Whether the limits allow storing a charged message until it is acknowledged.
-    fn may_keep(&self, slot: SessionSlot, bytes: usize) -> bool {
+    fn may_keep(&mut self, now: Millis, slot: SessionSlot, bytes: usize) -> bool {
         let budget = self.sessions.budget(self.config, self.counters, Load::default());
+        self.note_growth(now, slot, &budget, bytes);
         self.sessions.get(slot).is_some_and(|it| self.config.may_keep(&budget, it, bytes))
     }
 

@@ -287,6 +287,7 @@ impl Engine {
     /// and must be the same in every call.
     pub fn set_remote_interest(&mut self, table: &Arc<FilterTable>, changes: &[RemoteInterest]) {
         self.router.set_table(table);
+        self.full_queues.has_remote = table.has_markers();
         if let Some(store) = self.durable.store() {
             store.markers.peers.get_or_init(|| Arc::clone(table));
         }

@@ -4,9 +4,11 @@
 //! lock, so readers share no cache line. The hub takes all locks for each batch of changes.
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::interest::{Destination, RemoteInterest};
+use crate::state::is_marker;
 use crate::topic::FilterTrie;
 
 /// Bit sets of the destinations interested in a filter or topic.
@@ -33,6 +35,8 @@ impl Reader {
 /// Maps filters to interested destinations, excluding shared subscriptions.
 pub struct FilterTable {
     readers: Box<[Reader]>,
+    /// How many of the filters are markers.
+    markers: AtomicUsize,
 }
 
 impl FilterTable {
@@ -41,7 +45,7 @@ impl FilterTable {
     pub fn new(workers: u8, seed: u64) -> Self {
         let filters = Arc::new(FilterTrie::with_seed(seed));
         let reader = |_| Reader(Mutex::new(Some(Arc::clone(&filters))));
-        Self { readers: (0..workers.max(1)).map(reader).collect() }
+        Self { readers: (0..workers.max(1)).map(reader).collect(), markers: 0.into() }
     }
 
     /// Whether the table includes local workers' filters. A single worker does not need them.
@@ -74,16 +78,31 @@ impl FilterTable {
         let Some(mut shared) = references.reduce(|first, _| first) else { return };
         let filters = Arc::get_mut(&mut shared).expect("invariant: only readers hold references");
         for change in changes {
-            match change {
-                RemoteInterest::Added(to, filter) => add(filters, *to, filter, true),
-                RemoteInterest::AddedQoS0(to, filter) => add(filters, *to, filter, false),
-                RemoteInterest::Removed(to, filter) => remove(filters, *to, filter),
-                _ => {}
+            let before = filters.filter_count();
+            let filter = match change {
+                RemoteInterest::Added(to, filter) | RemoteInterest::AddedQoS0(to, filter) => {
+                    add(filters, *to, filter, matches!(change, RemoteInterest::Added(..)));
+                    filter
+                }
+                RemoteInterest::Removed(to, filter) => {
+                    remove(filters, *to, filter);
+                    filter
+                }
+                _ => continue,
+            };
+            if is_marker(filter) {
+                self.markers.fetch_add(filters.filter_count().wrapping_sub(before), Relaxed);
             }
         }
         for lock in &mut locks {
             **lock = Some(Arc::clone(&shared));
         }
+    }
+
+    /// Whether a full in-memory queue advertises its filters.
+    #[must_use]
+    pub fn has_markers(&self) -> bool {
+        self.markers.load(Relaxed) > 0
     }
 
     /// How many different filters there are.

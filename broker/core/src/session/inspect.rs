@@ -24,6 +24,13 @@ impl Since {
         if self.0 == Self::UNKNOWN.0 { other } else { self }
     }
 
+    /// Whether a client keeps up if its oldest unacknowledged message arrived then. This bounds how
+    /// long a stalled client can make publishers wait at a shared limit.
+    pub(crate) const fn is_recent(self, now: Millis) -> bool {
+        const SECONDS_MAX: u32 = 4;
+        Self::at(now).0.saturating_sub(self.0) < SECONDS_MAX
+    }
+
     pub(crate) fn unix_seconds(self) -> i64 {
         self.0.into()
     }

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::budget::Pool;
 use crate::paged_slab::Slots;
+use crate::types::Millis;
 
 /// All sessions of an engine.
 #[derive(Debug, Default)]
@@ -22,8 +23,8 @@ pub(crate) struct Sessions {
     /// A session never changes its user.
     by_user: ByUser,
     serial: u32,
-    /// With `whenFull: Refuse`, the sessions whose queues may have become full or have room again.
-    pub(crate) changed_queues: BTreeSet<SessionSlot>,
+    /// The sessions whose queues may have become full or have room again, and when.
+    pub(crate) changed_queues: BTreeMap<SessionSlot, Millis>,
     /// The session whose queue was the fullest when it last grew.
     pub(crate) fullest_queue: SessionSlot,
     pub(crate) account: QueueAccount,

@@ -18,6 +18,10 @@ pub(crate) fn marker(text: &str) -> String {
     [if text.starts_with('$') { "$\0$/" } else { "$\0/" }, text].concat()
 }
 
+pub(crate) fn is_marker(filter: &str) -> bool {
+    filter.starts_with("$\0")
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Markers {
     /// One entry per marker and session of this broker.

@@ -38,6 +38,8 @@ pub struct ReplicatedState {
     pub(super) has_unvalidated: AtomicBool,
     /// The last time at which a connected session with a long queue made progress.
     pub(super) congested_at: AtomicU64,
+    /// Whether a queue may be near its allowance of a shared limit.
+    pub(super) is_crowded: AtomicBool,
     control: Mutex<Bookkeeping>,
     pub(super) coverage: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
@@ -81,6 +83,7 @@ impl ReplicatedState {
             confirmed_until: AtomicU64::new(u64::MAX),
             has_unvalidated: AtomicBool::default(),
             congested_at: AtomicU64::default(),
+            is_crowded: AtomicBool::default(),
             control: Mutex::default(),
             coverage: Mutex::default(),
             wills: WillStore::default(),

@@ -4,13 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::sessions::record::SessionRecord;
-use super::{DurableRoute, Pick, ReplicatedState, SessionKey, SessionStore, lock};
+use super::{
+    DurableRoute, Pick, ReplicatedState, SessionKey, SessionLimits, SessionStore, TeamUses, lock,
+};
+use crate::budget::{Budget, Load};
 use crate::types::{ClientId, Millis};
 
 /// How long publishers wait for a connected subscriber that accepts nothing.
 const CONGESTION_MILLIS: u64 = 15_000;
 /// Publishers do not wait for a topic with more subscriptions.
 const SUBSCRIPTIONS_MAX: u64 = 16;
+/// The same near a shared limit, where a connected subscriber counts among offline ones.
+const CROWDED_SUBSCRIPTIONS_MAX: u64 = 1_024;
 /// Maximum sessions whose progress is tracked.
 const AWAITED_MAX: usize = 16_384;
 
@@ -27,6 +32,56 @@ impl ReplicatedState {
     /// Whether a connected session's queue was recently more than half full. Not replicated.
     pub(crate) fn is_congested(&self, now: Millis) -> bool {
         now.0 < self.congested_at.load(Ordering::Relaxed) + CONGESTION_MILLIS
+    }
+
+    /// Whether a queue may be near its allowance of the total limit or of a team's quota.
+    #[inline]
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.is_crowded.load(Ordering::Relaxed)
+    }
+
+    /// Updates [`Self::is_crowded`] after a batch.
+    #[inline]
+    pub(super) fn note_crowding(&self, limits: &SessionLimits, teams: &TeamUses) {
+        let count = limits.messages_max.saturating_add(limits.in_flight_max);
+        let (longest, limit) = (Load { count, bytes: limits.bytes_max }, limits.total());
+        let is_crowded = limits.payload_bytes.is_some()
+            && (Budget { used: self.queue_use(), limit }.may_be_crowded(longest)
+                || !teams.is_empty()
+                    && teams.values().any(|it| it.budget(0, limit).may_be_crowded(longest)));
+        self.is_crowded.store(is_crowded, Ordering::Relaxed);
+    }
+
+    /// Whether a topic has a durable subscriber that keeps up, but is near its allowance of a shared
+    /// limit. A group counts if all its members that keep up are. `pending` is called for each session
+    /// that keeps up, and returns its uncommitted messages.
+    pub(crate) fn has_awaited_subscriber(
+        &self,
+        now: Millis,
+        topic: &str,
+        limit: Load,
+        mut pending: impl FnMut(&ClientId) -> Load,
+    ) -> bool {
+        let (used, teams, sessions) = (self.queue_use(), self.team_uses(), &self.sessions);
+        let mut crowds = |record: Option<&Arc<SessionRecord>>| {
+            let record = record.filter(|it| it.keeps_up(now))?;
+            let more = pending(&record.client_id);
+            let (queue, team) = (record.load() + more, teams.get(&record.team));
+            Some(
+                Budget { used: used + more, limit }.is_crowded_by(queue)
+                    || team
+                        .is_some_and(|it| it.budget(more.bytes, limit).is_team_crowded_by(queue)),
+            )
+        };
+        let mut matched = Vec::new();
+        sessions.read_index().matching(topic, CROWDED_SUBSCRIPTIONS_MAX, &mut matched);
+        let mut places = matched.iter().map(|it| it.place);
+        places.any(|it| crowds(sessions.shard_at(it.shard()).table.at(it.slot())) == Some(true))
+            || sessions.members_by_group(topic).iter().any(|members| {
+                // Any member may get the message, so it is pending for each.
+                let ids = members.iter().map(ClientId::as_str);
+                ids.filter_map(|id| crowds(sessions.shard(id).get(id))).min() == Some(true)
+            })
     }
 }
 
@@ -75,19 +130,24 @@ impl SessionStore {
                     self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(is_behind)
                 });
         }
-        let members = self.members_of_topic(topic);
+        let members = self.members_by_group(topic).concat();
         (1..=SUBSCRIPTIONS_MAX).contains(&(members.len() as u64))
             && members
                 .iter()
                 .all(|id| self.shard(id.as_str()).get(id.as_str()).is_some_and(is_behind))
     }
 
-    /// The connected members of a topic's groups, up to one more than [`SUBSCRIPTIONS_MAX`].
-    fn members_of_topic(&self, topic: &str) -> Vec<SessionKey> {
+    /// The connected members of each group of a topic, up to one more than [`SUBSCRIPTIONS_MAX`].
+    fn members_by_group(&self, topic: &str) -> Vec<Vec<SessionKey>> {
+        const COUNT: usize = SUBSCRIPTIONS_MAX as usize + 1;
         let (index, mut route) = (self.read_index(), DurableRoute::default());
         index.route(topic, &mut route);
         let groups = route.groups.iter().filter_map(|it| index.groups.get(&it.key));
-        let members = groups.flat_map(|group| group.candidates(Pick::Next, None, true));
-        members.take(SUBSCRIPTIONS_MAX as usize + 1).map(|(id, _)| id.clone()).collect()
+        let members = groups.map(|group| {
+            Vec::from_iter(
+                group.candidates(Pick::Next, None, true).take(COUNT).map(|it| it.0.clone()),
+            )
+        });
+        members.filter(|it| !it.is_empty()).take(COUNT).collect()
     }
 }

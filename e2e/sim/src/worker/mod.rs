@@ -115,6 +115,9 @@ pub(crate) fn start(mut parts: WorkerParts) {
         ..EngineConfig::default()
     };
     (config.devices.enabled, config.devices.entries_max) = (Some(parts.features.devices), 1_000);
+    if parts.features.neighbours {
+        config.sessions.durable_bytes_max = crate::client::neighbour::TOTAL_BYTES;
+    }
     if parts.features.refusing_queues {
         config.sessions.when_full = SessionWhenFull::Refuse;
     }

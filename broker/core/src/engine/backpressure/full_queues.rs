@@ -1,4 +1,5 @@
-//! Applies `whenFull: Refuse` to in-memory sessions.
+//! Tells publishers about full in-memory queues. With `whenFull: Refuse` their messages are refused.
+//! Otherwise they wait for a client that keeps up and is near its allowance of a shared limit.
 //!
 //! Other engines acknowledge a message before it reaches the queue. A full queue therefore
 //! advertises its filters, and exceeds its limit by the messages that were already in transit.
@@ -31,6 +32,8 @@ pub(in crate::engine) struct FullQueues {
     markers: BTreeMap<SessionSlot, BTreeMap<String, Subscriber>>,
     next_check: Millis,
     next_slot: SessionSlot,
+    /// Whether other engines have markers.
+    pub(in crate::engine) has_remote: bool,
 }
 
 impl FullQueues {
@@ -43,6 +46,7 @@ impl EngineConfig {
     /// The limits at which a queue drops this message; `None` if the total limit does.
     pub(in crate::engine) fn drop_limits(
         &self,
+        now: Millis,
         budget: &Budget,
         session: &Session,
         published: QoS,
@@ -55,6 +59,7 @@ impl EngineConfig {
                 && delivery.share.is_some()
                 && session.queue.len() < MOVED_MAX;
             let has_room = session.is_admitted(budget, bytes)
+                || published != QoS::AtMostOnce && session.takes_in_transit(now, budget)
                 || may_have_moved && self.takes_in_transit(budget, IN_TRANSIT_BYTES_MAX);
             return has_room.then_some(limits);
         }
@@ -70,24 +75,36 @@ impl EngineConfig {
 }
 
 impl Engine {
+    /// Whether an in-memory queue on any engine may be full.
+    #[inline(always)]
+    pub(in crate::engine) fn may_have_markers(&self) -> bool {
+        self.full_queues.has_remote
+            || !self.full_queues.markers.is_empty()
+            || !self.sessions.changed_queues.is_empty()
+    }
+
     /// Whether a full in-memory queue on any engine refuses a message.
     #[inline(always)]
     pub(in crate::engine) fn is_refused_in_memory(&mut self, publish: &Publish<'_>) -> bool {
-        if !self.config.sessions.refuses() || publish.qos == QoS::AtMostOnce {
-            return false;
-        }
+        self.config.sessions.refuses()
+            && publish.qos != QoS::AtMostOnce
+            && self.is_marked(publish.topic)
+    }
+
+    /// Whether a full in-memory queue on any engine subscribes to a topic.
+    pub(super) fn is_marked(&mut self, topic: &str) -> bool {
         self.mark_changed_queues();
-        self.durable.store().is_some_and(|it| it.is_refused_in_memory(publish.topic))
+        self.durable.store().is_some_and(|it| it.is_refused_in_memory(topic))
     }
 
     #[inline(never)]
     pub(in crate::engine) fn mark_changed_queues(&mut self) {
-        while let Some(slot) = self.sessions.changed_queues.pop_first() {
-            let session = self.refusing_session(slot);
+        while let Some((slot, now)) = self.sessions.changed_queues.pop_first() {
+            let session = self.full_session(now, slot);
             if session.is_some() != self.full_queues.markers.contains_key(&slot)
                 || session.is_some_and(|it| self.is_overfull(it))
             {
-                self.update_markers(slot);
+                self.update_markers(now, slot);
             }
         }
     }
@@ -109,7 +126,7 @@ impl Engine {
             }
             // At the total limit, messages are queued although no acknowledgement will send them.
             self.pump(now, slot);
-            self.update_markers(slot);
+            self.update_markers(now, slot);
         }
     }
 
@@ -125,9 +142,14 @@ impl Engine {
         Some(())
     }
 
-    fn refusing_session(&self, slot: SessionSlot) -> Option<&Session> {
+    fn full_session(&self, now: Millis, slot: SessionSlot) -> Option<&Session> {
         let budget = self.sessions.budget(&self.config, &self.counters, Load::one(1));
         self.sessions.get(slot).filter(|it| {
+            if !self.config.sessions.refuses() {
+                // Its markers can change with each check.
+                return it.subscriptions.len() <= CHECKED_MAX
+                    && it.is_awaited(now, &budget, Load::default());
+            }
             !it.queue.is_empty()
                 && (!it.is_admitted(&budget, 1) || it.queue.is_full(queue_limits(&self.config)))
         })
@@ -143,7 +165,8 @@ impl Engine {
     fn markers_of(&self, slot: SessionSlot, session: &Session) -> BTreeMap<String, Subscriber> {
         // Each empty queue takes one more message, so many of them could exceed any bound.
         let budget = self.sessions.budget(&self.config, &self.counters, Load::default());
-        let refuses_all = !self.config.takes_in_transit(&budget, IN_TRANSIT_BYTES_MAX / 2);
+        let refuses_all = self.config.sessions.refuses()
+            && !self.config.takes_in_transit(&budget, IN_TRANSIT_BYTES_MAX / 2);
         let grows_by = |key: &str| {
             let mut newest = session.queue.iter().rev().take(NEWEST_MAX);
             newest.any(|it| it.share.as_deref().map(share_tag::group) == Some(key))
@@ -158,6 +181,7 @@ impl Engine {
             }
             if let Ok(parsed) = TopicFilter::parse(filter, usize::MAX)
                 && (parsed.share_name().is_none()
+                    || !self.config.sessions.refuses()
                     || self.is_overfull(session) && grows_by(filter)
                     || !self.has_other_free_member(filter, session))
             {
@@ -167,9 +191,9 @@ impl Engine {
         markers
     }
 
-    fn update_markers(&mut self, slot: SessionSlot) {
+    fn update_markers(&mut self, now: Millis, slot: SessionSlot) {
         let Some(store) = self.durable.store() else { return };
-        let wanted = self.refusing_session(slot).map(|it| self.markers_of(slot, it));
+        let wanted = self.full_session(now, slot).map(|it| self.markers_of(slot, it));
         let mut earlier = self.full_queues.markers.remove(&slot).unwrap_or_default();
         for (marker, subscriber) in wanted.iter().flatten() {
             if earlier.remove(marker).is_none() {

@@ -13,31 +13,34 @@ const READ_AHEAD_BYTES: usize = 16 * 1024;
 /// The same, while the buffer may end before an acknowledgement.
 const ACKS_AHEAD_BYTES: usize = 1 << 20;
 
-/// Removes the wanted packets of `N` bytes, except a first one that is blocked.
-fn take_packets<const N: usize>(
+/// Removes the wanted packets, except a first one that is blocked.
+fn take_packets(
     input: &mut Vec<u8>,
     is_blocked: bool,
-    is_wanted: fn(&[u8; N]) -> bool,
-) -> Vec<[u8; N]> {
-    let starts = [0].into_iter().chain(packet_ends(input)).skip(is_blocked.into());
-    let packet = |at| Some((at, *input.get(at..)?.first_chunk().filter(|it| is_wanted(it))?));
-    let (starts, packets): (Vec<usize>, Vec<_>) = starts.filter_map(packet).unzip();
-    for (count, at) in starts.iter().enumerate() {
-        let end = starts.get(count + 1).copied().unwrap_or(input.len());
-        input.copy_within(at + N..end, at - N * count);
+    is_wanted: fn(&[u8]) -> bool,
+) -> Vec<Vec<u8>> {
+    let starts = [0].into_iter().chain(packet_ends(input));
+    let all = starts.zip(packet_ends(input)).skip(is_blocked.into()).map(|(start, end)| start..end);
+    let wanted = Vec::from_iter(all.filter(|it| input.get(it.clone()).is_some_and(is_wanted)));
+    let (mut packets, mut removed) = (Vec::new(), 0);
+    for (count, packet) in wanted.iter().enumerate() {
+        packets.push(input[packet.clone()].to_vec());
+        let next = wanted.get(count + 1).map_or(input.len(), |it| it.start);
+        input.copy_within(packet.end..next, packet.start - removed);
+        removed += packet.len();
     }
-    input.truncate(input.len() - N * packets.len());
+    input.truncate(input.len() - removed);
     packets
 }
 
 /// Spec: MQTT 5.0 section 3.12.
-const fn is_ping(packet: &[u8; 2]) -> bool {
+const fn is_ping(packet: &[u8]) -> bool {
     matches!(packet, [0xC0, 0])
 }
 
-/// PUBACK, PUBREC or PUBCOMP. Spec: MQTT 3.1.1 sections 3.4 to 3.7.
-const fn is_acknowledgement(packet: &[u8; 4]) -> bool {
-    matches!(packet, [0x40 | 0x50 | 0x70, 2, ..])
+/// PUBACK, PUBREC or PUBCOMP. Spec: MQTT 5.0 sections 3.4 to 3.7.
+const fn is_acknowledgement(packet: &[u8]) -> bool {
+    matches!(packet, [0x40 | 0x50 | 0x70, ..])
 }
 
 impl Engine {

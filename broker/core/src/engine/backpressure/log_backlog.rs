@@ -3,15 +3,16 @@
 //! At the limit, publishers wait in a fair queue. The lightest resumes first, and waiting makes a
 //! heavy one lighter, so that none starves.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::log_window::LogWindow;
+use crate::budget::Load;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::router::RouteChecks;
-use crate::types::{ConnectionId, Millis, ProposalId, QoS};
+use crate::types::{ClientId, ConnectionId, Millis, ProposalId, QoS};
 
 /// A connection with at most this many uncommitted bytes may exceed the limit by a quarter.
 const LIGHT_BYTES: u64 = 1_024;
@@ -37,6 +38,9 @@ pub(in crate::engine) struct LogBacklog {
     clock: u64,
     /// By topic hash, the position before the last message that an empty queue admitted out of turn.
     out_of_turn: [Option<u64>; 32],
+    /// By subscriber, the position before its last message, and its messages since all were committed.
+    /// Kept only near a shared limit.
+    pending: BTreeMap<ClientId, (u64, Load)>,
 }
 
 impl LogBacklog {
@@ -57,6 +61,23 @@ impl LogBacklog {
 
     pub(super) const fn skip_turn(&mut self, topic_hash: u64) {
         self.out_of_turn[topic_hash as usize % 32] = Some(self.position);
+    }
+
+    /// At least a subscriber's uncommitted messages.
+    pub(super) fn pending(&self, client_id: &ClientId) -> Load {
+        let known = self.pending.get(client_id).filter(|_| self.bytes() > 0);
+        known.map_or_else(Load::default, |it| it.1)
+    }
+
+    /// Adds the next message to [`Self::pending`].
+    pub(super) fn add_pending(&mut self, client_ids: Vec<ClientId>, bytes: u64) {
+        if self.bytes() == 0 {
+            self.pending.clear();
+        }
+        for client_id in client_ids {
+            let known = self.pending.entry(client_id).or_default();
+            *known = (self.position, known.1 + Load::one(bytes));
+        }
     }
 
     pub(super) const fn bytes(&self) -> u64 {
@@ -154,6 +175,9 @@ impl Engine {
         }
         backlog.window.committed(now, backlog.committed, backlog.is_full);
         backlog.add(0);
+        if !backlog.pending.is_empty() {
+            backlog.pending.retain(|_, (before, _)| *before >= backlog.committed);
+        }
         for connection in backlog.arrivals.drain(..).filter_map(|id| self.connections.get(id)) {
             let uncommitted = connection.flow.as_ref().map_or(0, |it| it.uncommitted_bytes);
             let finish = backlog.clock + uncommitted + connection.input.len() as u64;

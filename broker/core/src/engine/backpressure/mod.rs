@@ -14,6 +14,7 @@ pub(super) use memory::PressureState;
 use super::durable::DurablePart;
 use super::receive::{Handled, Interrupt};
 use super::{Engine, Profile};
+use crate::budget::Load;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
 use crate::router::hash_topic;
@@ -25,15 +26,29 @@ const RETRY_MILLIS: u64 = 50;
 /// An upper bound for the rest of a stored MQTT 3 message.
 const HEADER_BYTES: u64 = 16;
 
+const fn stored_bytes(publish: &Publish<'_>) -> u64 {
+    (publish.topic.len() + publish.payload.len()) as u64 + HEADER_BYTES
+}
+
 impl DurablePart {
     /// The replicated state, if a connected session's queue was recently more than half full.
     #[inline]
-    pub(super) fn congested_store(&self, now: Millis) -> Option<&ReplicatedState> {
+    fn congested_store(&self, now: Millis) -> Option<&ReplicatedState> {
         self.session_store().filter(|it| it.is_congested(now))
     }
 }
 
 impl Engine {
+    /// Whether a QoS 1 or 2 message may have to wait for a subscriber.
+    #[inline(always)]
+    pub(super) fn may_await_subscribers(&self, now: Millis, is_v5: bool) -> bool {
+        self.may_have_markers()
+            || self
+                .durable
+                .session_store()
+                .is_some_and(|it| it.is_crowded() || !is_v5 && it.is_congested(now))
+    }
+
     /// Blocks a PUBLISH until order and backpressure allow it.
     #[inline(never)]
     pub(super) fn check_flow(
@@ -54,13 +69,49 @@ impl Engine {
         }
         // MQTT 3 has no reason code for a full queue.
         if !is_v5 && self.outruns_subscribers(now, id, publish) {
-            self.arm_connection(id, now.plus(RETRY_MILLIS));
-            return Err(Interrupt::Blocked(PauseReason::Subscribers));
+            return Err(self.await_subscribers(now, id));
         }
         if admit_at.is_some() {
             self.order_publish(now, id, publish)?;
         }
-        if self.durable.backlog.is_full() { self.await_log(now, id, publish) } else { Ok(()) }
+        if self.durable.backlog.is_full() {
+            self.await_log(now, id, publish)?;
+        }
+        if publish.qos != QoS::AtMostOnce && self.crowds_subscriber(now, publish) {
+            return Err(self.await_subscribers(now, id));
+        }
+        Ok(())
+    }
+
+    fn await_subscribers(&mut self, now: Millis, id: ConnectionId) -> Interrupt {
+        self.arm_connection(id, now.plus(RETRY_MILLIS));
+        Interrupt::Blocked(PauseReason::Subscribers)
+    }
+
+    /// Whether a subscriber keeps up, but is near its allowance of a shared limit. If not, the message
+    /// counts as pending for its durable subscribers.
+    fn crowds_subscriber(&mut self, now: Millis, publish: &Publish<'_>) -> bool {
+        if self.config.sessions.refuses() {
+            return false;
+        }
+        if self.may_have_markers() && self.is_marked(publish.topic) {
+            return true;
+        }
+        let Some(store) = self.durable.session_store().filter(|it| it.is_crowded()) else {
+            return false;
+        };
+        let (limits, mut subscribers) = (&self.config.sessions, Vec::new());
+        let limit =
+            Load { count: limits.queued_messages_total_max, bytes: limits.durable_bytes_max };
+        let is_crowded = store.has_awaited_subscriber(now, publish.topic, limit, |client_id| {
+            subscribers.push(client_id.clone());
+            // Every other engine may have as much.
+            self.durable.backlog.pending(client_id).times(self.config.budgets.queues.accounts())
+        });
+        if !is_crowded {
+            self.durable.backlog.add_pending(subscribers, stored_bytes(publish));
+        }
+        is_crowded
     }
 
     /// Whether all durable subscribers are connected, and about to drop the message.
@@ -81,8 +132,7 @@ impl Engine {
         let limits = &self.config.sessions;
         let messages = u64::from(limits.queued_messages_max) + u64::from(limits.inflight_max) / 2;
         // Uncommitted messages may be for the same queue. An empty one admits one at a time.
-        let size = (publish.topic.len() + publish.payload.len()) as u64 + HEADER_BYTES;
-        let pending = self.durable.backlog.bytes() + 2 * size;
+        let pending = self.durable.backlog.bytes() + 2 * stored_bytes(publish);
         let bytes = limits.queued_bytes_max.saturating_sub(pending);
         let room =
             if bytes == 0 { 0 } else { messages.saturating_sub(self.proposals.len() as u64) };

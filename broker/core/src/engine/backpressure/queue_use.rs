@@ -4,6 +4,7 @@ use crate::budget::{Budget, Load};
 use crate::engine::deliver::queue_limits;
 use crate::engine::{Counters, Engine, EngineConfig};
 use crate::session::{QueueLimits, Session, SessionSlot, Sessions};
+use crate::types::Millis;
 
 fn percent(used: u64, limit: u64) -> u64 {
     used.saturating_mul(100) / limit.max(1)
@@ -18,6 +19,32 @@ impl Session {
             && self.team.as_ref().is_none_or(|team| {
                 team.budget(budget.limit).admits_of_team(self.load(), bytes, is_connected)
             })
+    }
+
+    /// Whether its client is connected, and has no old message.
+    fn keeps_up(&self, now: Millis) -> bool {
+        let oldest = self.in_flight.since().or_else(|| Some(self.queue.front()?.since));
+        self.connection.is_some() && oldest.is_none_or(|it| it.is_recent(now))
+    }
+
+    /// Whether it keeps up, but is near its allowance of a shared limit if it holds `more`.
+    #[inline]
+    pub(in crate::engine) fn is_awaited(&self, now: Millis, budget: &Budget, more: Load) -> bool {
+        let queue = self.load() + more;
+        (budget.is_crowded_by(queue)
+            || self
+                .team
+                .as_ref()
+                .is_some_and(|it| it.budget(budget.limit).is_team_crowded_by(queue)))
+            && self.keeps_up(now)
+    }
+
+    /// Whether it may exceed its allowance by what publishers have sent before they began to wait.
+    #[cold]
+    pub(super) fn takes_in_transit(&self, now: Millis, budget: &Budget) -> bool {
+        self.keeps_up(now)
+            && budget.has_half_reserve()
+            && self.team.as_ref().is_none_or(|it| it.budget(budget.limit).has_half_reserve())
     }
 
     /// Its queued messages, and the bytes of those and of the ones in flight.

@@ -164,8 +164,9 @@ impl Proposals<'_> {
             operation => operation,
         };
         // Throttling counts pending and applied messages, so none may be acknowledged in between.
-        let may_throttle = self.durable.session_store().is_some_and(|it| it.is_congested(now))
-            && slot.is_some_and(|it| !self.deliveries().is_v5_session(it));
+        let may_throttle = self.durable.session_store().is_some_and(|it| it.is_crowded())
+            || self.durable.session_store().is_some_and(|it| it.is_congested(now))
+                && slot.is_some_and(|it| !self.deliveries().is_v5_session(it));
         let level = if may_throttle { CommitLevel::AppliedHere } else { CommitLevel::Committed };
         self.durable.push_publish(&operation, is_retained, wait, level);
         Proposed { proposal: Some(proposal), is_full }

@@ -94,8 +94,10 @@ impl Engine {
         };
         let session = *session;
         counts.received += 1;
-        let may_wait = !version.is_v5() && self.durable.congested_store(now).is_some();
-        if (may_wait || flow.is_some() || self.durable.backlog.is_full())
+        let (has_flow, is_v5) = (flow.is_some(), version.is_v5());
+        if (has_flow
+            || self.durable.backlog.is_full()
+            || publish.qos != QoS::AtMostOnce && self.may_await_subscribers(now, is_v5))
             && let Err(blocked) = self.check_flow(now, id, publish)
         {
             self.connections.at_mut(slot).into_iter().for_each(|it| it.counts.received -= 1);

@@ -139,6 +139,8 @@ fn the_identifier_of_a_refused_qos_2_message_of_a_durable_publisher_is_free() {
     let publisher = rig.connect(returning("p"));
     rig.send(publisher, &Packet::Publish(publish("t", AtLeastOnce, 1, "fills")));
     rig.send(publisher, &Packet::Publish(publish("t", ExactlyOnce, 2, "refused")));
+    // It waits until the subscriber counts as stalled.
+    rig.wait(4_100);
     let received = rig.received(publisher);
     assert!(received[1].starts_with("PUBREC #2 0x97"), "{received:?}");
     rig.send(subscriber, &Packet::PubAck(ack(1)));

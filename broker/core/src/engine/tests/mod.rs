@@ -2,6 +2,7 @@
 
 mod backpressure;
 mod bans;
+mod bursts;
 mod bus;
 mod conformance;
 mod connect;

@@ -377,7 +377,7 @@ fn expired_messages_make_room_in_a_refusing_queue() {
     }
 }
 
-fn keep_sessions_in_memory(rig: &mut Rig) {
+pub(super) fn keep_sessions_in_memory(rig: &mut Rig) {
     let engine =
         Engine::new(rig.engine.config.clone(), Arc::new(open_policy()), rig.retained.clone());
     rig.engine = engine.with_feeds_only(Arc::clone(&rig.state.as_ref().unwrap().store));

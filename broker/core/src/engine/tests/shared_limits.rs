@@ -3,25 +3,29 @@
 use broker_policy::records::{Opaque, Owner};
 use broker_policy::{Edit, Record, team};
 
+use super::overload::keep_sessions_in_memory;
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
 use crate::engine::{DelayedLimits, EngineConfig};
 use crate::state::DelayLimits;
 use crate::types::ConnectionId;
 
-const TOTAL_BYTES: u64 = 1 << 20;
+pub(super) const TOTAL_BYTES: u64 = 1 << 20;
 
-/// An engine with in-memory sessions, and one with durable sessions, under the same total limits.
+/// The same total limits for in-memory and durable sessions.
+pub(super) fn limit_queues(rig: &mut Rig) {
+    let limits = &mut rig.engine.config.sessions;
+    (limits.queued_bytes_total_max, limits.durable_bytes_max) = (TOTAL_BYTES, TOTAL_BYTES);
+    limits.queued_messages_total_max = 4_096;
+    rig.state.iter_mut().for_each(|it| it.limits.bytes_total_max = TOTAL_BYTES);
+}
+
+/// An engine with in-memory sessions, and one with durable sessions.
 fn rigs() -> [Rig; 2] {
-    let config = || {
-        EngineConfig::default().with(|it| {
-            it.sessions.queued_bytes_total_max = TOTAL_BYTES;
-            it.sessions.queued_messages_total_max = 4_096;
-        })
-    };
-    let mut durable = Rig::durable_with(config());
-    durable.state.as_mut().unwrap().limits.bytes_total_max = TOTAL_BYTES;
-    [Rig::with(config(), open_policy()), durable]
+    let mut rigs = [Rig::durable(), Rig::durable()];
+    keep_sessions_in_memory(&mut rigs[0]);
+    rigs.iter_mut().for_each(limit_queues);
+    rigs
 }
 
 impl Rig {
@@ -31,13 +35,13 @@ impl Rig {
         at
     }
 
-    fn sleeper(&mut self, client_id: &str, filter: &str) {
+    pub(super) fn sleeper(&mut self, client_id: &str, filter: &str) {
         let at = self.subscriber(returning(client_id), filter);
         self.lose(at);
     }
 
     /// Gives the team `paint` a quota.
-    fn set_quota(&mut self, percent: u8) {
+    pub(super) fn set_quota(&mut self, percent: u8) {
         let quota = Opaque::of(&team::Quota { namespace: "paint".into(), percent }).unwrap();
         let edit = Edit::new(Owner::Console).put(Record::Other(quota));
         let policy = self.engine.policy().edited(&edit).unwrap();
@@ -49,7 +53,7 @@ impl Rig {
     }
 
     /// Publishes the numbers up to `count`, padded to `bytes`, and returns how many were refused.
-    fn send_numbers(&mut self, topic: &str, count: u32, bytes: usize) -> usize {
+    pub(super) fn send_numbers(&mut self, topic: &str, count: u32, bytes: usize) -> usize {
         let from = self.client("publisher");
         for number in 0..count {
             self.send(
@@ -61,6 +65,9 @@ impl Rig {
                     &("0".repeat(bytes) + &number.to_string()),
                 )),
             );
+        }
+        while self.engine.has_paused_input(from) {
+            self.wait(1_000);
         }
         self.received(from).iter().filter(|it| it.contains("0x97")).count()
     }
@@ -79,7 +86,7 @@ fn a_message_for_many_sleepers_is_charged_once_until_the_last_has_it() {
         (0..100).for_each(|number| rig.sleeper(&format!("meter-{number}"), "firmware"));
         rig.send_numbers("firmware", 1, 500_000);
         for number in 0..100 {
-            if number == 50 && rig.state.is_some() {
+            if number == 50 && rig.store().totals().sessions > 0 {
                 rig.reload_state();
             }
             assert!((500_000..510_000).contains(&rig.charged_bytes()), "{number} have it");
@@ -154,7 +161,7 @@ fn a_teams_queues_stay_within_its_quota_and_its_connected_clients_lose_nothing()
             if number == early {
                 rig.set_quota(25);
             }
-            if number == 100 && rig.state.is_some() {
+            if number == 100 && rig.store().totals().sessions > 0 {
                 rig.reload_state();
             }
             rig.sleeper(&format!("paint.tab-{number}"), &format!("reply/{number}"));

@@ -240,6 +240,11 @@ impl SessionRecord {
             && (self.messages > limits.messages_max / 2 || self.bytes > limits.bytes_max / 2)
     }
 
+    /// Whether the client is connected, and has no old message. Not replicated.
+    pub(in crate::state) fn keeps_up(&self, now: Millis) -> bool {
+        self.holder.is_some() && self.queue.front().is_none_or(|it| it.since().is_recent(now))
+    }
+
     pub(in crate::state) fn push(&mut self, entry: Entry) {
         self.messages += 1;
         self.bytes += entry.bytes();

@@ -3,6 +3,7 @@
 //! As with the total, only the proposer's measurement decides how a log entry is applied.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use broker_policy::Policy;
 use broker_policy::team::{Quotas, TeamId};
@@ -163,6 +164,8 @@ impl ReplicatedState {
             shard.iter().filter(|it| new.contains(&it.team)).for_each(|it| teams.hold_all(it));
         }
         self.publish_totals(&control);
+        // The next batch measures it.
+        self.is_crowded.fetch_or(quotas.iter().next().is_some(), Relaxed);
     }
 
     /// The use of the teams' durable queues, for a new batch. Empty below feature level 10.

@@ -64,7 +64,7 @@ pub(super) fn with_window(mut connect: Connect<'_>, window: u16) -> Connect<'_> 
 pub(super) struct Got {
     pub(super) number: u32,
     qos: QoS,
-    packet_id: u16,
+    pub(super) packet_id: u16,
     properties: Vec<(String, String)>,
 }
 
