@@ -51,6 +51,7 @@ pub(super) fn questions() -> Vec<QueryHandler> {
     vec![
         QueryHandler::of::<List>(),
         QueryHandler::of::<Describe>(),
+        QueryHandler::of::<super::devices::Dormant>(),
         QueryHandler::of::<Disconnect>(),
         QueryHandler::of::<Delete>(),
     ]

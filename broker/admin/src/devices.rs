@@ -7,8 +7,13 @@ use broker_admin_api::{
     Gathered, RefusalKind, path,
 };
 use broker_process::blocking::spawn_blocking;
+use broker_records::Actor;
+use serde::{Deserialize, Serialize};
 
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, everywhere};
 use super::route_definition::{Answer, Call, Route, post};
+use super::worker_queries::on_each;
 use super::{AdminContext, client_timeline, paging};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -41,6 +46,7 @@ async fn describe(
     Call(context, actor, request): Call<ClientRequest>,
 ) -> Answer<Gathered<DeviceDiagnosis>> {
     let device = context.meta.state().device(&request.client_id);
+    let dormant = dormant_filters(&context, &actor, request.client_id.clone()).await?;
     let (name, limit) = (Some(request.client_id), Some(1));
     let rejected = ClientEventQuery { only_refused: true, limit, ..ClientEventQuery::default() };
     let by_id = ClientEventQuery { client_id: name.clone(), ..rejected.clone() };
@@ -58,5 +64,32 @@ async fn describe(
     if answer.refusal.is_none() && !is_enabled(&context) {
         answer.summary = "The device registry is disabled: set devices.enabled = true".to_owned();
     }
-    Ok(Json(Gathered { answer, silent: by_id.silent }))
+    Ok(Json(Gathered { answer: answer.with_dormant(dormant), silent: by_id.silent }))
+}
+
+/// Peer query for the dormant subscriptions of an in-memory session.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Dormant(String);
+
+impl PeerQuery for Dormant {
+    const NAME: &'static str = "clients/dormant";
+    type Part = Vec<String>;
+
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
+        let found = on_each(context, move |it, _, _| it.inspect().dormant_filters(&self.0)).await?;
+        Ok(found.into_iter().flatten().flatten().collect())
+    }
+}
+
+async fn dormant_filters(
+    context: &AdminContext,
+    actor: &Actor,
+    client_id: String,
+) -> Result<Vec<String>, ApiError> {
+    let (store, policy, id) = (context.meta.state(), context.records.current(), client_id.clone());
+    if let Some(stored) = spawn_blocking(move || store.dormant_filters(&id, &policy)).await? {
+        return Ok(stored);
+    }
+    let parts = everywhere(context, actor, Dormant(client_id)).await?;
+    Ok(parts.given.into_values().flatten().collect())
 }

@@ -64,6 +64,8 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         integrations: context.kinds.statuses(),
     });
     status.near_limits = context.near_limits.read();
+    status.dormant_subscriptions =
+        std::num::NonZero::new(readings().map(|it| it.dormant_subscriptions).sum());
     status.orphans = super::orphans::recent(context);
     status.health = context.meta.health_report();
     status.health.abstains = context.meta.is_abstaining();

@@ -302,6 +302,7 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
         bytes_max: sessions.queued_bytes_max,
         bytes_total_max: sessions.durable_bytes_max,
         messages_total_max: sessions.queued_messages_total_max,
+        expiry_max_seconds: sessions.expiry_max_seconds,
         refuses: sessions.refuses(),
         strategy: config.mqtt.shared_subscription_strategy,
         ..SessionLimits::default()

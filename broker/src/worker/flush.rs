@@ -373,7 +373,12 @@ impl Worker {
         {
             connection_log::tell_connected(|| socket.address(), request, username.as_deref());
         }
-        self.answer(connection, outcome);
+        let AuthOutcome::Accepted { username, .. } = outcome.clone() else {
+            return self.answer(connection, outcome);
+        };
+        self.complete_login(connection, username.as_deref(), client_id.as_str(), move |it| {
+            it.answer(connection, outcome)
+        });
     }
 
     /// Whether this user may open another connection.

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use broker_core::types::ConnectionId;
 use broker_policy::Policy;
 use tokio::sync::mpsc;
 
@@ -15,6 +16,9 @@ use broker_kinds::schemas::Compiled;
 /// Maximum hook results queued for the worker, which handles them in one batch. Others wait.
 const HOOK_RESULTS_MAX: usize = 256;
 
+/// Tells the engine that a client has logged in.
+type Answer = Box<dyn FnOnce(&Worker)>;
+
 /// Policies whose ACLs are active but not yet confirmed to the hub.
 #[derive(Default)]
 pub(super) struct Enforcing {
@@ -24,6 +28,10 @@ pub(super) struct Enforcing {
     swept: RefCell<Vec<u64>>,
     /// The newest policy.
     policy: RefCell<Option<Arc<Policy>>>,
+    /// The newest policy whose schemas and extensions are active.
+    covered: RefCell<Option<Arc<Policy>>>,
+    /// The logins of users that it lacks.
+    logins: RefCell<Vec<(ConnectionId, Answer)>>,
     /// The schemas that the engine validates with.
     schemas: RefCell<Arc<Compiled>>,
     /// The extensions behind the engine's hooks.
@@ -113,12 +121,43 @@ impl Worker {
         self.report_if_checked();
     }
 
-    fn report_if_checked(&self) {
-        let Enforcing { swept, policy, schemas, extensions, .. } = &self.enforcing;
-        let is_covered = |policy: &Arc<Policy>| {
-            schemas.borrow().covers(policy) && extensions.borrow().covers(policy)
+    /// Completes a login, once the schemas and extensions that came with its user are active.
+    pub(super) fn complete_login(
+        &self,
+        connection: ConnectionId,
+        username: Option<&str>,
+        client_id: &str,
+        answer: impl FnOnce(&Self) + 'static,
+    ) {
+        let Enforcing { policy, covered, logins, .. } = &self.enforcing;
+        // Every policy admits external users, so their roles tell.
+        let is_known = |covered: &Arc<Policy>| {
+            let has_same_roles =
+                |(newest, name): (&Arc<Policy>, _)| newest.roles_of(name) == covered.roles_of(name);
+            covered.admits(username, client_id).is_ok()
+                && policy.borrow().as_ref().zip(username).is_none_or(has_same_roles)
         };
-        if policy.borrow().as_ref().is_some_and(is_covered) {
+        if self.has_validators() || covered.borrow().as_ref().is_some_and(is_known) {
+            return answer(self);
+        }
+        logins.borrow_mut().retain(|it| self.socket(it.0).is_some());
+        logins.borrow_mut().push((connection, Box::new(answer)));
+    }
+
+    /// Whether the newest policy's schemas and extensions are active.
+    fn has_validators(&self) -> bool {
+        let Enforcing { policy, schemas, extensions, .. } = &self.enforcing;
+        policy
+            .borrow()
+            .as_ref()
+            .is_none_or(|it| schemas.borrow().covers(it) && extensions.borrow().covers(it))
+    }
+
+    fn report_if_checked(&self) {
+        let Enforcing { swept, policy, covered, logins, .. } = &self.enforcing;
+        if self.has_validators() {
+            covered.replace(policy.borrow().clone());
+            logins.take().into_iter().for_each(|(_, answer)| answer(self));
             for serial in swept.take() {
                 self.hub.push(ToHub::PolicyEnforced { worker: self.id(), serial });
             }

@@ -79,13 +79,16 @@ impl Worker {
         match exchange.and_then(|exchange| finish(*exchange, data)) {
             Ok((username, message)) => {
                 self.handle.counters.exchange_verified();
-                if client_id.is_some_and(|id| !self.may_enter(&socket, &username, &id)) {
+                if client_id.as_ref().is_some_and(|id| !self.may_enter(&socket, &username, id)) {
                     self.note_refused(id, None, name_of(Some(&username)), QUOTA_USED.into());
                     let reason_code = ReasonCode::QuotaExceeded;
                     return self.go_on(id, ExchangeOutcome::Refused { reason_code });
                 }
-                let data = message.into_bytes().into();
-                self.go_on(id, ExchangeOutcome::Proved { username, data });
+                let (data, name) = (message.into_bytes().into(), Arc::clone(&username));
+                let client_id = client_id.as_ref().map_or("", |it| it.as_str());
+                self.complete_login(id, Some(&name), client_id, move |it| {
+                    it.go_on(id, ExchangeOutcome::Proved { username, data })
+                });
             }
             Err(refusal) => self.refuse_exchange(id, given.as_deref(), &refusal),
         }

@@ -244,7 +244,7 @@ spec:
                   type: "object"
                 suspended:
                   default: false
-                  description: "Disconnects and rejects the user's clients, and deletes their durable sessions and queued\nmessages. Credentials and ACLs are kept."
+                  description: "Disconnects and rejects the user's clients, and queues no new messages for them. Durable\nsessions, credentials and ACLs are kept."
                   type: "boolean"
                 username:
                   description: "The MQTT username; default: the object's name. Outside the cluster's namespace it gets the\nprefix `<namespace>.`."

@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod condition;
 pub mod cron_schedule;
 pub mod diagnosis;
+pub mod dormant;
 pub mod drift;
 mod enum_conversion;
 pub mod events;

@@ -92,7 +92,8 @@ pub(super) async fn diagnose(
 }
 
 pub(super) fn explain(client_id: &str, diagnosis: &DeviceDiagnosis) -> CommandOutput {
-    let DeviceDiagnosis { device, refusal, summary, .. } = diagnosis;
+    let DeviceDiagnosis { device, refusal, dormant_subscriptions: dormant, summary, .. } =
+        diagnosis;
     let refused = refusal.iter().map(|it| ("Refused", ago(it.at_ms)));
     let known = device.iter().flat_map(|it| {
         [
@@ -104,8 +105,12 @@ pub(super) fn explain(client_id: &str, diagnosis: &DeviceDiagnosis) -> CommandOu
         ]
     });
     let headline = printable(&format!("device/{client_id}: {summary}")) + "\n";
-    let is_yes = refusal.is_none() && device.as_ref().is_some_and(|it| it.online);
-    let text = sections([headline, facts(refused.chain(known))]);
+    let is_yes =
+        refusal.is_none() && dormant.is_empty() && device.as_ref().is_some_and(|it| it.online);
+    let text = sections([
+        headline,
+        facts(refused.chain(known).chain(dormant.iter().map(|it| ("Dormant", printable(it))))),
+    ]);
     CommandOutput { text, json: json!(diagnosis), is_yes }
 }
 

@@ -76,8 +76,13 @@ pub(super) async fn rotation(
     publish(scope, &regarding(cluster), Event { action, ..event }).await;
 }
 
-/// Publishes a Warning for a fault of a broker's disk or clock. Each note is a separate Event.
-pub(super) async fn host_fault(scope: &Scope, cluster: &MqttCluster, reason: &str, note: &str) {
+/// Publishes a Warning about a cluster. Each note is a separate Event.
+pub(super) async fn cluster_warning(
+    scope: &Scope,
+    cluster: &MqttCluster,
+    reason: &str,
+    note: &str,
+) {
     let action = format!("Report {:.8}", super::apply::digest(&note.into()));
     let event = Event { action, ..event(EventType::Warning, None, reason, note) };
     publish(scope, &cluster.object_ref(&()), event).await;

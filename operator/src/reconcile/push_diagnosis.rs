@@ -8,6 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use operator_api::MqttClusterStatus;
 use operator_core::condition::is_true;
 use operator_core::diagnosis::Findings;
+use operator_core::dormant::ReportedDormant;
 use operator_core::orphans::ReportedOrphans;
 
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
@@ -30,6 +31,7 @@ pub(crate) struct Diagnosed {
     told: Vec<String>,
     told_at: Timestamp,
     pub(crate) orphans: ReportedOrphans,
+    pub(crate) dormant: ReportedDormant,
 }
 
 impl Diagnosed {

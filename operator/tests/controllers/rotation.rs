@@ -284,3 +284,23 @@ async fn a_restore_below_the_same_brought_ca_takes_the_archived_intermediates() 
     assert!(is_taken(&world) && status(&world)["phase"] == "Stable");
     running.stop().await;
 }
+
+#[tokio::test]
+async fn an_edit_is_ready_only_when_every_broker_serves_its_certificate() {
+    let (world, _running) = ready().await;
+    let before = entry(&world, "fleet-server", "tls.crt");
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["tls"] = json!({"subjectAltNames": ["mqtt.example.com"]});
+    });
+    world.until("a new certificate", |it| entry(it, "fleet-server", "tls.crt") != before).await;
+    load(&world, &[0, 1]);
+    let says = |world: &World, text: &str| {
+        let conditions = world.cluster()["status"]["conditions"].clone();
+        let mut all = conditions.as_array().into_iter().flatten();
+        all.any(|it| it["type"] == "Ready" && it["message"] == text)
+    };
+    let waiting = "the new server certificate is not served yet by fleet-2";
+    world.until(waiting, |it| says(it, waiting)).await;
+    load(&world, &[2]);
+    world.until("Ready", |it| says(it, "all 3 brokers are serving")).await;
+}

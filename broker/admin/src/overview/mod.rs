@@ -98,7 +98,7 @@ async fn overview(
     let now = i64::try_from(since_1970().as_secs()).unwrap_or(i64::MAX);
     let facts = facts(&reports, &silent, cluster.is_none(), now);
     let [failures, mut warnings] = problems(&facts);
-    warnings.extend(context.kinds.integrations.orphans().iter().map(super::orphans::problem));
+    warnings.extend(super::orphans::recent(&context).iter().map(super::orphans::problem));
     let (health, problems) = facts.evaluate([failures, warnings]);
     let feature_level = (*context.meta.feature_level().borrow()).into();
     let answer = Overview {

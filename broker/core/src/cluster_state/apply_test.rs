@@ -305,7 +305,7 @@ fn a_round_is_split_between_commands_and_keeps_their_order() {
 }
 
 #[test]
-fn removing_a_service_account_removes_its_offline_sessions() {
+fn removing_a_service_account_orphans_its_sessions_until_it_returns() {
     use broker_policy::external_user::ExternalUser;
     use broker_policy::{Group, service_account};
 
@@ -323,5 +323,9 @@ fn removing_a_service_account_removes_its_offline_sessions() {
     let edit = Some((2, Edit::new(Owner::Operator).remove(group.key())));
     let remove = RecordsCommand { id: 2, time_millis: 9, edit, trail: TrailChange::default() };
     run(&mut state, 4, Command::Records(Box::new(remove)));
-    assert_eq!(state.replicated().totals().sessions, 0);
+    let orphans = state.replicated().orphans(crate::types::Millis(9));
+    assert_eq!(orphans[0].name, "user/system:serviceaccount:paint:dash");
+    run(&mut state, 5, put(3, 4, Owner::Operator, group));
+    assert_eq!(state.replicated().orphans(crate::types::Millis(9)), []);
+    assert_eq!(state.replicated().totals().sessions, 1);
 }

@@ -119,6 +119,9 @@ pub enum Feature {
     MessageAuthors,
     /// A limit that clients share has a reserve for those that use little of it.
     Reserves,
+    /// A denied subscription queues nothing, a deleted user's sessions are orphaned, and downtime does
+    /// not count towards the broker's cap on session expiry.
+    Dormancy,
     /// A member that has left its group hands on its unacknowledged messages when it disconnects.
     FormerMembers,
 }
@@ -163,7 +166,7 @@ impl Feature {
             | Self::TurnExchange
             | Self::DeviceRegistry
             | Self::SessionEvents => 9,
-            Self::Reserves | Self::FormerMembers => 10,
+            Self::Reserves | Self::FormerMembers | Self::Dormancy => 10,
         }
     }
 

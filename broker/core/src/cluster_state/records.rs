@@ -151,11 +151,14 @@ impl RecordsState {
         }
     }
 
-    /// Installs the next policy and removes the sessions of deleted or suspended users, so that a
-    /// later user with the same name cannot resume them.
+    /// Installs the next policy. A deleted user's sessions are orphaned or, below feature level 10,
+    /// removed, so that another user with the same name cannot resume them.
     fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
         let earlier = std::mem::replace(&mut self.policy, next);
         self.policy.set_serial(log_index);
+        if state.has_feature(super::Feature::Dormancy) {
+            return state.follow_users(&earlier, &self.policy);
+        }
         if matches!(impact, Impact::Users(users) if users.is_empty()) {
             return;
         }

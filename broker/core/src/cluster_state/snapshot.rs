@@ -156,6 +156,7 @@ impl StateSnapshot {
         self.records.calendar.clear_mark();
         self.records.terms.clear();
         self.sessions.orphans.restart();
+        self.sessions.downtime.forget_last_batch();
         self
     }
 

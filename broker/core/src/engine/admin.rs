@@ -43,12 +43,9 @@ impl Engine {
     /// a durable session, the replicated state is updated asynchronously.
     pub fn delete_subscription(&mut self, now: Millis, client_id: &str, filter: &str) -> bool {
         let Some(slot) = self.sessions.slot_of(client_id) else { return false };
-        let session = self.sessions.get(slot).filter(|session| session.is_served_here());
-        let Some(at) = session.and_then(|session| session.subscription(filter)) else {
-            return self.end_reader(now, slot, filter);
-        };
-        self.remove_subscription(now, slot, at);
-        true
+        self.sessions.get(slot).is_some_and(Session::is_served_here)
+            && self.remove_subscription(now, slot, filter)
+            || self.end_reader(now, slot, filter)
     }
 
     /// Validates an administrator's message and caps its expiry at the configured maximum.

@@ -240,6 +240,7 @@ impl Engine {
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
+            dormant: LazyBox::default(),
             in_flight: LazyBox::default(),
             in_flight_counted: 0,
             queue: LazyBox::default(),
@@ -275,6 +276,8 @@ impl Engine {
                 Subscription { filter: state.filter, options: state.options, id: state.id };
             if self.sessions.may_subscribe(slot, &subscription.filter, subscription.options.qos) {
                 self.registry().add_subscription(slot, subscription);
+            } else {
+                self.registry().add_dormant(slot, subscription);
             }
         }
         self.durable.watch_presence(self.sessions.filters_of(slot));

@@ -267,6 +267,7 @@ impl Registry<'_> {
         self.counters.subscriptions -= session.subscriptions.len() as u64;
         let shared = session.subscriptions.iter().filter(|sub| is_shared(&sub.filter)).count();
         self.counters.shared_subscriptions -= shared as u64;
+        self.counters.dormant_subscriptions -= session.dormant.len() as u64;
         self.counters.queued_messages -= session.queue.len() as u64;
         self.counters.queued_bytes -= session.queue.bytes() as u64;
         self.counters.in_flight_bytes -= session.in_flight_counted;

@@ -120,7 +120,7 @@ impl Engine {
         let whose = (slot, session.serial);
         let (in_flight, next_packet_id) =
             std::mem::take(&mut session.in_flight).into_inner().into_state();
-        let subscriptions = session.subscriptions.iter().map(|subscription| SubscriptionState {
+        let subscriptions = session.all_subscriptions().map(|subscription| SubscriptionState {
             filter: subscription.filter.clone(),
             options: subscription.options,
             id: subscription.id,

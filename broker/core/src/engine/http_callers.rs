@@ -97,8 +97,8 @@ impl Engine {
             let until = std::mem::take(&mut **new).until;
             new.until = until;
         }
-        for at in (0..session.subscriptions.len()).rev() {
-            self.remove_subscription(now, slot, at);
+        for filter in Vec::from_iter(session.all_subscriptions().map(|it| Arc::clone(&it.filter))) {
+            self.remove_subscription(now, slot, &filter);
         }
     }
 }

@@ -46,6 +46,7 @@ mod counters;
 mod delayed;
 mod deliver;
 mod devices;
+mod dormant;
 mod durable;
 mod effect;
 mod enhanced_auth;

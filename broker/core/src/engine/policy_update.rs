@@ -1,7 +1,7 @@
 //! Applies a new access policy to existing sessions.
 //!
 //! New ACLs apply immediately to every publish, delivery and subscribe. Disconnecting clients and
-//! removing subscriptions takes longer, so it runs in batches between the driver's other work.
+//! suspending subscriptions takes longer, so it runs in batches between the driver's other work.
 
 use std::sync::Arc;
 
@@ -50,10 +50,10 @@ impl Engine {
     ///
     /// A client whose user is deleted or suspended, or whose credential is no longer valid, is
     /// disconnected with 0x98 and its will is dropped, as in Mosquitto. Other clients stay
-    /// connected. All sessions, including offline ones, lose unauthorised subscriptions.
+    /// connected. Their denied subscriptions become dormant.
     ///
-    /// A deleted or suspended user's sessions are removed, but a password change keeps them. Queued
-    /// messages are authorised again when they are sent.
+    /// A deleted or suspended user's in-memory sessions are removed, but a password change keeps
+    /// them. Queued messages are authorised again when they are sent.
     pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         self.begin_policy(now, policy);
         while self.continue_policy(now) {}
@@ -115,7 +115,7 @@ impl Engine {
         let scan = Scan::new(0..self.unchecked.len()).advance(BATCH_BUDGET, |_| {
             let Some((slot, serial)) = self.unchecked.pop() else { return 0 };
             let session = self.sessions.get(slot).filter(|session| session.serial == serial);
-            let Some(work) = session.map(|session| session.subscriptions.len()) else { return 0 };
+            let Some(work) = session.map(|session| session.subscription_count()) else { return 0 };
             // Users whose records changed have already been handled.
             self.look_again(now, slot, &policy);
             work
@@ -123,7 +123,7 @@ impl Engine {
         scan.cursor().is_some()
     }
 
-    /// Removes the session, its connection or its subscriptions if no longer authorised.
+    /// Removes the session or its connection if no longer authorised, and rechecks its subscriptions.
     fn look_again(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
         let Some(session) = self.sessions.get(slot) else { return };
         let (identity, client_id) = (&session.identity, &session.client_id);
@@ -149,13 +149,7 @@ impl Engine {
             return;
         }
         self.readers.permissions_changed(slot);
-        for at in (0..session.subscriptions.len()).rev() {
-            let held = self.sessions.get(slot).map(|session| &session.subscriptions[at]);
-            if held.is_some_and(|it| !self.sessions.may_subscribe(slot, &it.filter, it.options.qos))
-            {
-                self.remove_subscription(now, slot, at);
-            }
-        }
+        self.recheck_subscriptions(now, slot);
     }
 
     /// Whether the session's user has been deleted or suspended.

@@ -176,15 +176,28 @@ impl Engine {
         Ok(self.registry().add_subscription(slot, subscription))
     }
 
-    /// Removes the session's subscription at index `at`. Its queued group messages are
-    /// redispatched; in-flight ones stay. [MQTT-3.10.4-3]
-    pub(super) fn remove_subscription(&mut self, now: Millis, slot: SessionSlot, at: usize) {
-        let Some(subscription) = self.registry().drop_subscription(slot, at) else { return };
+    /// Removes a session's subscription, and returns whether it existed.
+    pub(super) fn remove_subscription(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        filter: &str,
+    ) -> bool {
+        let Some(subscription) = self.registry().take_subscription(slot, filter) else {
+            return false;
+        };
         self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
+        self.hand_on_queued(now, slot, filter);
         if self.sessions.get(slot).is_some_and(|session| session.durable.is_some()) {
-            self.proposals().propose_unsubscribe(slot, &subscription.filter);
-        } else if is_shared(&subscription.filter) {
-            let left = self.deliveries().take_queued(slot, |share| *share == *subscription.filter);
+            self.proposals().propose_unsubscribe(slot, filter);
+        }
+        true
+    }
+
+    /// Redispatches a group's messages from an in-memory queue. In-flight ones stay. [MQTT-3.10.4-3]
+    pub(super) fn hand_on_queued(&mut self, now: Millis, slot: SessionSlot, filter: &str) {
+        if is_shared(filter) {
+            let left = self.deliveries().take_queued(slot, |share| share == filter);
             self.redispatch(now, left);
         }
     }
@@ -296,11 +309,10 @@ impl Engine {
         if !self.sessions.may_unsubscribe(slot, filter) {
             return ReasonCode::NotAuthorized;
         }
-        let Some(at) = self.sessions.get(slot).and_then(|s| s.subscription(filter)) else {
-            return ReasonCode::NoSubscriptionExisted;
-        };
-        self.remove_subscription(now, slot, at);
-        ReasonCode::Success
+        match self.remove_subscription(now, slot, filter) {
+            true => ReasonCode::Success,
+            false => ReasonCode::NoSubscriptionExisted,
+        }
     }
 }
 
@@ -311,6 +323,7 @@ impl Registry<'_> {
         slot: SessionSlot,
         subscription: Subscription,
     ) -> Added {
+        self.take_dormant(slot, &subscription.filter);
         let session = self.sessions.get(slot);
         let is_connected = session.is_some_and(|session| session.connection.is_some());
         let is_durable = session.is_some_and(|session| session.durable.is_some());
@@ -385,7 +398,7 @@ impl Deliveries<'_> {
         }
         let session = self.sessions.get(slot).ok_or(ReasonCode::UnspecifiedError)?;
         let is_new = session.subscription(text).is_none();
-        if is_new && !self.has_subscription_room(text, session.subscriptions.len(), 0) {
+        if is_new && !self.has_subscription_room(text, session.subscription_count(), 0) {
             let (kind, rule) = (broker_admin_api::RefusalKind::Quota, |_: &_| {
                 "sessions.subscriptions_max".to_owned()
             });
@@ -437,7 +450,9 @@ impl Sessions {
 
     pub(super) fn may_unsubscribe(&self, slot: SessionSlot, filter: &str) -> bool {
         let session = self.get(slot);
-        session.is_some_and(|session| session.authorizer.allows(Action::Unsubscribe, filter))
+        session.is_some_and(|it| {
+            it.dormant.contains_key(filter) || it.authorizer.allows(Action::Unsubscribe, filter)
+        })
     }
 }
 

@@ -47,7 +47,8 @@ impl Deliveries<'_> {
                 continue;
             }
             let bytes = pending as u64 * (SUBSCRIPTION_BYTES + filter.len() as u64);
-            match self.has_subscription_room(filter, session.subscriptions.len() + pending, bytes) {
+            match self.has_subscription_room(filter, session.subscription_count() + pending, bytes)
+            {
                 true => pending += 1,
                 false => *result = Err(ReasonCode::QuotaExceeded),
             }

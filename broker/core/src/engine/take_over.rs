@@ -73,11 +73,14 @@ impl Registry<'_> {
 
 fn into_state(session: Session) -> SessionState {
     let (in_flight, next_packet_id) = session.in_flight.into_inner().into_state();
-    let subscriptions = session.subscriptions.into_iter().map(|subscription| SubscriptionState {
-        filter: subscription.filter,
-        options: subscription.options,
-        id: subscription.id,
-    });
+    let subscriptions =
+        session.subscriptions.into_iter().chain(session.dormant.into_inner().into_values()).map(
+            |subscription| SubscriptionState {
+                filter: subscription.filter,
+                options: subscription.options,
+                id: subscription.id,
+            },
+        );
     SessionState {
         client_id: session.client_id,
         username: session.identity.username,

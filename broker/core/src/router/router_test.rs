@@ -37,6 +37,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
+            dormant: LazyBox::default(),
             in_flight: LazyBox::default(),
             queue: LazyBox::default(),
             inbound_qos2: LazyBox::default(),

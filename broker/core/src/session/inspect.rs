@@ -62,6 +62,12 @@ pub(crate) fn filters<'a>(
     shown.collect()
 }
 
+/// The first dormant filters, for a diagnosis.
+pub(crate) fn dormant_filters<'a>(all: impl Iterator<Item = &'a str>) -> Vec<String> {
+    const SHOWN_MAX: usize = 20;
+    all.take(SHOWN_MAX).map(str::to_owned).collect()
+}
+
 /// A message without its payload.
 pub(crate) fn queued(message: &Message, qos: QoS) -> QueuedMessage {
     QueuedMessage {

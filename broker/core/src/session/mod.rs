@@ -26,6 +26,7 @@ mod table;
 #[cfg(test)]
 mod in_flight_test;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_admin_api::ClientDrops;
@@ -92,6 +93,8 @@ pub(crate) struct Session {
     /// The expiry time; `NEVER` while the client is connected.
     pub(crate) expires_at: Millis,
     pub(crate) subscriptions: Subscriptions<Subscription>,
+    /// The subscriptions that its ACLs deny at present. They match nothing.
+    pub(crate) dormant: LazyBox<Dormant>,
     pub(crate) in_flight: LazyBox<InFlight>,
     /// The in-flight bytes already included in the engine's total.
     pub(crate) in_flight_counted: u64,
@@ -116,7 +119,23 @@ pub(crate) struct Session {
     pub(crate) new_subscriptions: Option<Box<NewSubscriptions>>,
 }
 
+/// Dormant subscriptions, by filter.
+pub(crate) type Dormant = BTreeMap<Arc<str>, Subscription>;
+
+impl lazy_box::Unwritten for Dormant {
+    const UNWRITTEN: &'static Self = &Self::new();
+}
+
 impl Session {
+    /// Its active and dormant subscriptions.
+    pub(crate) fn all_subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        self.subscriptions.iter().chain(self.dormant.values())
+    }
+
+    pub(crate) fn subscription_count(&self) -> usize {
+        self.subscriptions.len() + self.dormant.len()
+    }
+
     /// Whether it owns its client ID, unlike a handed-over session or an HTTP caller's.
     pub(crate) fn has_claim(&self) -> bool {
         self.given_away().is_none() && !self.client_id.is_http()
@@ -127,8 +146,8 @@ impl Session {
         self.expiry_seconds > 0
     }
 
-    /// Whether a message from the durable queue may be delivered. The replicated state ignores
-    /// ACLs, so it keeps queueing for an offline client's subscription that is no longer allowed.
+    /// Whether a message from the durable queue may be delivered. Its subscription may have
+    /// become dormant since it was queued.
     #[inline]
     pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
         let mut asked = self.durable.iter().flat_map(|view| &view.asked);

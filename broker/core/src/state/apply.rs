@@ -125,6 +125,9 @@ impl<'a> Applier<'a> {
         if known.is_some_and(|known| known > start) {
             return Some(all_stale(operations));
         }
+        if self.store.has_feature(crate::cluster_state::Feature::Dormancy) {
+            self.control.downtime.note_batch(self.now, known != Some(start));
+        }
         if known.is_some_and(|known| known < start) {
             self.process_gone(node, start - 1);
         }
@@ -328,6 +331,7 @@ impl<'a> Applier<'a> {
             let mut shard = self.store.sessions.shard_at(number);
             let Some(slot) = shard.slot_of(session.client_id) else { continue };
             let Some(record) = shard.table.at_mut(slot) else { continue };
+            record.checked = Default::default();
             // A group keeps its round-robin position when its only member resubscribes.
             let stays_member = is_membership(&subscription);
             let (at, earlier) = match record.subscriptions.position(&subscription.filter) {

@@ -342,7 +342,7 @@ fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
     machine.attach("c");
     machine.one(Operation::NodeGone { node: NodeId(7), start: 1 });
     assert_eq!(away(&machine), (1, 0, 0));
-    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_, _| true);
+    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_| true);
     assert_eq!(away(&machine), (0, 0, 0));
 }
 
@@ -430,7 +430,7 @@ fn a_change_of_one_user_looks_at_the_sessions_of_no_other() {
             .one(Operation::Attach(AttachForm { username: Some(user), ..attach_form(client_id) }));
     }
     let ann = broker_policy::Impact::Users(["ann".to_owned()].into());
-    machine.store.end_sessions_of(&ann, |_, _| true);
+    machine.store.end_sessions_of(&ann, |_| true);
     assert_eq!(
         ["a", "b", "c", "d"].map(|id| machine.store.sessions().contains(id)),
         [false, false, true, true]

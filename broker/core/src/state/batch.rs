@@ -50,6 +50,9 @@ pub struct SessionLimits {
     /// Maximum queued messages in total. Encoded with `payload_bytes`.
     #[serde(skip)]
     pub messages_total_max: u64,
+    /// The cap on the Session Expiry Interval. Encoded with `payload_bytes`.
+    #[serde(skip)]
+    pub expiry_max_seconds: u32,
     /// The size of all queued messages on the proposer, each counted once. Since feature level 10.
     #[serde(skip)]
     pub payload_bytes: Option<u64>,
@@ -71,6 +74,7 @@ impl Default for SessionLimits {
             refuses: false,
             strategy: Strategy::RoundRobin,
             messages_total_max: u64::MAX,
+            expiry_max_seconds: u32::MAX,
             payload_bytes: None,
             budget: Budget::default(),
         }
@@ -118,7 +122,7 @@ const REFUSES: u8 = 0x7F;
 const STRATEGIES: [(u8, Strategy); 3] =
     [(0x7E, Strategy::HashTopic), (0x7D, Strategy::HashClient), (0x7C, Strategy::Sticky)];
 
-/// Precedes [`SessionLimits::messages_total_max`], [`SessionLimits::payload_bytes`] and the teams.
+/// Precedes the limits and measurements of feature level 10.
 const MEASURED: u8 = 0x7B;
 
 #[derive(Serialize, Deserialize)]
@@ -137,7 +141,9 @@ impl SessionBatch {
         bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
         match self.limits.payload_bytes {
             Some(used) => {
-                let measured = (MEASURED, self.limits.messages_total_max, used, &self.teams);
+                let SessionLimits { messages_total_max, expiry_max_seconds, .. } = self.limits;
+                let measured =
+                    (MEASURED, messages_total_max, expiry_max_seconds, used, &self.teams);
                 postcard::to_extend(&measured, bytes).ok()
             }
             None => Some(bytes),
@@ -154,11 +160,11 @@ impl SessionBatch {
         {
             (limits.strategy, operations) = (*strategy, &operations[1..]);
         }
-        limits.messages_total_max = u64::MAX;
+        (limits.messages_total_max, limits.expiry_max_seconds) = (u64::MAX, u32::MAX);
         let mut teams = TeamUses::new();
         if let Some((&MEASURED, rest)) = operations.split_first() {
             let used;
-            ((limits.messages_total_max, used, teams), operations) =
+            ((limits.messages_total_max, limits.expiry_max_seconds, used, teams), operations) =
                 postcard::take_from_bytes(rest).ok()?;
             limits.payload_bytes = Some(used);
         }

@@ -8,6 +8,7 @@ use super::apply_cost::{Garbage, Meter};
 use super::delayed::Delayed;
 use super::sessions::batched_fan_out::Broadcasts;
 use super::sessions::bulk_cleanup::Cleanups;
+use super::sessions::downtime::Downtime;
 use super::sessions::queue_ledger::QueueLedger;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::IndexEntry;
@@ -94,6 +95,7 @@ pub(super) struct Bookkeeping {
     pub(super) keys: super::idempotency::Keys,
     pub(super) broadcasts: Broadcasts,
     pub(super) sweeps: Cleanups,
+    pub(super) downtime: Downtime,
     pub(super) totals: SessionTotals,
     pub(super) queues: QueueLedger,
     /// The number of sessions of each user.

@@ -23,6 +23,8 @@ use crate::types::{ClientId, Millis, QoS};
 pub(super) struct DueWill {
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
+    /// That of its durable session, or else `u64::MAX`.
+    pub(super) attachment: u64,
     pub(super) will: StoredWill,
 }
 
@@ -38,7 +40,13 @@ pub(super) struct Due {
 
 impl Applier<'_> {
     pub(super) fn publish_will(&mut self, due: DueWill) {
-        let DueWill { client_id, username, will } = due;
+        let DueWill { client_id, username, attachment, will } = due;
+        if self
+            .access()
+            .is_some_and(|it| !it.admits(username.as_deref(), client_id.as_str(), attachment))
+        {
+            return;
+        }
         let expires_at = match will.message_expiry_seconds {
             Some(seconds) => self.now.plus_seconds(seconds),
             None => Millis::NEVER,

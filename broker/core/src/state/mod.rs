@@ -7,7 +7,7 @@
 //! | [`feeds`] | the queues of rules and bridges |
 //! | [`streams`] | the messages of streams |
 //! | `consumer_groups` | the positions of consumer groups and durable sessions in streams |
-//! | `orphans` | the streams, groups and feeds whose definitions were removed |
+//! | `orphans`, `orphaned_users` | the streams, groups, feeds and sessions whose definitions were removed |
 //! | `wills` | the wills of in-memory sessions |
 //! | `devices` | the device registry |
 //! | `delayed` | delayed messages, and due messages that await validation |
@@ -32,6 +32,7 @@ mod idempotency;
 mod log_gap;
 mod message_format;
 mod operation;
+mod orphaned_users;
 mod orphans;
 mod personal_data;
 mod publish;

@@ -9,6 +9,7 @@ use broker_admin_api::Orphan;
 use broker_config::Limits;
 use serde::{Deserialize, Serialize};
 
+use super::orphaned_users::{self, OrphanedUsers};
 use super::streams::StreamSpec;
 use super::{Applier, OperationOutcome, ReplicatedState, lock};
 use crate::cluster_state::Feature;
@@ -30,11 +31,18 @@ pub(crate) struct Orphans {
     retention_seconds: u32,
     /// The start of each retention period, by [`Orphan::name`]. `None` starts at the next `Expire`.
     since: BTreeMap<String, Option<Millis>>,
+    /// A separate part of a snapshot, from feature level 10.
+    #[serde(skip)]
+    pub(super) users: OrphanedUsers,
 }
 
 impl Default for Orphans {
     fn default() -> Self {
-        Self { retention_seconds: Limits::ORPHAN_RETENTION_SECONDS, since: BTreeMap::new() }
+        Self {
+            retention_seconds: Limits::ORPHAN_RETENTION_SECONDS,
+            since: BTreeMap::new(),
+            users: OrphanedUsers::default(),
+        }
     }
 }
 
@@ -42,13 +50,15 @@ impl Orphans {
     /// Restarts all retention periods.
     pub(crate) fn restart(&mut self) {
         self.since.values_mut().for_each(|since| *since = None);
+        self.users.restart();
     }
 
     pub(super) fn next_due(&self) -> Option<Millis> {
-        Some(self.since.values().min()?.map_or(Millis(0), |since| self.deadline(since)))
+        let earliest = self.since.values().copied().chain(self.users.earliest()).min()?;
+        Some(earliest.map_or(Millis(0), |since| self.deadline(since)))
     }
 
-    fn deadline(&self, since: Millis) -> Millis {
+    pub(super) fn deadline(&self, since: Millis) -> Millis {
         since.plus(u64::from(self.retention_seconds) * 1_000)
     }
 }
@@ -65,7 +75,8 @@ impl ReplicatedState {
     /// All orphans, sorted by name.
     #[must_use]
     pub fn orphans(&self, now: Millis) -> Vec<Orphan> {
-        let all = lock(&self.orphans).clone();
+        let mut all = lock(&self.orphans).clone();
+        all.since.extend(all.users.iter());
         let seconds = |time: Millis| (self.time().date_of(time).0 / 1_000).cast_signed();
         let described = all.since.iter().filter_map(|(name, since)| {
             let (mut orphan, since) = (Orphan::default(), since.unwrap_or(now));
@@ -87,6 +98,7 @@ impl ReplicatedState {
                 let (stream, group) = name.split_once('/')?;
                 Some((self.group_lag(stream, group)?, 0))
             }
+            Some(("user", name)) => self.queued_for_user(name),
             _ => self.feeds().lag(name).map(|lag| (lag.messages, lag.bytes)),
         }
     }
@@ -208,12 +220,19 @@ impl Applier<'_> {
             OrphanOperation::Purge(name) if self.store.is_orphan(name) => {
                 self.purge(&|it| it == name)
             }
-            OrphanOperation::Purge(_) => return OperationOutcome::NoFeed,
+            OrphanOperation::Purge(name) => {
+                let user = name.strip_prefix(orphaned_users::PREFIX);
+                match user.filter(|it| lock(&self.store.orphans).users.contains(it)) {
+                    Some(user) => self.purge_user(user),
+                    None => return OperationOutcome::NoFeed,
+                }
+            }
         }
         OperationOutcome::Done
     }
 
     pub(super) fn expire_orphans(&mut self) {
+        self.expire_orphaned_users();
         let (mut orphans, now) = (lock(&self.store.orphans), self.now);
         orphans.since.values_mut().for_each(|since| *since = since.or(Some(now)));
         let due =

@@ -141,6 +141,7 @@ impl Applier<'_> {
         if self.forgets_later(username) {
             return OperationOutcome::Stale;
         }
+        super::lock(&self.store.orphans).users.forget(username);
         for (key, _) in self.store.sessions_of(&person) {
             self.store
                 .sessions

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::apply::{Applier, next_of};
 use super::apply_cost::MESSAGE;
+use super::sessions::dormancy::Access;
 use super::sessions::queue_entry::Entry;
 use super::sessions::queue_ledger::cost;
 use super::sessions::shard::{Incoming, KeepCount};
@@ -40,7 +41,12 @@ pub(super) struct Receivers<'a> {
     pub(super) served: Option<&'a [&'a str]>,
 }
 
-impl Applier<'_> {
+impl<'a> Applier<'a> {
+    #[inline]
+    pub(super) fn access(&self) -> Option<Access<'a>> {
+        self.store.access(self.context.policy)
+    }
+
     pub(super) fn publish_stamped(&mut self, form: StampedForm<'_>) -> OperationOutcome {
         let StampedForm { publisher, shards, groups, served, is_retained, stamp, message } = form;
         let receivers = Receivers { shards, groups, served: served.as_deref() };
@@ -256,6 +262,7 @@ impl Applier<'_> {
                 if shards & 1 << number != 0 {
                     kept.add(self.store.sessions.shard_at(number).publish(
                         incoming,
+                        self.access(),
                         holdings,
                         &mut self.control.queues,
                         &mut self.applied,

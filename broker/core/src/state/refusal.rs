@@ -7,11 +7,12 @@ use broker_policy::team::prefix_of;
 
 use super::SHARDS;
 use super::apply::Applier;
+use super::sessions::is_indexed;
 use super::sessions::shard::Shard;
 use super::sessions::shared_subscription::MEMBERS_ASKED_MAX;
 use super::sessions::subscription_index::Index;
 use super::sessions::table::Slot;
-use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionLimits, SessionStore};
+use super::{DurableRoute, GroupForm, MessageForm, Pick, SessionKey, SessionLimits, SessionStore};
 use crate::feed::Stamp;
 use crate::session::share_tag;
 use crate::types::QoS;
@@ -111,6 +112,13 @@ impl Applier<'_> {
                 let mut full = matched.iter().filter(|it| {
                     let mut shard = sessions.shard_at(it.place.shard());
                     !self.make_room(&mut shard, it.place.slot(), bytes, &limits)
+                        && self.access().zip(shard.table.at(it.place.slot())).is_none_or(
+                            |(access, record)| {
+                                access.has_active(record, |it| {
+                                    it.subscriptions.matching(topic).filter(|it| is_indexed(it))
+                                })
+                            },
+                        )
                 });
                 // Making room changes a queue, and brokers visit the queues in different orders.
                 if visits_all { full.count() > 0 } else { full.next().is_some() }
@@ -125,12 +133,19 @@ impl Applier<'_> {
                         .candidates(form.pick, index.turns.value(key), online)
                         .take(MEMBERS_ASKED_MAX - 1)
                 };
-                !members(true).chain(members(false)).any(|(id, _)| {
-                    let mut shard = sessions.shard(id.as_str());
-                    shard
-                        .slot_of(id.as_str())
-                        .is_some_and(|slot| self.make_room(&mut shard, slot, bytes, &limits))
-                })
+                let (access, all) = (self.access(), || members(true).chain(members(false)));
+                let is_dormant =
+                    |id: &SessionKey| sessions.is_dormant_member(access, id.as_str(), key);
+                // A group of only dormant members is no subscriber, unless the search has missed some.
+                let is_absent = all().all(|it| is_dormant(&it.0))
+                    && (1..MEMBERS_ASKED_MAX - 1).contains(&all().count());
+                !is_absent
+                    && !all().filter(|it| !is_dormant(&it.0)).any(|(id, _)| {
+                        let mut shard = sessions.shard(id.as_str());
+                        shard
+                            .slot_of(id.as_str())
+                            .is_some_and(|slot| self.make_room(&mut shard, slot, bytes, &limits))
+                    })
             })
         };
         is_session_full

@@ -28,6 +28,7 @@ impl Applier<'_> {
                 let Some(key) = due else { break };
                 left -= 1;
                 self.end_if_doomed(key.as_str());
+                self.exclude_downtime(key.as_str());
                 let (now, mut will, mut is_over) = (self.now, None, false);
                 self.store.sessions.shard_at(number).change(key.as_str(), |record| {
                     if record.will_at <= now {

@@ -139,6 +139,9 @@ pub struct DeviceDiagnosis {
     pub device: Option<Device>,
     /// The latest refusal, unless a later connection has made it obsolete.
     pub refusal: Option<DeviceRefusal>,
+    /// The filters of its first 20 subscriptions that match nothing, because they are denied at present.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dormant_subscriptions: Vec<String>,
     /// The answer in one sentence.
     pub summary: String,
 }
@@ -185,7 +188,26 @@ impl DeviceDiagnosis {
                 TLS handshake sends no ID: search the timeline for its address"
                 .to_owned(),
         };
-        Self { device, refusal, summary }
+        Self { device, refusal, dormant_subscriptions: Vec::new(), summary }
+    }
+
+    /// Adds the device's dormant subscriptions.
+    #[must_use]
+    pub fn with_dormant(mut self, filters: Vec<String>) -> Self {
+        if let Some(first) = filters.first() {
+            let dormant = match filters.len() {
+                1 => format!("Its subscription to {first} is dormant until it is allowed again"),
+                _ => format!(
+                    "Its subscriptions to {first} and others are dormant until they are allowed again"
+                ),
+            };
+            let is_online = self.device.as_ref().is_none_or(|it| it.online);
+            self.summary = match self.refusal.is_none() && is_online {
+                true => dormant,
+                false => format!("{}. {dormant}", self.summary),
+            };
+        }
+        Self { dormant_subscriptions: filters, ..self }
     }
 }
 

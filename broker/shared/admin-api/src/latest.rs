@@ -81,6 +81,9 @@ pub struct BrokerStatus {
     /// The shared limits that are reached or nearly reached, with their largest users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub near_limits: Vec<crate::NearLimit>,
+    /// The subscriptions that ACLs deny at present, in this broker's connected and in-memory sessions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dormant_subscriptions: Option<std::num::NonZeroU64>,
 }
 
 impl BrokerStatus {
@@ -123,6 +126,7 @@ impl From<crate::BrokerStatus> for BrokerStatus {
             health: BrokerHealth::default(),
             orphans: Vec::new(),
             near_limits: Vec::new(),
+            dormant_subscriptions: None,
         }
     }
 }

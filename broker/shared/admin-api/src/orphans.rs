@@ -3,12 +3,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A stream, consumer group or queue that is kept in case its definition returns.
+/// A stream, a consumer group, a queue or a user's sessions, kept in case the definition returns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct Orphan {
-    /// Its kind and name, such as `stream/plant`, `group/plant/billing`, `rule/hot`, `bridge/cloud`
-    /// or `dead/rule/hot`.
+    /// Its kind and name, such as `stream/plant`, `group/plant/billing`, `rule/hot`, `bridge/cloud`,
+    /// `dead/rule/hot` or `user/pump-7`.
     pub name: String,
     /// The stored messages, or a consumer group's lag.
     pub messages: u64,

@@ -74,8 +74,8 @@ pub struct MqttUserSpec {
     /// Connection and rate limits.
     #[serde(default)]
     pub quotas: Quotas,
-    /// Disconnects and rejects the user's clients, and deletes their durable sessions and queued
-    /// messages. Credentials and ACLs are kept.
+    /// Disconnects and rejects the user's clients, and queues no new messages for them. Durable
+    /// sessions, credentials and ACLs are kept.
     #[serde(default)]
     pub suspended: bool,
 }

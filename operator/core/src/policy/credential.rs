@@ -80,7 +80,8 @@ pub enum PasswordOrigin {
 
 /// A deterministic salt that is unique per user and cluster.
 ///
-/// `user` is a stable identifier: the object's UID, or else its namespace and name.
+/// `user` is the username, so that a recreated user with the same password gets the same hash, and
+/// with it its orphaned sessions.
 pub fn salt_of_user(cluster_id: &str, user: &str) -> [u8; SALT_BYTES] {
     let digest = Digest::of(format!("dunlin user salt\0{cluster_id}\0{user}").as_bytes());
     let mut salt = [0; SALT_BYTES];

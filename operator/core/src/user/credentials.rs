@@ -78,7 +78,7 @@ pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Prob
         // Verification is slow, so trust the hash that is stored with the same password.
         Some(known) if is_same_chosen => known,
         known => {
-            let salt = salt_of_user(request.cluster_id, &identity(request.user));
+            let salt = salt_of_user(request.cluster_id, &request.user.username());
             hash_password(known.as_ref(), &password, &salt, origin).map_err(|error| {
                 problem(format!("the password of {} can't be hashed: {error}", name(request.user)))
             })?
@@ -122,7 +122,7 @@ fn scram_credential(
     {
         return Ok(scram);
     }
-    let salt = salt_of_user(request.cluster_id, &identity(request.user));
+    let salt = salt_of_user(request.cluster_id, &request.user.username());
     ScramCredential::derive(password, &salt, scram::ITERATIONS).map_err(|error| {
         let name = name(request.user);
         problem(format!("the password of {name} has no SCRAM credential: {error}"))
@@ -218,12 +218,6 @@ fn problem(message: String) -> Problem {
 
 fn name(user: &MqttUser) -> &str {
     user.metadata.name.as_deref().unwrap_or_default()
-}
-
-/// A stable identifier for the user.
-fn identity(user: &MqttUser) -> String {
-    let namespace = user.metadata.namespace.as_deref().unwrap_or_default();
-    user.metadata.uid.clone().unwrap_or_else(|| format!("{namespace}/{}", name(user)))
 }
 
 #[cfg(test)]

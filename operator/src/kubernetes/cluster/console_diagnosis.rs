@@ -22,6 +22,9 @@ pub(super) async fn tell(
     for note in diagnosed.orphans.update(brokers) {
         super::super::events::orphaned(scope, cluster, &note).await;
     }
+    if let Some(note) = diagnosed.dormant.update(brokers) {
+        super::super::events::cluster_warning(scope, object, "SubscriptionsDormant", &note).await;
+    }
     if diagnosed.is_due(status, now) {
         let answering = brokers.iter().filter(|broker| broker.status.is_ok());
         let answering: Vec<_> = answering

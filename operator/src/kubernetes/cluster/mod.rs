@@ -180,7 +180,9 @@ async fn run(
     let rotation = pass.rotate(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.behind.is_empty();
-    mounts::refresh_certificates(scope, &cluster, rotation.behind).await;
+    let outdated = status_and_events::awaited_by_edit(object, rotation.outdated);
+    let behind = [rotation.behind, outdated.clone()].concat();
+    mounts::refresh_certificates(scope, &cluster, behind).await;
     scope.permissions.wake_if_new(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
@@ -189,12 +191,12 @@ async fn run(
     let acted = execute::act(scope, object, &prepared, &plan).await;
     let is_evening_out = execute::even_out(scope, object, &prepared, &plan).await;
 
-    let hindrance = blockers::find(scope, key, &cluster, &plan.brokers).await;
     let problems = status_and_events::Problems {
         in_effect,
         certificates: certificates.problems,
         applied,
-        hindrance,
+        hindrance: blockers::find(scope, key, &cluster, &plan.brokers).await,
+        outdated_certificates: outdated,
         outdated_crds: scope.discovered.missing_fields().problem(),
     };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };

@@ -37,6 +37,8 @@ pub(super) struct Problems {
     pub(super) applied: Outcome,
     /// A volume or pod problem that blocks readiness.
     pub(super) hindrance: Option<Finding>,
+    /// The brokers that do not serve the certificate of the latest edit yet.
+    pub(super) outdated_certificates: Vec<String>,
     /// The fields that the installed CRDs lack.
     pub(super) outdated_crds: Option<Problem>,
 }
@@ -88,6 +90,11 @@ impl Problems {
         if let Some(problem) = self.outdated_crds.as_ref().filter(|_| is_ready) {
             failure_status::refuse_spec(&mut after, std::slice::from_ref(problem), generation, now);
         }
+        if is_ready && !self.outdated_certificates.is_empty() {
+            let brokers = self.outdated_certificates.join(", ");
+            let message = format!("the new server certificate is not served yet by {brokers}");
+            failure_status::refuse(&mut after, "Propagating", &message, generation, now);
+        }
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
             failure_status::refuse(&mut after, first.as_str(), &message, generation, now);
@@ -115,6 +122,13 @@ impl Problems {
         keep_transition_times(&mut after.conditions, &before.conditions);
         after
     }
+}
+
+/// These brokers, unless the latest edit has been Ready. A routine renewal does not affect `Ready`.
+pub(super) fn awaited_by_edit(cluster: &MqttCluster, brokers: Vec<String>) -> Vec<String> {
+    let is_ready =
+        |it: &MqttClusterStatus| is_true(&it.conditions, "Ready", cluster.metadata.generation);
+    if cluster.status.as_ref().is_some_and(is_ready) { Vec::new() } else { brokers }
 }
 
 /// Formats the errors; uses `last` only if there are no others.
@@ -165,7 +179,7 @@ pub(super) async fn write_passing(
         let was = before.conditions.iter().find(|before| before.type_ == condition.type_);
         let faults = new_entries(&before.conditions, condition);
         for fault in &faults {
-            events::host_fault(scope, cluster, &condition.reason, fault).await;
+            events::cluster_warning(scope, cluster, &condition.reason, fault).await;
         }
         let is_news = match was {
             _ if !faults.is_empty() => false,

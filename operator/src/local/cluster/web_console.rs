@@ -26,7 +26,8 @@ impl ClusterTask {
 
     /// Sends manifest and object problems to the brokers, and prints new orphans.
     pub(super) async fn diagnose(&mut self, admin: &HttpsAdmin, found: &Observation) {
-        for note in self.diagnosed.orphans.update(&found.observed) {
+        let dormant = self.diagnosed.dormant.update(&found.observed);
+        for note in self.diagnosed.orphans.update(&found.observed).into_iter().chain(dormant) {
             self.say(&note);
         }
         if !self.statuses.cluster.as_ref().is_some_and(|it| self.diagnosed.is_due(it, now())) {

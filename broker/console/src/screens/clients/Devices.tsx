@@ -127,13 +127,14 @@ export function Devices() {
   );
 }
 
-/** The latest refusal of a client, or when an offline one was last seen. */
+/** A client's latest refusal and dormant subscriptions, or when an offline one was last seen. */
 export function Diagnosis({ clientId }: { clientId: string }) {
   const { data } = useQuery(() => post("/v1/devices/describe", { client_id: clientId }), clientId, 3000);
-  if (!data || (!data.refusal && data.device?.online !== false)) return null;
+  const isSilenced = Boolean(data?.refusal ?? data?.dormant_subscriptions?.length);
+  if (!data || (!isSilenced && data.device?.online !== false)) return null;
   const { device, refusal, summary } = data;
   return (
-    <Notice tone={refusal ? "warn" : "info"}>
+    <Notice tone={isSilenced ? "warn" : "info"}>
       <Sentence text={summary} />
       {refusal && (
         <>

@@ -171,7 +171,7 @@ impl Engine {
     ) {
         let Some(identity) = pending.identity.take() else { return };
         let SessionView { subscriptions, inbound_qos2, first_seq, sent_to } = view;
-        let filters: Vec<Arc<str>> = subscriptions.iter().map(|s| Arc::clone(&s.filter)).collect();
+
         let state = SessionState {
             client_id: pending.client_id.clone(),
             username: identity.username.clone(),
@@ -191,13 +191,6 @@ impl Engine {
         let slot = self.insert_session(client_id, arrival.claim, identity, state, Some(view));
         // The replicated state stores the will.
         pending.will = None;
-        // Subscriptions that are no longer authorised were omitted.
-        for filter in filters {
-            let session = self.sessions.get(slot);
-            if session.is_some_and(|session| session.subscription(&filter).is_none()) {
-                self.proposals().propose_unsubscribe(slot, &filter);
-            }
-        }
         self.settle_connect(now, arrival.connection, slot, pending);
     }
 

@@ -163,16 +163,13 @@ impl Engine {
         for filter in unsubscribe.filters {
             reason_codes.push(match filter {
                 Err(reason_code) => reason_code,
-                Ok(filter) => {
-                    let place = self.sessions.get(slot).and_then(|s| s.subscription(&filter));
-                    match place.and_then(|at| self.registry().drop_subscription(slot, at)) {
-                        None => ReasonCode::NoSubscriptionExisted,
-                        Some(subscription) => {
-                            self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
-                            ReasonCode::Success
-                        }
+                Ok(filter) => match self.registry().take_subscription(slot, &filter) {
+                    None => ReasonCode::NoSubscriptionExisted,
+                    Some(subscription) => {
+                        self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
+                        ReasonCode::Success
                     }
-                }
+                },
             });
         }
         self.outputs().answer_unsubscribe(id, unsubscribe.packet_id, &reason_codes);
@@ -265,7 +262,7 @@ impl Proposals<'_> {
         );
     }
 
-    /// Proposes removing a subscription that is no longer authorised.
+    /// Proposes removing a subscription without its client's request.
     pub(in crate::engine) fn propose_unsubscribe(&mut self, slot: SessionSlot, filter: &str) {
         self.push_unsubscribe(slot, vec![filter], Completion::Nothing, CommitLevel::Committed);
     }

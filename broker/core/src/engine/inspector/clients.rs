@@ -12,7 +12,7 @@ use super::Inspector;
 use crate::connection::{AuthMethod, Connection};
 use crate::engine::Engine;
 use crate::session::Session;
-use crate::session::inspect::{filters, queued, unix_seconds};
+use crate::session::inspect::{dormant_filters, filters, queued, unix_seconds};
 use crate::state::StoredQueue;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
@@ -31,7 +31,7 @@ impl Inspector<'_> {
     pub fn client(&self, now: Millis, client_id: &str) -> Option<ClientDetail> {
         let slot = self.0.sessions.slot_of(client_id)?;
         let session = self.0.sessions.get(slot)?;
-        let ordinary = session.subscriptions.iter().map(|one| (&*one.filter, one.options));
+        let ordinary = session.all_subscriptions().map(|one| (&*one.filter, one.options));
         let listed = self.listed(session)?;
         let oldest = session.queue.iter().take(ClientDetail::QUEUE_MAX);
         let connection = self.0.connections.of(session);
@@ -45,6 +45,14 @@ impl Inspector<'_> {
             queue: oldest.map(|delivery| queued(&delivery.message, delivery.qos)).collect(),
             groups: self.0.policy.groups_of(session.identity.username.as_deref()),
         })
+    }
+
+    /// The first filters of a session's dormant subscriptions; `None` unless this engine has it.
+    #[must_use]
+    pub fn dormant_filters(&self, client_id: &str) -> Option<Vec<String>> {
+        let session =
+            self.listed(self.0.sessions.get(self.0.sessions.slot_of(client_id)?)?)?.session;
+        Some(dormant_filters(session.dormant.keys().map(|it| &**it)))
     }
 
     /// A client's connection and the number of its listener, if the client is connected to this engine.
@@ -150,7 +158,7 @@ impl ListedClient for Listed<'_> {
             connected: self.connected(),
             address: self.address().map(Cow::into_owned),
             durable: session.durable.is_some(),
-            subscriptions: session.subscriptions.len() as u64,
+            subscriptions: session.subscription_count() as u64,
             queued_messages: self.queued_messages(),
             queued_bytes: self.backlog().map_or(bytes_in_memory, |stored| stored.bytes),
             dropped_messages: self.dropped_messages(),

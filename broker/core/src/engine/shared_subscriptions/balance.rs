@@ -73,9 +73,9 @@ impl Engine {
     }
 
     fn has_free_durable(&self, key: &str, except: &Session) -> bool {
-        self.durable
-            .session_store()
-            .is_some_and(|it| it.sessions().has_free_member(key, &except.client_id))
+        self.durable.session_store().is_some_and(|it| {
+            it.sessions().has_free_member(key, &except.client_id, it.access(&self.policy))
+        })
     }
 
     /// How often busy members may pass on a declined message: twice for each other member, because
@@ -171,7 +171,13 @@ impl Engine {
         let (client_id, view) =
             (&session.client_id, session.durable.as_mut().filter(|it| it.leaving == 0)?);
         let is_useful = (stored.window(client_id).is_none_or(|it| it.max != max)
-            || !keeps_order && (has_live || stored.has_free_member(key, client_id)))
+            || !keeps_order
+                && (has_live
+                    || stored.has_free_member(
+                        key,
+                        client_id,
+                        self.durable.store().and_then(|it| it.access(&self.policy)),
+                    )))
             && stored.has_unsent(
                 client_id,
                 key,

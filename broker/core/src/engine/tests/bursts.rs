@@ -78,6 +78,9 @@ fn subscribers_that_keep_up_receive_a_whole_burst_while_others_fill_a_shared_lim
             (0..20).for_each(|_| publish_some(&mut bus, (engine, from), &mut numbers));
             received.extend(backends.iter().flat_map(|at| bus.rigs[0].consume(*at)));
             pass(&mut bus, 50);
+            if received.len() == usize::from(MESSAGES) {
+                break;
+            }
         }
         if is_group {
             received.sort_unstable();

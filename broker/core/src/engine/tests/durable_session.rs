@@ -472,7 +472,7 @@ fn a_session_that_was_away_gets_nothing_for_a_subscription_whose_right_is_remove
 }
 
 #[test]
-fn an_offline_session_loses_nothing_while_its_acl_is_briefly_missing() {
+fn an_offline_session_misses_only_what_is_published_while_its_acl_is_missing() {
     use broker_policy::AclType::{PublishClientReceive, SubscribePattern};
     let mut rig = Rig::durable();
     rig.engine.set_policy(rig.now, policy(&["u"], &[]).into());
@@ -487,5 +487,5 @@ fn an_offline_session_loses_nothing_while_its_acl_is_briefly_missing() {
     }
     let second = rig.open();
     rig.send(second, &Packet::Connect(device()));
-    assert_eq!(rig.received(second).iter().filter(|it| it.starts_with("PUBLISH t")).count(), 3);
+    assert_eq!(rig.received(second).iter().filter(|it| it.starts_with("PUBLISH t")).count(), 2);
 }

@@ -147,6 +147,7 @@ fn a_session_ends_once_whether_it_expires_or_is_replaced() {
 fn erasing_a_user_does_not_tell_rules_about_its_offline_session() {
     let mut rig = Rig::durable_with(EngineConfig::default());
     declare(&mut rig, 1, "$events/session_ended");
+    rig.commit_policy(policy(&["ann"], &[]));
     let client = rig.connect(Connect { user_name: Some("ann"), ..returning("phone") });
     rig.lose(client);
     assert!(rig.store().sessions().contains("phone"));

@@ -68,6 +68,7 @@ mod topics;
 mod trace;
 mod transcript;
 mod two_engines;
+mod undo;
 mod v31;
 mod validation;
 mod will;

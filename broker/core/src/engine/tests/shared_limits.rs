@@ -44,12 +44,7 @@ impl Rig {
     pub(super) fn set_quota(&mut self, percent: u8) {
         let quota = Opaque::of(&team::Quota { namespace: "paint".into(), percent }).unwrap();
         let edit = Edit::new(Owner::Console).put(Record::Other(quota));
-        let policy = self.engine.policy().edited(&edit).unwrap();
-        if let Some(state) = &mut self.state {
-            state.store.follow_quotas(policy.team_quotas());
-            state.policy = policy.clone();
-        }
-        self.engine.set_policy(self.now, policy.into());
+        self.commit_policy(self.engine.policy().edited(&edit).unwrap());
     }
 
     /// Publishes the numbers up to `count`, padded to `bytes`, and returns how many were refused.

@@ -18,13 +18,29 @@ use crate::types::*;
 pub(super) struct StateRig {
     pub(super) store: Arc<ReplicatedState>,
     pub(super) node: NodeId,
+    /// The start counter of its process.
+    pub(super) start: u64,
     pub(super) limits: SessionLimits,
     log: Arc<Mutex<u64>>,
     seq: u64,
     pub(super) policy: Policy,
+    /// The engine's policy when the state last adopted it.
+    followed: Arc<Policy>,
     pub(super) is_retained_full: bool,
     /// Pending session notifications for other nodes' workers.
     pub(super) elsewhere: Vec<Ready>,
+}
+
+impl StateRig {
+    /// Adopts a new policy. In a broker, the state has each one before the engines do.
+    fn follow(&mut self, policy: &Arc<Policy>) {
+        if !Arc::ptr_eq(&std::mem::replace(&mut self.followed, Arc::clone(policy)), policy) {
+            let earlier = std::mem::replace(&mut self.policy, Policy::clone(policy));
+            self.policy.set_serial(earlier.serial() + 1);
+            self.store.follow_users(&earlier, policy);
+            self.store.follow_quotas(policy.team_quotas());
+        }
+    }
 }
 
 impl Rig {
@@ -62,14 +78,16 @@ impl Rig {
         self.engine = engine.with_durable_sessions(Arc::clone(&store));
         store.set_feature_level(FEATURE_LEVEL_MAX);
         let limits = SessionLimits::default();
-        let (seq, policy, elsewhere) = (0, open_policy(), Vec::new());
+        let (seq, policy, elsewhere) = (0, Policy::clone(&self.engine.policy), Vec::new());
         self.state = Some(StateRig {
             store,
             node,
+            start: 1,
             limits,
             log,
             seq,
             policy,
+            followed: Arc::clone(&self.engine.policy),
             elsewhere,
             is_retained_full: false,
         });
@@ -100,11 +118,12 @@ impl Rig {
     fn apply(&mut self, operations: Vec<u8>) -> SessionBatchResult {
         let now = self.now;
         let Some(state) = &mut self.state else { panic!("the rig has no state") };
+        state.follow(&self.engine.policy);
         state.seq += 1;
         let mut log_index = state.log.lock().unwrap();
         *log_index += 1;
         let (node, seq) = (state.node, state.seq);
-        let origin = BatchOrigin { node, start: 1, seq, settled: seq };
+        let origin = BatchOrigin { node, start: state.start, seq, settled: seq };
         let limits = SessionLimits {
             messages_total_max: self.engine.config.sessions.queued_messages_total_max,
             payload_bytes: state.store.limits_to_propose(state.limits).payload_bytes,
@@ -124,6 +143,14 @@ impl Rig {
         let is_retained: Option<&dyn Fn(&Message) -> bool> = Some(&is_retained);
         let context = ApplyContext { log_index, policy, retain: &mut retain, is_retained };
         state.store.apply(&batch, context)
+    }
+
+    /// Commits a policy, and lets the engine enforce it.
+    pub(super) fn commit_policy(&mut self, policy: Policy) {
+        let policy = Arc::new(policy);
+        self.state.iter_mut().for_each(|it| it.follow(&policy));
+        self.engine.set_policy(self.now, policy);
+        self.settle();
     }
 
     /// Runs expiry on the replicated state, as the leader does.

@@ -7,7 +7,9 @@ use broker_policy::realm::may_resume;
 use super::record::{SessionRecord, StoredWill};
 use crate::budget::{Budget, Load, Owner};
 use crate::session::SubscriptionState;
-use crate::state::{Applier, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef};
+use crate::state::{
+    Applier, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef, lock,
+};
 use crate::types::{Claim, ClientId, Millis};
 
 impl Applier<'_> {
@@ -50,14 +52,23 @@ impl Applier<'_> {
         let Some(claim) = self.newest_claim(client_id, claim) else {
             return OperationOutcome::Stale;
         };
+        let access = self.access();
+        // The proposer had an older policy. Its client must not replace an orphaned session.
+        if access.is_some_and(|it| !it.admits(asked.username, client_id, u64::MAX)) {
+            return OperationOutcome::Stale;
+        }
         self.end_if_doomed(client_id);
+        self.exclude_downtime(client_id);
         self.spare_will(client_id, |owner| may_resume(owner, asked.username));
         let goes_on = {
             let shard = self.store.sessions.shard(client_id);
             // An expired session cannot be resumed, even before it is removed. [MQTT-4.1.0-2]
             let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
             found.is_some_and(|record| {
-                !asked.clean_start && may_resume(record.username.as_deref(), asked.username)
+                let owner = record.username.as_deref();
+                !asked.clean_start
+                    && may_resume(owner, asked.username)
+                    && !lock(&self.store.orphans).users.has_session(owner, record.attachment)
             })
         };
         if !goes_on {
@@ -93,7 +104,7 @@ impl Applier<'_> {
             control.users.add(record.owner(), Load::one(0));
             control.comes_back(record);
             (record.attachment, record.claim) = (attachment, claim);
-            record.holder = Some(holder);
+            (record.holder, record.checked) = (Some(holder), Default::default());
             self.applied.is_congested |= record.is_congested(&self.limits);
             record.expiry_seconds = asked.expiry_seconds;
             (record.expires_at, record.will_at) = (Millis::NEVER, Millis::NEVER);

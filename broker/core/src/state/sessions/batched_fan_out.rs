@@ -13,7 +13,7 @@ use super::bulk_cleanup::Cursor;
 use super::is_indexed;
 use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
-use super::shard::{Incoming, KeepCount, entry, terms};
+use super::shard::{Incoming, KeepCount, active_entry, terms};
 use super::subscription_index::IndexEntry;
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
@@ -246,7 +246,7 @@ impl Applier<'_> {
     /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
     fn serve(&mut self, at: usize, keys: &[SessionKey]) {
         self.control.work.total += keys.len() as u64 * LOOK;
-        let limits = self.with_budget(self.batch_limits, 0);
+        let (limits, access) = (self.with_budget(self.batch_limits, 0), self.access());
         let Bookkeeping { broadcasts: all, queues, .. } = &mut *self.control;
         let one = &mut all.waiting[at];
         let keep = || self.store.messages().keep(Arc::clone(&one.message));
@@ -260,10 +260,8 @@ impl Applier<'_> {
         let mut kept = KeepCount::default();
         for key in keys {
             let mut shard = self.store.sessions.shard(key.as_str());
-            let record = shard.get(key.as_str());
-            if let Some(entry) =
-                record.and_then(|it| entry(key, &incoming, matching(it, incoming.topic)))
-            {
+            let record = shard.get_mut(key.as_str());
+            if let Some(entry) = record.and_then(|it| active_entry(it, &incoming, access)) {
                 kept.add(shard.give(key.as_str(), entry, &incoming, queues, &mut self.applied));
             }
         }

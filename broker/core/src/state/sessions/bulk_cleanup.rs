@@ -73,6 +73,8 @@ enum Cause {
     ShutOut { users: Option<BTreeSet<String>>, barred: BTreeSet<String> },
     /// The user is erased. Its sessions end.
     Forgotten { name: String },
+    /// The orphaned sessions of the user with this record are deleted. Since feature level 10.
+    Purged { name: String },
 }
 
 impl Cleanup {
@@ -100,6 +102,7 @@ impl Cleanup {
         let is_meant = match &*self.cause {
             Cause::Gone { .. } => false,
             Cause::Forgotten { name } => name_of(username) == Some(name),
+            Cause::Purged { name } => username.map(record_name) == Some(name),
             Cause::ShutOut { users, barred } => {
                 is_among(users.as_ref(), username)
                     && (username.is_some_and(|name| barred.contains(name))
@@ -138,7 +141,8 @@ impl Bookkeeping {
 }
 
 impl ReplicatedState {
-    /// Ends the sessions within `impact` whose users are deleted or no longer admitted.
+    /// Below feature level 10, ends the sessions within `impact` whose users are deleted or no longer
+    /// admitted.
     pub(crate) fn shut_out(&self, impact: &Impact, earlier: &Policy, policy: &Policy) {
         let users = match impact {
             Impact::Everyone => None,
@@ -148,7 +152,8 @@ impl ReplicatedState {
             |name: &str| earlier.client(name).is_some() && policy.client(name).is_none();
         let hashes = users.map(|users| UserHash::all(users.iter().map(String::as_str)));
         if !self.needs_sweep(&self.control(), hashes.as_ref(), |name| is_among(users, name)) {
-            return self.end_sessions_of(impact, |name, client_id| {
+            return self.end_sessions_of(impact, |record| {
+                let (name, client_id) = (record.username.as_deref(), record.client_id.as_str());
                 is_among(users, name)
                     && (name.is_some_and(is_deleted) || policy.admits(name, client_id).is_err())
             });
@@ -171,6 +176,27 @@ impl ReplicatedState {
         }
         control.begin_sweep(Cause::ShutOut { users, barred });
         control.wake_keeper();
+    }
+
+    /// Defers the deletion of a user's sessions up to an attachment to a cleanup, if it has many.
+    fn purges_later(&self, control: &mut Bookkeeping, name: &str, attachment: u64) -> bool {
+        let users = UserHash::all([name].into_iter());
+        let are_many =
+            self.needs_sweep(control, Some(&users), |it| it.map(record_name) == Some(name));
+        if are_many {
+            let cause = Arc::new(Cause::Purged { name: name.to_owned() });
+            control.sweeps.waiting.push(Cleanup { cause, attachment, cursor: Cursor::default() });
+        }
+        are_many
+    }
+
+    /// Deletes a user's sessions up to an attachment, outside of a batch.
+    pub(in crate::state) fn end_sessions_until(&self, name: &str, attachment: u64) {
+        if !self.purges_later(&mut self.control(), name, attachment) {
+            self.end_sessions_of(&Impact::Users([name.to_owned()].into()), |it| {
+                it.attachment <= attachment && it.username.as_deref().map(record_name) == Some(name)
+            });
+        }
     }
 
     /// Whether these users (or all) have too many sessions for one batch, and a cleanup can start.
@@ -199,15 +225,14 @@ impl ReplicatedState {
     pub(in crate::state) fn end_sessions_of(
         &self,
         impact: &Impact,
-        is_gone: impl Fn(Option<&str>, &str) -> bool,
+        is_gone: impl Fn(&SessionRecord) -> bool,
     ) {
         let users = match impact {
             Impact::Everyone => None,
             Impact::Users(users) => Some(UserHash::all(users.iter().map(String::as_str))),
         };
         let key_if_gone = |it: &Arc<SessionRecord>| {
-            (!it.is_remnant() && is_gone(it.username.as_deref(), it.client_id.as_str()))
-                .then(|| it.client_id.clone())
+            (!it.is_remnant() && is_gone(it)).then(|| it.client_id.clone())
         };
         for number in 0..SHARDS {
             let gone: Vec<SessionKey> = match &users {
@@ -275,6 +300,24 @@ impl Applier<'_> {
             self.control.begin_sweep(cause);
         }
         are_many
+    }
+
+    /// Deletes a user's sessions up to an attachment, without their wills.
+    pub(in crate::state) fn erase_sessions_until(&mut self, name: &str, attachment: u64) {
+        if self.store.purges_later(&mut self.control, name, attachment) {
+            return;
+        }
+        let mut keys = BTreeSet::new();
+        self.store.visit_sessions_of(name, |it| {
+            it.attachment > attachment || keys.insert(it.client_id.clone())
+        });
+        for key in keys {
+            self.store
+                .sessions
+                .shard(key.as_str())
+                .change(key.as_str(), |record| record.will = None);
+            self.erase_session(key.as_str());
+        }
     }
 
     /// Removes a session now if a pending cleanup would, so it cannot resume or publish its will.

@@ -363,5 +363,10 @@ fn unacknowledged(
 
 pub(in crate::state) fn take_will(record: &mut SessionRecord) -> Option<DueWill> {
     let will = *record.will.take()?;
-    Some(DueWill { client_id: record.client_id.clone(), username: record.username.clone(), will })
+    Some(DueWill {
+        client_id: record.client_id.clone(),
+        username: record.username.clone(),
+        attachment: record.attachment,
+        will,
+    })
 }

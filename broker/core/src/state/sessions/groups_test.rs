@@ -107,7 +107,9 @@ fn the_unsent_messages_of_a_deleted_users_member_go_to_another_member() {
     let groups = vec![crate::state::apply::next_of("$share/g/t")];
     machine.one(Operation::PublishAccepted { shards: 0, groups, message: MessageForm::of(&job) });
     machine.subscribe(other, "$share/g/t", AtLeastOnce);
-    machine.store.end_sessions_of(&broker_policy::Impact::Everyone, |_, id| id == "a");
+    machine
+        .store
+        .end_sessions_of(&broker_policy::Impact::Everyone, |it| it.client_id.as_str() == "a");
     machine.restore();
     machine.settle(|_| 0);
     assert_eq!(machine.payloads("b"), ["job"]);

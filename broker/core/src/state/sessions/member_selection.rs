@@ -71,14 +71,16 @@ impl Applier<'_> {
             if left == Some(session) || incoming.message.qos() == QoS::AtMostOnce {
                 continue;
             }
-            let one = self.give_member(incoming, &tag, session, *member);
-            if one.sessions > 0 {
-                (*kept, last, is_taken) = (one, Some(session.clone()), true);
-                break;
+            if !sessions.is_dormant_member(self.access(), session.as_str(), key) {
+                let one = self.give_member(incoming, &tag, session, *member);
+                if one.sessions > 0 {
+                    (*kept, last, is_taken) = (one, Some(session.clone()), true);
+                    break;
+                }
+                kept.full = 1;
             }
-            kept.full = 1;
             if asked >= MEMBERS_ASKED_MAX && self.store.has_feature(Feature::BoundedSearches) {
-                last = Some(session.clone());
+                (kept.full, last) = (1, Some(session.clone()));
                 break;
             }
         }
@@ -103,13 +105,13 @@ impl Applier<'_> {
         let entry = Entry::new(message, member.options.qos.min(message.qos()), retain);
         let entry = entry.by(member.id.map(|id| [id].into()), Some(Arc::clone(tag)));
         self.catch_up(id);
-        let kept = self.store.sessions.shard(id).give(
-            id,
-            entry,
-            incoming,
-            &mut self.control.queues,
-            &mut self.applied,
-        );
+        let mut shard = self.store.sessions.shard(id);
+        // Spares the next message the evaluation of the ACLs.
+        if let Some((access, record)) = self.access().zip(shard.get_mut(id)) {
+            access.has_dormant(record);
+        }
+        let kept = shard.give(id, entry, incoming, &mut self.control.queues, &mut self.applied);
+        drop(shard);
         self.count_kept(kept, incoming);
         kept
     }

@@ -14,6 +14,8 @@ mod bulk_cleanup_test;
 #[cfg(test)]
 mod claims_test;
 pub(super) mod detach;
+pub(super) mod dormancy;
+pub(super) mod downtime;
 #[cfg(test)]
 mod groups_test;
 pub(super) mod inspect;

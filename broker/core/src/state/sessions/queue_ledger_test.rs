@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use broker_policy::records::Opaque;
+use broker_policy::records::{Opaque, Owner};
 use broker_policy::team::Quota;
-use broker_policy::{Policy, Record};
+use broker_policy::{Edit, Policy, Record};
 use proptest::prelude::*;
 
 use crate::state::testing::*;
@@ -23,7 +23,8 @@ fn stored_bytes(machine: &Machine) -> u64 {
 
 fn quota() -> Policy {
     let quota = Opaque::of(&Quota { namespace: "paint".into(), percent: 50 }).unwrap();
-    Policy::from_records([Record::Other(quota)]).unwrap()
+    let edit = Edit::new(Owner::Console).put(Record::Other(quota));
+    Machine::new().policy.edited(&edit).unwrap()
 }
 
 fn fleet(devices: usize) -> Machine {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::SessionStore;
+use super::dormancy::Access;
 use super::queue_entry::{Entry, Progress};
 use super::record::{SPAN_MAX, SessionRecord};
 use super::shard::Incoming;
@@ -118,6 +119,7 @@ impl SessionStore {
         key: &str,
         pick: Pick,
         except: &str,
+        access: Option<Access<'_>>,
     ) -> impl Iterator<Item = (SessionKey, Member)> {
         // The index lock must not be held while a worker locks a shard.
         let index = self.read_index();
@@ -125,11 +127,20 @@ impl SessionStore {
         let members =
             group.flat_map(|(key, group)| group.candidates(pick, index.turns.value(key), true));
         let members = Vec::from_iter(members.take(MEMBERS_ASKED_MAX).cloned());
-        members.into_iter().filter(move |(id, _)| id.as_str() != except && self.is_free(id))
+        members.into_iter().filter(move |(id, _)| {
+            id.as_str() != except
+                && self.is_free(id)
+                && !self.is_dormant_member(access, id.as_str(), key)
+        })
     }
 
-    pub(crate) fn has_free_member(&self, key: &str, except: &ClientId) -> bool {
-        self.free_members(key, Pick::Next, except.as_str()).next().is_some()
+    pub(crate) fn has_free_member(
+        &self,
+        key: &str,
+        except: &ClientId,
+        access: Option<Access<'_>>,
+    ) -> bool {
+        self.free_members(key, Pick::Next, except.as_str(), access).next().is_some()
     }
 
     /// Whether a session has messages of the group from `seq` on. Charges `budget` for the search.
@@ -200,8 +211,9 @@ impl Applier<'_> {
             true => (Pick::Sticky, 1, SPAN_MAX),
             false => (Pick::Next, RECEIVERS_MAX, MOVED_MAX),
         };
-        let receivers =
-            Vec::from_iter(sessions.free_members(form.key, pick, client_id).take(receivers_max));
+        let receivers = Vec::from_iter(
+            sessions.free_members(form.key, pick, client_id, self.access()).take(receivers_max),
+        );
         let live_max = u64::from(form.live_max).min(self.limits.messages_max.div_ceil(4)) as usize;
         let Some(entries) =
             self.unsent_entries(form, if receivers.is_empty() { live_max } else { count_max })

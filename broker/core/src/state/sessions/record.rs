@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use broker_policy::team::TeamId;
 
+use super::dormancy::Checked;
 use super::queue::Queue;
 use super::queue_entry::{Entry, Progress};
 use super::queue_ledger::QueueLedger;
@@ -107,8 +108,10 @@ pub(in crate::state) struct SessionRecord {
     pub(in crate::state) bytes: u64,
     /// QoS 2 messages that the client has published and not released.
     pub(in crate::state) inbound: PacketIds,
-    /// The log index at which the worker was last notified of new messages. Not replicated.
-    pub(in crate::state) told_at: u64,
+    /// The low bits of the log index at which the worker was last notified of new messages. Not replicated.
+    pub(in crate::state) told_at: u32,
+    /// Reset when its user or its subscriptions change. Not replicated.
+    pub(in crate::state) checked: Checked,
     /// Whether messages were dropped since the queue was last empty. Not replicated.
     pub(in crate::state) is_dropping: bool,
     /// Messages dropped because the queue was full. Not replicated.
@@ -146,6 +149,7 @@ impl SessionRecord {
             bytes: 0,
             inbound: PacketIds::default(),
             told_at: 0,
+            checked: Checked::default(),
             is_dropping: false,
             dropped_full: 0,
             dropped_expired: 0,

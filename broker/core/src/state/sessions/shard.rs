@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::dormancy::Access;
+use super::is_indexed;
 use super::queue_entry::Entry;
 use super::queue_ledger::QueueLedger;
 use super::record::SessionRecord;
@@ -197,7 +199,7 @@ impl Shard {
     }
 
     /// A superset of these users' sessions, in a node-specific order.
-    pub(super) fn of_users(
+    pub(in crate::state) fn of_users(
         &self,
         users: &BTreeSet<UserHash>,
     ) -> impl Iterator<Item = &Arc<SessionRecord>> {
@@ -220,6 +222,7 @@ impl Shard {
     pub(in crate::state) fn publish(
         &mut self,
         incoming: &Incoming<'_>,
+        access: Option<Access<'_>>,
         matched: &[IndexEntry],
         ledger: &mut QueueLedger,
         applied: &mut SessionBatchResult,
@@ -228,7 +231,11 @@ impl Shard {
         for holdings in matched.chunk_by(|a, b| a.place == b.place) {
             let Some(record) = self.table.at_mut(holdings[0].place.slot()) else { continue };
             let holdings = holdings.iter().map(|holding| (holding.options, holding.id));
-            let Some(entry) = entry(&record.client_id, incoming, holdings) else { continue };
+            let entry = match access.is_some_and(|it| it.has_dormant(record)) {
+                false => entry(&record.client_id, incoming, holdings),
+                true => active_entry(record, incoming, access),
+            };
+            let Some(entry) = entry else { continue };
             keep(record, entry, incoming, &mut kept, ledger, applied);
         }
         kept
@@ -289,9 +296,9 @@ fn keep(
     kept.sessions += 1;
     applied.is_congested |= record.is_congested(incoming.limits);
     if let Some(holder) = record.holder
-        && record.told_at != incoming.log_index
+        && record.told_at != incoming.log_index as u32
     {
-        record.told_at = incoming.log_index;
+        record.told_at = incoming.log_index as u32;
         applied.ready.push(Ready { holder, client_id: record.client_id.clone() });
     }
 }
@@ -308,6 +315,19 @@ pub(in crate::state) fn entry(
         terms(is_own, incoming.message.qos(), incoming.message.retain(), matching)?;
     let ids = (!ids.is_empty()).then(|| ids.into());
     Some(Entry::new(incoming.message, qos, retain).by(ids, None))
+}
+
+/// Such an entry for the subscriptions that match a message and are not dormant.
+#[inline(never)]
+pub(super) fn active_entry(
+    record: &mut SessionRecord,
+    incoming: &Incoming<'_>,
+    access: Option<Access<'_>>,
+) -> Option<Entry> {
+    let is_active = access.filter(|it| it.has_dormant(record)).map(|it| it.filter(record));
+    let matching = record.subscriptions.matching(incoming.topic);
+    let active = matching.filter(|it| is_indexed(it) && is_active.as_ref().is_none_or(|is| is(it)));
+    entry(&record.client_id, incoming, active.map(|it| (it.options, it.id)))
 }
 
 /// The QoS, RETAIN and Subscription Identifiers of such an entry.

@@ -9,7 +9,8 @@
 //! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
 //! length][idempotency keys]` before the wills. Level 9 appends `[u32 length][orphans][u32
 //! length][windows of busy members][u32 length][schedules of consumer groups]`, and the
-//! device registry (`devices/table.rs`). Level 10 appends `[u32 length][origins of consumer groups]`.
+//! device registry (`devices/table.rs`). Level 10 appends `[u32 length][origins of consumer groups]
+//! [u32 length][orphaned users and downtime]`.
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
 //! (`segment_links.rs`).
@@ -59,6 +60,7 @@ pub struct ReplicatedSnapshot {
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
     pub(crate) orphans: Orphans,
+    pub(crate) downtime: super::sessions::downtime::Downtime,
     reading: ConsumerState,
     wills: Wills,
     windows: Windows,
@@ -104,6 +106,7 @@ impl ReplicatedState {
             keys: control.keys.clone(),
             broadcasts,
             sweeps: control.sweeps.clone(),
+            downtime: control.downtime.clone(),
             feeds,
             streams: self.streams().snapshot(),
             reading: self.consumers.lock().clone(),
@@ -120,10 +123,18 @@ impl ReplicatedState {
         quotas: &Quotas,
     ) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
-        let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, .. } = snapshot;
+        let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, downtime, .. } = snapshot;
         let empty = Bookkeeping::default();
-        let mut control =
-            Bookkeeping { attachments, proposers, delayed, broadcasts, sweeps, keys, ..empty };
+        let mut control = Bookkeeping {
+            attachments,
+            proposers,
+            delayed,
+            broadcasts,
+            sweeps,
+            keys,
+            downtime,
+            ..empty
+        };
         control.queues.teams.follow(quotas);
         let (mut index, mut shards) = (Index::new(self.seed), Vec::new());
         for (number, mut table) in Arc::unwrap_or_clone(snapshot.records.0).into_iter().enumerate()

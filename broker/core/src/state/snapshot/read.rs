@@ -82,6 +82,9 @@ impl ReplicatedSnapshot {
         if Feature::Reserves.is_in(feature_level) {
             snapshot.reading.groups.set_origins(reader.take_part()?);
         }
+        if Feature::Dormancy.is_in(feature_level) {
+            (snapshot.orphans.users, snapshot.downtime) = reader.take_part()?;
+        }
         Some(snapshot)
     }
 }

@@ -96,6 +96,9 @@ impl ReplicatedSnapshot {
         if Feature::Reserves.is_in(feature_level) {
             sink.put_part(&self.reading.groups.origins())?;
         }
+        if Feature::Dormancy.is_in(feature_level) {
+            sink.put_part(&(&self.orphans.users, &self.downtime))?;
+        }
         Ok(())
     }
 

@@ -251,7 +251,12 @@ impl Applier<'_> {
         if is_published && kept.claim == claim {
             if self.context.policy.admits(username.as_deref(), client_id).is_ok() {
                 let will = StoredWill { message, message_expiry_seconds, delay_seconds: 0 };
-                self.publish_will(DueWill { client_id: ClientId::new(client_id), username, will });
+                self.publish_will(DueWill {
+                    client_id: ClientId::new(client_id),
+                    username,
+                    attachment: u64::MAX,
+                    will,
+                });
             } else {
                 self.applied.drops.publish_denied += 1;
             }
