@@ -67,6 +67,11 @@ pub(crate) struct Session {
     pub(crate) inputs: Option<Inputs>,
     /// Whether every object has been reconciled since startup.
     pub(crate) is_started: bool,
+    /// The [`Inputs::version`] that it has read. Absent before 0.4.0.
+    pub(crate) files: Option<String>,
+    /// Whether some of that is not enforced yet.
+    #[serde(default)]
+    pub(crate) is_applying: bool,
     /// Manifest errors and notes.
     pub(crate) complaints: Vec<Diagnostic>,
 }

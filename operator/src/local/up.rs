@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -121,6 +122,8 @@ struct Up {
     statuses: BTreeMap<Identity, Statuses>,
     /// When to reload the manifests to confirm a deletion.
     again_at: Option<Instant>,
+    /// Shared with each desired state that is not enforced yet.
+    receipts: Arc<()>,
     /// Whether a task has exited unexpectedly.
     is_faulty: bool,
 }
@@ -154,6 +157,7 @@ impl Up {
             },
             statuses,
             again_at: None,
+            receipts: Arc::default(),
             is_faulty: false,
             platform,
         }
@@ -162,6 +166,7 @@ impl Up {
     /// Reloads the manifests and sends the changes to the tasks.
     fn read(&mut self) {
         let noticed = Instant::now();
+        self.session.files = Some(self.platform.inputs.version());
         let reading = self.dir.read(&self.objects, Timestamp::now());
         self.again_at = reading.is_doubtful.then(|| Instant::now() + BELIEVED_AFTER.unsigned_abs());
         for complaint in &reading.complaints {
@@ -282,6 +287,7 @@ impl Up {
             config_maps: BTreeMap::new(),
             edits,
             noticed,
+            receipt: Some(Arc::clone(&self.receipts)),
         };
         for (identity, stored) in &self.objects {
             let is_ours = stored.object.cluster().as_ref() == Some(cluster);
@@ -324,7 +330,13 @@ impl Up {
         }
     }
 
+    /// Whether a deletion is in its grace period, or the brokers do not enforce an edit yet.
+    fn is_applying(&self) -> bool {
+        self.again_at.is_some() || Arc::strong_count(&self.receipts) > 1
+    }
+
     fn tell_session(&mut self) {
+        self.session.is_applying = self.is_applying();
         self.session.complaints.clone_from(&self.complaints);
         self.session.is_started = self.passes >= self.tasks_ever;
         if let Err(error) = self.platform.state.set_session(&self.session) {
@@ -354,6 +366,9 @@ impl Up {
                 _ = look.tick() => {
                     if self.platform.state.is_stop_requested() {
                         break;
+                    }
+                    if self.session.is_applying != self.is_applying() {
+                        self.tell_session();
                     }
                 }
             }

@@ -30,6 +30,8 @@ pub(crate) struct Desired {
     pub(crate) edits: Vec<Edit>,
     /// When the edits were detected.
     pub(crate) noticed: Instant,
+    /// Dropped once the brokers enforce this state. `local up` counts the references.
+    pub(crate) receipt: Option<Arc<()>>,
 }
 
 /// One object was created, changed or deleted.

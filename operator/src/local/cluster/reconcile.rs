@@ -70,6 +70,7 @@ impl ClusterTask {
         self.close_restore(is_enforced);
         self.back_up(&cluster);
         self.report(&cluster, &found, is_enforced).await;
+        self.desired.receipt.take_if(|_| is_enforced);
         self.diagnose(&admin, &found).await;
         if is_rotated || acted {
             return Duration::ZERO;

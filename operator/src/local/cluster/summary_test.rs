@@ -56,6 +56,7 @@ impl Scene {
             acls: acls.iter().map(|acl| &**acl).collect(),
         });
         let desired = Desired {
+            receipt: None,
             config_maps: Default::default(),
             backups: Vec::new(),
             integrations: Vec::new(),

@@ -53,6 +53,11 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     }
     let session = state.session().filter(|session| session.is_started);
     let Some(session) = session else { return Err(vec!["the operator is starting".to_owned()]) };
+    if let Some((inputs, read)) = session.inputs.as_ref().zip(session.files.as_ref())
+        && inputs.version() != *read
+    {
+        return Err(vec![format!("{} has changed, and has not been read yet", session.manifests)]);
+    }
     let mut missing: Vec<String> = session
         .complaints
         .iter()
@@ -77,6 +82,8 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     }
     if objects.is_empty() {
         missing.push(format!("{} contains no objects", session.manifests));
+    } else if session.is_applying {
+        missing.push("the latest edit is not enforced yet".to_owned());
     }
     if missing.is_empty() {
         let warnings = String::from_iter(host_faults(&objects).flat_map(|it| ["\nwarning: ", it]));

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use broker_config::FileVersion;
 use serde::{Deserialize, Serialize};
 
 use super::loader::FILE_BYTES_MAX;
@@ -54,6 +55,13 @@ impl Inputs {
     /// All directories and files.
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
         self.directories.iter().chain(&self.files).chain(&self.piped).cloned().collect()
+    }
+
+    /// A digest that changes whenever a manifest is edited, added or removed.
+    pub(crate) fn version(&self) -> String {
+        let version = |path: PathBuf| (path.metadata().ok().as_ref().map(FileVersion::of), path);
+        let all = Vec::from_iter(self.list().0.into_values().map(version));
+        broker_policy::Digest::of(format!("{all:?}").as_bytes()).to_string()
     }
 
     /// The closest directory that contains all inputs. Manifest names are relative to it.
