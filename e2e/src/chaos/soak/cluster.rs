@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ pub(super) struct Broker {
 /// A ready cluster, stopped when dropped.
 pub(super) struct Cluster {
     pub(super) up: LocalUp,
+    pub(super) objects: Vec<Value>,
     pub(super) brokers: Vec<Broker>,
     pub(super) tls: Arc<ClientConfig>,
 }
@@ -42,9 +43,7 @@ impl Cluster {
         let users = args.only.iter().map(|habit| habit.name()).chain([APPLICATION.to_owned()]);
         let guide = fs::read_to_string(GUIDE).context(GUIDE)?;
         let objects = from_guide(&guide, workers, args.memory, &users.collect::<Vec<_>>())?;
-        let documents = objects.iter().map(serde_yaml::to_string).collect::<Result<Vec<_>, _>>()?;
-        let (file, state) = (dir.join("manifests.yaml"), dir.join("state"));
-        fs::write(&file, documents.join("---\n"))?;
+        let (file, state) = (write(dir, &objects)?, dir.join("state"));
         let up = LocalUp::start(&args.binaries.join("mqtt-operator"), &file, &state)?;
         up.wait_ready(READY_WITHIN_SECONDS)?;
         let record = fs::read(state.join(format!("clusters/{CLUSTER}/cluster.json")))?;
@@ -60,7 +59,13 @@ impl Cluster {
         let brokers = (0..up.endpoints(CLUSTER)?.len()).map(broker).collect::<Option<_>>();
         let brokers = brokers.with_context(|| format!("a broker did not start:\n{printed}"))?;
         let ca = fs::read(state.join(format!("secrets/{CLUSTER}-ca-bundle/ca.crt")))?;
-        Ok(Self { up, brokers, tls: test_kit::certificates::tls_client(&ca, None)? })
+        Ok(Self { up, objects, brokers, tls: test_kit::certificates::tls_client(&ca, None)? })
+    }
+
+    /// Replaces the manifests, and waits until the brokers enforce them.
+    pub(super) fn apply(&self, dir: &Path, objects: &[Value]) -> Result<()> {
+        write(dir, objects)?;
+        self.up.wait_ready(READY_WITHIN_SECONDS)
     }
 
     /// A user's generated credentials.
@@ -96,6 +101,14 @@ impl Cluster {
         let log = fs::read_to_string(self.up.state.join(format!("logs/{}.log", broker.name)))?;
         Ok(log.lines().find(|line| line.contains("panicked")).map(str::to_owned))
     }
+}
+
+fn write(dir: &Path, objects: &[Value]) -> Result<PathBuf> {
+    let documents = objects.iter().map(serde_yaml::to_string).collect::<Result<Vec<_>, _>>()?;
+    let (new, file) = (dir.join("manifests.new"), dir.join("manifests.yaml"));
+    fs::write(&new, documents.join("---\n"))?;
+    fs::rename(new, &file)?;
+    Ok(file)
 }
 
 /// The size of a directory's files, except those that are deleted meanwhile.

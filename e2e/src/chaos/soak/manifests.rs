@@ -8,6 +8,16 @@ pub(super) const CLUSTER: &str = "fleet";
 /// The stream that consumer groups read, and the first level of its topics.
 pub(super) const STREAM: &str = "jobs";
 
+/// The user that mistakes affect, its Secret and its topic.
+pub(super) const VICTIM: &str = "victim";
+pub(super) const PASSWORD: &str = "the password of the victim";
+
+/// An object of this cluster.
+pub(super) fn object(cluster: &Value, kind: &str, name: &str, mut spec: Value) -> Value {
+    spec["clusterRef"] = json!({"name": CLUSTER});
+    json!({"apiVersion": cluster["apiVersion"], "kind": kind, "metadata": {"name": name}, "spec": spec})
+}
+
 /// The guide's MqttCluster, these users with access to all topics, and a stream.
 ///
 /// Local mode ignores `resources`, so the cluster states the memory budget that a broker derives
@@ -27,19 +37,21 @@ pub(super) fn from_guide(
     cluster["metadata"] = json!({"name": CLUSTER});
     cluster["spec"]["brokerConfig"]["workers"] = workers.into();
     cluster["spec"]["brokerConfig"]["limits"]["memory_bytes_max"] = budget.into();
-    let version = cluster["apiVersion"].clone();
-    let object = |kind: &str, name: &str, mut spec: Value| {
-        spec["clusterRef"] = json!({"name": CLUSTER});
-        json!({"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec})
-    };
+    let object = |kind, name: &str, spec| object(&cluster, kind, name, spec);
     let actions = ["Publish", "Subscribe", "Receive", "Replay"];
     let rules = json!([{"effect": "Allow", "actions": actions, "topics": ["#"]}]);
     let acl = json!({"subjects": [{"users": {}}], "rules": rules});
     let stream = json!({"topics": [format!("{STREAM}/#")], "retention": {"bytes": "64Ki"}});
     let mut all =
-        vec![cluster, object("MqttAcl", "all", acl), object("MqttStream", STREAM, stream)];
+        vec![cluster.clone(), object("MqttAcl", "all", acl), object("MqttStream", STREAM, stream)];
     let login = json!({"authentication": {"password": {}}});
     all.extend(users.iter().map(|user| object("MqttUser", user, login.clone())));
+    let given = json!({"authentication": {"password": {"secretRef": {"name": VICTIM}}}});
+    let (metadata, data) = (json!({"name": VICTIM}), json!({"password": PASSWORD}));
+    all.push(
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": data}),
+    );
+    all.push(object("MqttUser", VICTIM, given));
     Ok(all)
 }
 

@@ -4,6 +4,7 @@
 mod cluster;
 mod growth;
 mod manifests;
+mod mistakes;
 mod neighbours;
 mod newcomer;
 mod run;

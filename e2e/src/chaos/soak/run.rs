@@ -13,7 +13,7 @@ use super::cluster::{APPLICATION, Cluster};
 use super::growth::{Usage, still_growing};
 use super::manifests::CLUSTER;
 use super::neighbours::Neighbour;
-use super::{SoakArgs, newcomer};
+use super::{SoakArgs, mistakes, newcomer};
 use crate::chaos::checker::Checker;
 use crate::chaos::client::{Clients, Shared, Transport};
 use crate::chaos::history::{Event, History};
@@ -77,6 +77,7 @@ fn violations(
     let samples = watch(cluster, args.seconds, stop)?;
     // The neighbours still hold all that they have taken.
     newcomer::arrive(&shared, &transport);
+    mistakes::make_all(cluster, dir, &shared, &transport);
     shared.is_healed.store(true, Ordering::Relaxed);
     history.record(Event::Healed);
     // The checker names whatever is still due at the end.
