@@ -179,7 +179,7 @@ pub(super) fn watch_told(error: &watcher::Error) -> String {
 
 /// The log message while the CRDs are not installed.
 pub(super) const CRDS_MISSING: &str = "the CRDs are missing, and the operator waits for them: install them with \
-     `mqtt-operator crds | kubectl apply --server-side -f -`";
+     `mqtt-operator crds | kubectl apply --server-side --force-conflicts -f -`";
 
 /// Whether a watch failed because its kind has no CRD. A known kind is never "not found", even in a namespace that
 /// doesn't exist.

@@ -75,7 +75,7 @@ impl StatusWriter {
                 kind,
                 field,
                 "the installed CRD lacks a field, which is omitted: run `mqtt-operator crds | \
-                 kubectl apply --server-side -f -`"
+                 kubectl apply --server-side --force-conflicts -f -`"
             );
         }
         let mut undeclared = self.undeclared.lock();

@@ -10,7 +10,9 @@ use crate::rollout::is_at_least;
 const HOLD: &str = "MqttCluster spec.rollout.holdFeatureLevel";
 /// The number of fields that a message names.
 const NAMED_MAX: usize = 3;
-const REMEDY: &str = "run `mqtt-operator crds | kubectl apply --server-side -f -`";
+/// Without `--force-conflicts`, kubectl refuses to change CRDs that Helm created.
+const REMEDY: &str =
+    "run `mqtt-operator crds | kubectl apply --server-side --force-conflicts -f -`";
 
 /// The fields of this operator that the installed CRDs lack, as `MqttCluster spec.jobs`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
