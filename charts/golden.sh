@@ -20,6 +20,14 @@ users() {
 	[ "$found" = "$1" ] || { echo "$helm ${*:2}: expected $1, found $found" >&2; stale=1; }
 }
 
+# annotated EXPECTED TEXT: how many CRDs have this annotation without a cluster, as in Argo CD.
+annotated() {
+	local found
+	found=$(render --set installCRDs=true --show-only templates/crds.yaml | grep -cF "$2" || true)
+	[ "$found" = "$1" ] || { echo "$helm: expected $1 CRDs with $2, found $found" >&2; stale=1; }
+}
+crds=("$chart"/definitions/*.yaml)
+
 for helm in "${helms[@]}"; do
 	"$helm" lint --strict "$chart" >/dev/null || { "$helm" lint --strict "$chart"; exit 1; }
 	for values in "$here"/golden/*.values.yaml; do
@@ -33,6 +41,10 @@ for helm in "${helms[@]}"; do
 	users DUNLIN_ASSIGNED_USERS --api-versions security.openshift.io/v1
 	users DUNLIN_ASSIGNED_USERS --set assignedUsers=true
 	users 'runAsUser runAsGroup' --api-versions security.openshift.io/v1 --set assignedUsers=false
+	# Argo CD deletes a hook before it creates it again.
+	annotated 0 helm.sh/hook
+	annotated ${#crds[@]} 'argocd.argoproj.io/sync-options: Prune=false,Delete=false'
+	annotated ${#crds[@]} 'kustomize.toolkit.fluxcd.io/prune: disabled'
 done
 
 # Flux appends +DIGEST to a chart's version, but a label cannot contain a plus.

@@ -1,50 +1,111 @@
 #!/usr/bin/env bash
 # Tests how the packaged chart treats the CRDs, on the cluster of KUBECONFIG. That cluster must not have them yet.
+# The tests run with Helm 4 too, where it is on PATH as helm4.
 #   e2e/install/chart.sh CHART.tgz MQTT-OPERATOR
 set -euo pipefail
 . "$(dirname "$0")/expect.sh"
 chart=$1 operator=$2 namespace=chart-test
-crds=(mqtt{clusters,users,acls,backups,sinks,rules,bridges}.mqtt.dunlin.io)
+helms=(helm)
+if command -v helm4 >/dev/null; then helms+=(helm4); fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-installed() { kubectl get crd "${crds[@]}" --ignore-not-found -o name | wc -l; }
-schemas() { kubectl get crd "${crds[@]}" -o 'jsonpath={.items[*].spec}' | sha256sum; }
-release() { helm upgrade --install "$@" --namespace $namespace --create-namespace --set image.pullPolicy=Never >"$work/notes"; }
-uninstall() { helm uninstall "$@" --namespace $namespace >/dev/null; }
-delete_crds() { kubectl delete crd "${crds[@]}" >/dev/null; }
-expect "the cluster has no CRDs of Dunlin yet" 0 "$(installed)"
-
-# An older chart, whose schemas differ.
+# The chart's CRDs, where the source tree and the bundle have them.
 tar -xzf "$chart" -C "$work"
-older=$work/mqtt-operator
-sed -i 's/description: "/&Older: /' "$older"/definitions/*.yaml
+cp -r "$work/mqtt-operator/definitions" "$work/crds"
+mapfile -t crds < <(basename -s .yaml "$work"/crds/* | sed 's/$/.mqtt.dunlin.io/')
 
+# An older chart, which lacks a field and a kind.
+older=$work/mqtt-operator
+sed -i '/^ *quotaPercent:/,/^ *type:/d' "$older/definitions/mqttclusters.yaml"
+rm "$older/definitions/mqttstreams.yaml"
+
+# The same, with the CRDs in its release, like the charts up to 0.3.0.
+legacy=$work/legacy
+cp -r "$older" "$legacy"
+cat >"$legacy/templates/crds.yaml" <<'X'
+{{- range $_, $file := ternary (.Files.Glob "definitions/*") dict .Values.installCRDs }}
+---
+{{ toString $file | fromYaml | merge (dict "metadata" (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) | toYaml }}
+{{- end }}
+X
+
+installed() { kubectl get crd "${crds[@]}" --ignore-not-found -o name | wc -l; }
+schemas() { kubectl get crd "${crds[@]}" --ignore-not-found -o 'jsonpath={.items[*].spec}' | sha256sum; }
+release() { "$helm" upgrade --install "$@" --namespace $namespace --create-namespace --set image.pullPolicy=Never >/dev/null; }
+uninstall() { "$helm" uninstall "$@" --namespace $namespace >/dev/null; }
+delete_crds() { kubectl delete crd "${crds[@]}" >/dev/null; }
+
+# store [FIELD]: creates or updates a cluster that has a team, with this field too.
+store() {
+	cat >"$work/cluster.yaml" <<-X
+		apiVersion: mqtt.dunlin.io/v1alpha1
+		kind: MqttCluster
+		metadata: {name: fleet, namespace: $namespace}
+		spec: {version: 0.4.0, allowedNamespaces: [{name: paint, topicPrefixes: [paint], ${1:-}}]}
+	X
+	eventually kubectl apply -f "$work/cluster.yaml"
+}
+
+# intact BEHAVIOUR: the CRDs are the current ones, and the cluster still has the field that older ones lack.
+intact() {
+	expect "$1" "$current 25" "$(schemas) $(kubectl -n $namespace get mqttcluster fleet -o 'jsonpath={.spec.allowedNamespaces[0].quotaPercent}')"
+}
+
+rolls_back() {
+	release one "$older" --set installCRDs=false
+	expect "installCRDs=false installs none" 0 "$(installed)"
+	uninstall one
+	release one "$older"
+	expect "the chart installs its CRDs" $((${#crds[@]} - 1)) "$(installed)"
+	kubectl apply --server-side --force-conflicts -f "$work/crds/mqttclusters.yaml" >/dev/null
+	release one "$chart"
+	expect "an upgrade installs a new kind" "$current" "$(schemas)"
+	store 'quotaPercent: 25'
+	"$helm" rollback one 1 --namespace $namespace >/dev/null
+	intact "helm rollback keeps the CRDs and the stored fields"
+	release one "$older"
+	intact "so does helm upgrade to an older chart"
+	release two "$older"
+	intact "so does a second release"
+	uninstall one two
+	intact "so does helm uninstall"
+	delete_crds
+}
+
+upgrades_a_release_that_contains_the_crds() {
+	release one "$legacy"
+	store
+	release one "$chart" 2>"$work/refusal" || true
+	expect "an upgrade stops at outdated CRDs" "lack MqttCluster.spec.allowedNamespaces.quotaPercent" "$(grep -o 'lack [A-Za-z.]*[a-z]' "$work/refusal")"
+	expect "it leaves the release unchanged" 1 "$("$helm" get metadata one --namespace $namespace | sed -n 's/^REVISION: //p')"
+	# The operator reports CrdsOutdated only with running brokers, so the command comes from its binary.
+	# shellcheck disable=SC2016
+	remedies=$(grep -aoP 'run `mqtt-operator crds \| \K[^`]+' "$operator" | sort -u)
+	while read -r remedy; do
+		expect "the operator's remedy applies over Helm's CRDs" ${#crds[@]} "$("$operator" crds | $remedy --dry-run=server | wc -l)"
+	done <<<"$remedies"
+	(cd "$work" && grep -o 'kubectl apply .*' refusal | bash -e >/dev/null)
+	release one "$chart"
+	expect "after the chart's remedy, the upgrade keeps the stored objects" fleet "$(kubectl -n $namespace get mqttclusters -o 'jsonpath={.items[*].metadata.name}')"
+	store 'quotaPercent: 25'
+	intact "and the CRDs"
+	release one "$legacy" --reset-then-reuse-values --set installCRDs=false
+	intact "so does the guide's way back"
+	uninstall one
+	intact "so does helm uninstall"
+	delete_crds
+}
+
+expect "the cluster has no CRDs of Dunlin yet" 0 "$(installed)"
 "$operator" crds | kubectl apply --server-side -f - >/dev/null
 expect "mqtt-operator crds prints all CRDs" ${#crds[@]} "$(installed)"
 current=$(schemas)
 delete_crds
 
-release one "$chart" --set installCRDs=false
-expect "installCRDs=false installs none" 0 "$(installed)"
-release one "$older"
-expect "the chart installs the CRDs" ${#crds[@]} "$(installed)"
-outdated=$(schemas)
-expect_other "the older chart has other schemas" "$current" "$outdated"
-release one "$chart"
-expect "the chart upgrades them" "$current" "$(schemas)"
-release two "$older"
-expect "a second release leaves them alone" "$current" "$(schemas)"
-uninstall one two
-expect "they outlive the release" ${#crds[@]} "$(installed)"
-delete_crds
-
-kubectl apply --server-side -f "$older/definitions" >/dev/null
-release one "$chart"
-expect "CRDs from kubectl are left alone" "$outdated" "$(schemas)"
-grep -E '^ +kubectl (label|annotate) ' "$work/notes" | bash -e >/dev/null
-release one "$chart"
-expect "the commands in the notes hand them over" "$current" "$(schemas)"
-uninstall one
-delete_crds
+for helm in "${helms[@]}"; do
+	echo "== $helm"
+	rolls_back
+	upgrades_a_release_that_contains_the_crds
+done
 kubectl delete namespace $namespace --wait=false >/dev/null

@@ -39,20 +39,20 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- if or (eq $value "true") (and (ne $value "false") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end -}}
 {{- end -}}
 
-{{/* Names of the CRDs that kubectl or another release installed. Helm would refuse a release that contains them. */}}
-{{- define "mqtt-operator.foreignCRDs" -}}
-{{- $names := list -}}
-{{- range $path, $_ := .Files.Glob "definitions/*.yaml" -}}
-{{- $name := ($.Files.Get $path | fromYaml).metadata.name -}}
-{{- with lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name -}}
-{{- $release := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . -}}
-{{- $namespace := dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" . -}}
-{{- if or (ne $release $.Release.Name) (ne $namespace $.Release.Namespace) -}}
-{{- $names = append $names $name -}}
+{{/* Fails if an installed schema lacks a field of the chart's. Takes the field's path, the chart's schema and the installed one. */}}
+{{- define "mqtt-operator.requireFields" -}}
+{{- $path := index . 0 -}}
+{{- $wanted := index . 1 -}}
+{{- $installed := index . 2 -}}
+{{- if not $installed -}}
+{{- fail (printf "the installed CRDs are older than this chart, and lack %s. Nothing was changed. Run this in the new version's source tree or bundle, and try again: kubectl apply --server-side --force-conflicts -f crds/" $path) -}}
 {{- end -}}
+{{- range $name, $field := $wanted.properties -}}
+{{- include "mqtt-operator.requireFields" (list (printf "%s.%s" $path $name) $field (dig "properties" $name dict $installed)) -}}
 {{- end -}}
+{{- range $inner, $field := pick $wanted "items" "additionalProperties" -}}
+{{- include "mqtt-operator.requireFields" (list $path $field (get $installed $inner)) -}}
 {{- end -}}
-{{- join " " $names -}}
 {{- end -}}
 
 {{/* The operator's minimal RBAC permissions in the namespaces that it watches. */}}

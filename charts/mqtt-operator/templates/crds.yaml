@@ -1,11 +1,23 @@
-{{- /* The CRDs are templates, because Helm never upgrades a crds/ directory. They outlive the release: deleting a CRD deletes its objects. */}}
+{{- /*
+A release never contains a CRD: `helm rollback` would restore its older schema, and Kubernetes would drop the newer fields
+from stored objects. Helm only creates missing CRDs, as hooks, which rollbacks and `helm uninstall` ignore.
+
+`helm template` cannot look anything up, and renders ordinary manifests. Argo CD would delete and recreate a hook, and
+tools that prune would delete a CRD that is no longer rendered.
+*/}}
 {{- if include "mqtt-operator.installsCRDs" . }}
-{{- $foreign := include "mqtt-operator.foreignCRDs" . | splitList " " }}
+{{- $annotations := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" }}
+{{- /* Every cluster has this role, so it is found unless Helm renders without a cluster. */}}
+{{- if lookup "rbac.authorization.k8s.io/v1" "ClusterRole" "" "cluster-admin" }}
+{{- $_ := set $annotations "helm.sh/hook" "pre-install,pre-upgrade" }}
+{{- end }}
 {{- range $path, $_ := .Files.Glob "definitions/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
-{{- if not (has $crd.metadata.name $foreign) }}
+{{- with lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name }}
+{{- include "mqtt-operator.requireFields" (list $crd.spec.names.kind (first $crd.spec.versions).schema.openAPIV3Schema (first .spec.versions).schema.openAPIV3Schema) }}
+{{- else }}
 {{- $_ := set $crd.metadata "labels" (include "mqtt-operator.labels" $ | fromYaml) }}
-{{- $_ := set $crd.metadata "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false") }}
+{{- $_ := set $crd.metadata "annotations" $annotations }}
 ---
 {{ toYaml $crd }}
 {{- end }}
