@@ -190,6 +190,21 @@ pub async fn run_now(
     }
 }
 
+/// Verifies an archive of `cluster`, and returns its identities.
+pub(crate) async fn identities_in(
+    cluster: &MqttCluster,
+    file: &Path,
+    keys: &PrivateKeys,
+) -> Result<Identities, Failure> {
+    let (own, archive) = (full_name(cluster), file.display().to_string());
+    let checked = archive::check(files().read(&archive).await?, keys).await;
+    let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
+    identities.filter(|identities| identities.cluster == own).ok_or_else(|| {
+        let message = format!("{archive} has no credentials of cluster {own}: choose another file");
+        Reason::ForeignArchive.because(message)
+    })
+}
+
 /// Verifies `file`, passes its identities to the operator, and waits until the archive's CA is
 /// active. A bare broker backup has no identities or cluster name.
 ///

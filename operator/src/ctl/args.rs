@@ -154,7 +154,7 @@ pub(super) enum Command {
     /// List streams and their groups, read messages, or rewind a group.
     #[command(subcommand, alias = "streams")]
     Stream(super::stream::StreamCommand),
-    /// List or purge streams, consumer groups and queues whose definitions were removed.
+    /// List, purge or restore the data and credentials whose definitions were removed.
     #[command(subcommand, alias = "orphan")]
     Orphans(super::orphans::OrphanCommand),
 }

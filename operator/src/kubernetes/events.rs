@@ -108,6 +108,13 @@ pub(super) async fn credentials_replaced(
     publish(scope, &regarding(cluster), event).await;
 }
 
+/// Publishes the Event for a batch of restored credentials.
+pub(super) async fn credentials_restored(scope: &Scope, cluster: &ValidatedCluster, note: &str) {
+    let event = event(EventType::Normal, None, "CredentialsRestored", note);
+    let action = format!("Restore {:.8}", super::apply::digest(&note.into()));
+    publish(scope, &regarding(cluster), Event { action, ..event }).await;
+}
+
 fn regarding(cluster: &ValidatedCluster) -> ObjectReference {
     ObjectReference {
         uid: Some(cluster.uid.clone()),

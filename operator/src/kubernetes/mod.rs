@@ -28,8 +28,10 @@ mod secret_cache;
 mod status_writer;
 mod watch;
 
+pub(crate) use access_control::{NO_VERSION, user_secret};
 pub use api_client::{Clients, clients};
 pub use apply::APPLIED_ANNOTATION;
+pub(crate) use apply::ensure_controlled_by;
 pub use clock::Clock;
 pub(crate) use cluster::data_of;
 pub(crate) use cluster::observe::failure as pod_failure;

@@ -5,7 +5,7 @@
 //! needed, and is unpacked on demand.
 
 use std::borrow::Cow;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
@@ -53,7 +53,19 @@ impl Secrets {
         found.iter().filter_map(|packed| packed.unpack()).collect()
     }
 
-    fn packed(&self, at: &ObjectRef<Secret>) -> Option<Arc<Packed>> {
+    /// The Secrets of a namespace whose names have this prefix, by name.
+    pub(super) fn with_prefix(
+        &self,
+        namespace: &str,
+        prefix: &str,
+    ) -> HashMap<String, Arc<Packed>> {
+        let found =
+            self.0.state_filter(|it| it.name.starts_with(prefix) && *it.namespace == *namespace);
+        found.into_iter().map(|packed| (packed.name.to_string(), packed)).collect()
+    }
+
+    /// The cache's own copy of a Secret. Each version is another allocation.
+    pub(super) fn packed(&self, at: &ObjectRef<Secret>) -> Option<Arc<Packed>> {
         let namespace = at.namespace.as_deref().unwrap_or_default();
         self.0.get(&ObjectRef::new(&at.name).within(namespace))
     }
@@ -76,7 +88,7 @@ pub(super) struct Packed {
 }
 
 impl Packed {
-    fn unpack(&self) -> Option<Secret> {
+    pub(super) fn unpack(&self) -> Option<Secret> {
         let mut secret: Secret = serde_json::from_slice(&self.rest).ok()?;
         if let Some(ca) = &self.ca {
             let data = secret.data.get_or_insert_default();

@@ -25,6 +25,11 @@ pub(super) fn handover_path(state: &StateDir, scoped_name: &str) -> PathBuf {
     state.path(format!("clusters/{scoped_name}/restored"))
 }
 
+/// The file that asks the operator to read a cluster's orphans and users' Secrets again.
+pub(super) fn reread_path(state: &StateDir, scoped_name: &str) -> PathBuf {
+    state.path(format!("clusters/{scoped_name}/reread"))
+}
+
 /// The file that replaces an MqttBackup's `run` annotation in local mode.
 pub(super) fn request_path(state: &StateDir, namespace: &str, name: &str) -> PathBuf {
     state.path("backup-requests").join(scoped(namespace, name))

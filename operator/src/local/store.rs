@@ -10,6 +10,7 @@ use std::sync::Arc;
 use operator_core::kinds::{Object, Status};
 use operator_core::policy::SOURCE_ANNOTATION;
 use operator_core::user::SecretData;
+use operator_core::user::orphaned::{Orphan, Orphans, name_prefix};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -123,6 +124,17 @@ impl Store {
     /// A user's Secret, which is in the user's namespace.
     pub(crate) fn secret_of(&self, user: &operator_api::latest::MqttUser) -> Option<SecretData> {
         self.secret(user.metadata.namespace.as_deref()?, &user.secret_name())
+    }
+
+    /// The credentials of a cluster's deleted users.
+    pub(crate) fn orphans(&self, namespace: &str, cluster: &str) -> Orphans {
+        let (names, prefix) = (self.secret_names().into_iter(), name_prefix(cluster));
+        let own = names.filter(|(of, name)| of == namespace && name.starts_with(&prefix));
+        let read = |(_, name): (String, String)| {
+            let orphan = Orphan::read(&self.secret(namespace, &name)?)?;
+            Some((name, orphan))
+        };
+        Orphans(own.filter_map(read).collect())
     }
 
     /// Writes a Secret as one owner-only file per entry. Returns whether it changed.

@@ -14,6 +14,7 @@ use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::credentials::{
     certificates_since, stored_certificates_since, stored_password,
 };
+use operator_core::user::orphaned::RESTORED;
 use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
 use operator_pki::{
     Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_requested_leaf,
@@ -66,7 +67,10 @@ pub(crate) fn existing(
         Some(handover) => handover.identities.secret_of(user, stored),
         None => stored,
     };
-    existing.map(|data| without_revoked_key(data, revoked))
+    existing.map(|mut data| {
+        data.remove(RESTORED);
+        without_revoked_key(data, revoked)
+    })
 }
 
 /// The password or CSR in the referenced Secret `name`.

@@ -13,6 +13,7 @@ mod api_server_integrations;
 mod api_server_issuers;
 mod api_server_lost_ca;
 mod api_server_old_crds;
+mod api_server_orphans;
 mod api_server_platform;
 mod api_server_restored;
 mod api_server_roles;

@@ -11,12 +11,25 @@ use super::rotation::{load, until_phase};
 use super::world::{Running, World};
 
 const SERIAL: &str = "4F:0A:1C:77:D2:03:9E:B5";
+/// The feature level that `orphan_retention_seconds` needs.
+pub(super) const ORPHANS_LEVEL: u32 = 9;
 
 async fn ready(level: u32, revocation: Value) -> (World, Running) {
     let world = World::new();
     world.brokers.set_feature_level(level);
     world.apply_quickstart();
     declare(&world, revocation);
+    let running = world.start_until_ready().await;
+    (world, running)
+}
+
+/// A cluster that revokes a deleted user's certificates at once.
+async fn ready_without_orphans() -> (World, Running) {
+    let world = World::quickstart();
+    world.brokers.set_feature_level(ORPHANS_LEVEL);
+    world.server.put(&world.cluster_path(), |cluster| {
+        cluster["spec"]["brokerConfig"] = json!({"limits": {"orphan_retention_seconds": 0}});
+    });
     let running = world.start_until_ready().await;
     (world, running)
 }
@@ -87,8 +100,8 @@ async fn a_restarted_operator_lifts_nothing_and_replaces_what_was_revoked_meanwh
 }
 
 #[tokio::test]
-async fn a_deleted_user_stays_until_its_present_and_earlier_certificates_are_listed() {
-    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+async fn without_orphans_a_deleted_user_stays_until_all_its_certificates_are_listed() {
+    let (world, running) = ready_without_orphans().await;
     let first = certificate(&world);
     world.server.put(&world.user_path("pump-2"), |user| {
         user["spec"]["authentication"]["x509"]["lifetime"] = json!("48h");
@@ -127,6 +140,9 @@ async fn a_suspended_user_is_on_the_crl_until_it_is_resumed_and_keeps_its_certif
         world.until("the CRL follows", follows).await;
     }
     assert_eq!(certificate(&world), held);
+    world.delete(&world.user_path("pump-2"));
+    world.until("an orphan is on hold too", |world| lists(&crl(world), &held.serial)).await;
+    assert!(world.brokers.revoked().is_empty());
     declare(&world, json!({}));
     world.until("the CRL is gone", |world| crl_part(world, "fleet-crl").is_null()).await;
     running.stop().await;
@@ -209,7 +225,7 @@ async fn old_brokers_and_a_short_serial_number_are_not_said_to_be_enforced() {
 
 #[tokio::test]
 async fn brokers_that_lost_the_list_get_all_back_but_the_certificates_of_deleted_users() {
-    let (world, running) = ready(REVOCATION_LEVEL, json!({})).await;
+    let (world, running) = ready_without_orphans().await;
     let deleted = certificate(&world);
     world.delete(&world.user_path("pump-2"));
     world

@@ -22,6 +22,7 @@ mod lifecycle;
 mod lost_secrets;
 mod manifests;
 mod migration;
+mod orphaned_credentials;
 mod password_leaks;
 mod read_back;
 mod rollout;

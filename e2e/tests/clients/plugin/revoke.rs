@@ -215,5 +215,7 @@ async fn by_deletion(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     std::fs::write(&file, text.rsplit_once("---").context("two users")?.0)?;
     is_sent_away(device).await?;
     openssl_says(ctl, up, &last, "certificate revoked").await?;
-    ctl.says("revoke --list", 0, &["cessationOfOperation"]).map(drop)
+    ctl.says("orphans purge credentials/control-room", 0, &["purged"])?;
+    let is_listed = async || ctl.says("revoke --list", 0, &["cessationOfOperation"]).map(drop);
+    up.until("the purge revokes it", WITHIN, is_listed).await
 }

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use serde::{Deserialize, Serialize};
 
-use crate::policy::UserCredential;
 use crate::user::SecretData;
 use crate::user::credentials::{
-    CA, CERTIFICATE, CERTIFICATES_SINCE, URI, stored_certificates_since,
+    CA, CERTIFICATE, URI, entries, stored_certificates_since, with_cut_off,
 };
 
 /// A private key in the CA Secret that survives renewals.
@@ -24,10 +22,6 @@ const TEAM_SECRET_BYTES_MAX: usize = 64 << 10;
 
 /// The entries of a Secret, which JSON holds as base64.
 type Entries = BTreeMap<String, ByteString>;
-
-fn entries(data: SecretData) -> Entries {
-    data.into_iter().map(|(key, value)| (key, ByteString(value))).collect()
-}
 
 fn data(entries: &Entries) -> SecretData {
     entries.iter().map(|(key, value)| (key.clone(), value.0.clone())).collect()
@@ -140,14 +134,6 @@ fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
     data.extend(user.team().map(|namespace| (TEAM.to_owned(), namespace.into())));
     if !data.contains_key(CERTIFICATE) {
         data.remove(CA);
-        return entries(data);
     }
-    // The cut-off date depends on the MqttUser's creation time, which a restore resets.
-    let stored = UserCredential::certificate_since(stored_certificates_since(&data));
-    if let UserCredential::CertificateSince(second) = stored.since_creation_of(user)
-        && let Ok(since) = Timestamp::from_second(second.get().into())
-    {
-        data.insert(CERTIFICATES_SINCE.into(), since.to_string().into_bytes());
-    }
-    entries(data)
+    entries(with_cut_off(user, data))
 }

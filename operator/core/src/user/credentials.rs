@@ -6,12 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_policy::{PasswordHash, ScramCredential, scram};
 use jiff::Timestamp;
+use k8s_openapi::ByteString;
 use operator_api::cluster::AuthenticationMethod;
 use operator_api::latest::{Listener, MqttUser};
 
 use crate::cluster::ValidatedCluster;
 use crate::policy::{
-    PasswordOrigin, Problem, ProblemReason, given_hash, hash_password, salt_of_user,
+    PasswordOrigin, Problem, ProblemReason, UserCredential, given_hash, hash_password, salt_of_user,
 };
 
 /// The entries of a Secret.
@@ -23,8 +24,8 @@ pub const PASSWORD_RANDOM_BYTES: usize = 24;
 const PASSWORD_LENGTH_MAX: usize = 65_535;
 
 const USERNAME: &str = "username";
-const PASSWORD: &str = "password";
-const PASSWORD_HASH: &str = "passwordHash";
+pub(super) const PASSWORD: &str = "password";
+pub(super) const PASSWORD_HASH: &str = "passwordHash";
 const SCRAM: &str = "scramCredential";
 pub(crate) const URI: &str = "uri";
 pub(crate) const CA: &str = "ca.crt";
@@ -163,6 +164,26 @@ pub fn certificates_since(existing: Option<&SecretData>, begins: Timestamp) -> O
 #[must_use]
 pub fn stored_certificates_since(data: &SecretData) -> Option<Timestamp> {
     std::str::from_utf8(data.get(CERTIFICATES_SINCE)?).ok()?.parse().ok()
+}
+
+/// A user's Secret with the cut-off date that the brokers have. That depends on the MqttUser's
+/// creation time, which a restore resets.
+#[must_use]
+pub fn with_cut_off(user: &MqttUser, mut data: SecretData) -> SecretData {
+    let stored = UserCredential::certificate_since(stored_certificates_since(&data));
+    if data.contains_key(CERTIFICATE)
+        && let UserCredential::CertificateSince(second) = stored.since_creation_of(user)
+        && let Ok(since) = Timestamp::from_second(second.get().into())
+    {
+        data.insert(CERTIFICATES_SINCE.into(), since.to_string().into_bytes());
+    }
+    data
+}
+
+/// The entries of a Secret as the API server has them, which JSON holds as base64.
+#[must_use]
+pub fn entries(data: SecretData) -> BTreeMap<String, ByteString> {
+    data.into_iter().map(|(key, value)| (key, ByteString(value))).collect()
 }
 
 /// The password hash and any SCRAM credential in a user's Secret; `None` without a valid hash.

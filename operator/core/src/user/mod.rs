@@ -2,6 +2,9 @@
 
 pub mod batch;
 pub mod credentials;
+pub mod orphaned;
+#[cfg(test)]
+mod orphaned_test;
 pub mod stale_credentials;
 pub mod status;
 

@@ -43,13 +43,19 @@ impl SecretChange<'_> {
     }
 }
 
-/// The warning for users whose devices are locked out.
-#[must_use]
-pub fn warning(users: &[String]) -> String {
+/// The first few users, and the number of the others.
+pub(super) fn listed(users: &[String]) -> String {
     let mut names = users[..users.len().min(NAMED_MAX)].join(", ");
     if let more @ 1.. = users.len().saturating_sub(NAMED_MAX) {
         names += &format!(" and {more} more");
     }
+    names
+}
+
+/// The warning for users whose devices are locked out.
+#[must_use]
+pub fn warning(users: &[String]) -> String {
+    let names = listed(users);
     format!(
         "the password or key of {names} has changed, because the user's Secret was deleted or edited. \
          Devices with the earlier one are refused: give them the new one, or write the earlier one \

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::{Inventory, PersonArgs, Session};
 use crate::args::duration;
+use crate::ctl::orphans::Secrets;
 use crate::ctl::output::{CommandOutput, printable, relative, sections};
 use crate::shell_quoting::quoted;
 
@@ -51,6 +52,13 @@ pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Resu
         let rest = erase(session, &inventory).await.map_err(unfinished)?;
         report.removed.retain(|one| !rest.contains(one));
         report.left.extend(rest);
+    }
+    // Last, because deleting the MqttUser orphans its credentials.
+    let secrets = Secrets { session, cluster: &session.cluster(Some(&inventory.cluster)).await? };
+    match secrets.purge(&args.person.user, args.dry_run).await {
+        Ok(0) => {}
+        Ok(count) => report.removed.push(format!("orphaned credentials: {count}")),
+        Err(error) => report.left.push(format!("any orphaned credentials: {error:#}")),
     }
     let is_yes = report.left.is_empty();
     let next = if is_yes || args.dry_run { Vec::new() } else { vec![again] };

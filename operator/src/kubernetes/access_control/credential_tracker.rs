@@ -18,6 +18,7 @@ use operator_core::cert_manager::user::offer;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::lenient_decode::unreadable;
 use operator_core::policy::{Problem, UserCredential};
+use operator_core::user::SecretData;
 use operator_core::user::batch::next_batch;
 use operator_core::user::credentials::uri;
 
@@ -83,6 +84,8 @@ pub(super) struct DueUser {
     pub(super) inputs: Inputs,
     /// The user's current credential.
     pub(super) before: Option<UserCredential>,
+    /// The password hash of a deleted user with its username.
+    pub(super) earlier_hash: Option<SecretData>,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<IdentityImport>>,
     /// The brokers' list of revoked certificates.
@@ -197,7 +200,8 @@ impl AllCredentials {
             let before = known.filter(|known| known.inputs.uid == inputs.uid);
             let before = before.map(|known| known.credential.clone());
             let (handover, revoked) = (handover.cloned(), Arc::clone(revoked));
-            Some(DueUser { user: Arc::clone(user), inputs, before, handover, revoked })
+            let (user, earlier_hash) = (Arc::clone(user), None);
+            Some(DueUser { user, inputs, before, earlier_hash, handover, revoked })
         });
         let is_new = |due: &DueUser| due.inputs.own.is_none();
         next_batch(due.collect(), |due| &due.user, is_new)

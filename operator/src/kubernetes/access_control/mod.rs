@@ -26,6 +26,7 @@ mod enforce;
 mod events;
 mod finalizer;
 mod objects;
+mod orphaned_credentials;
 mod restored_users;
 mod revocation_store;
 mod revocations;
@@ -38,6 +39,7 @@ pub(super) use crl::published_crl;
 pub(super) use finalizer::FINALIZER;
 pub(super) use objects::objects;
 pub(super) use revocations::certificates;
+pub(crate) use user_secrets::{NO_VERSION, secret as user_secret};
 use worker::Worker;
 
 /// State shared between the access control workers and the other controllers.

@@ -49,6 +49,11 @@ impl Revocations {
         (list, is_news)
     }
 
+    /// Puts the certificates of orphans on hold in the CRL.
+    pub(super) fn hold_orphaned(&mut self, certificates: Vec<Revocation>) {
+        self.known.orphaned = certificates;
+    }
+
     /// Notes the keys of users' revoked certificates, before their Secrets change. A deletion revokes
     /// no key.
     pub(super) fn owe_keys(&mut self, scope: &Scope, users: &[Arc<MqttUser>], list: &List) {
@@ -246,27 +251,26 @@ pub(super) struct Revoker {
 }
 
 impl Revoker {
-    /// Returns whether it succeeded. On failure, users with certificates are removed from
-    /// `leaving`, because deleting them would also delete their Secrets.
-    pub(super) async fn revoke(&self, scope: &Scope, leaving: &mut Vec<Arc<MqttUser>>) -> bool {
+    /// On failure, users with certificates are removed from `leaving`, because deleting them would
+    /// also delete their Secrets.
+    pub(super) async fn revoke(&self, scope: &Scope, leaving: &mut Vec<Arc<MqttUser>>) {
         let of = |user: &Arc<MqttUser>| certificates(scope, user, Reason::CessationOfOperation);
         let all: Vec<Revocation> = leaving.iter().flat_map(of).collect();
-        let is_done = match &self.broker {
-            None => all.is_empty(),
-            Some(broker) => {
-                let revoked = put_on_list(&*self.admin, broker, &all).await;
-                if let Err(error) = &revoked {
-                    tracing::warn!(
-                        error = error.chain(),
-                        "cannot revoke the certificates of deleted users yet"
-                    );
-                }
-                revoked.is_ok()
-            }
-        };
-        if !is_done {
+        if !self.put_on_list(&all).await {
             leaving.retain(|user| of(user).is_empty());
         }
-        is_done
+    }
+
+    /// Returns whether it succeeded.
+    pub(super) async fn put_on_list(&self, all: &[Revocation]) -> bool {
+        let Some(broker) = &self.broker else { return all.is_empty() };
+        let revoked = put_on_list(&*self.admin, broker, all).await;
+        if let Err(error) = &revoked {
+            tracing::warn!(
+                error = error.chain(),
+                "cannot revoke the certificates of deleted users yet"
+            );
+        }
+        revoked.is_ok()
     }
 }

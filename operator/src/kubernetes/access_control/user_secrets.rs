@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt};
 use operator_api::latest::{AccessObject as _, MqttUser};
@@ -17,10 +17,12 @@ use operator_core::cluster::names::{
     INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, USER_APP, WATCH_LABEL,
 };
 use operator_core::lenient_decode::is_dropped;
-use operator_core::policy::{Problem, ProblemReason};
+use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::SecretData;
+use operator_core::user::orphaned::{RESTORED, restored_note};
 use operator_core::user::stale_credentials::{self, SecretChange};
 
+use super::super::RawObject;
 use super::super::apply::{APPLIED_ANNOTATION, adopt, apply, digest, ensure_controlled_by};
 use super::super::cluster::admin_client_registry::PreparedCluster;
 use super::super::cluster::data_of;
@@ -34,6 +36,7 @@ use super::revocations::KeyCheck;
 use crate::reconcile::credentials::{
     IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
 };
+use crate::shell_quoting::quoted;
 
 /// The number of users processed concurrently.
 const USERS_AT_ONCE: usize = 32;
@@ -44,7 +47,7 @@ const RETRY: Duration = Duration::from_secs(5);
 const SEARCH_AFTER: Duration = Duration::from_secs(3);
 const SEARCH_AFTER_PER_USER: Duration = Duration::from_millis(200);
 /// Sentinel `resourceVersion`: the write fails if the object exists.
-const NO_VERSION: &str = "1";
+pub(crate) const NO_VERSION: &str = "1";
 
 /// Brings the finalizers and Secrets of a batch of users up to date.
 pub(super) async fn issue_all(
@@ -63,10 +66,16 @@ pub(super) async fn issue_all(
     let pause = pause.clamp(SEARCH_AFTER, LOOK_AGAIN);
     let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
     let locked_out = &parking_lot::Mutex::new(Vec::new());
+    let restored = &parking_lot::Mutex::new(Vec::new());
     let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
         .map(|due| async move {
-            let (is_held, mut made) =
-                tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
+            let cached = scope.caches.own_secrets.get(&own_secret(&due.user));
+            let is_restored =
+                cached.iter().flat_map(|it| &it.data).any(|it| it.contains_key(RESTORED));
+            let (is_held, mut made) = tokio::join!(
+                finalizer::add(scope, &due.user),
+                issue(scope, prepared, &due, cached)
+            );
             if due.lacks_given_secret() {
                 made.renew_at = scope.now().checked_add(pause).ok();
             }
@@ -75,7 +84,17 @@ pub(super) async fn issue_all(
             }
             let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
             let look = SecretChange { was_gone, before, after: &made.credential };
-            if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref()) {
+            if is_restored && made.problem.is_none() {
+                let (cluster, user) = (&prepared.cluster, due.user.key().into_owned());
+                tracing::info!(
+                    cluster.namespace,
+                    cluster.name,
+                    user,
+                    "restored a user's credentials"
+                );
+                restored.lock().push(user);
+            } else if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref())
+            {
                 locked_out.lock().push(due.user.key().into_owned());
             }
             (due.user.key().into_owned(), made)
@@ -88,14 +107,36 @@ pub(super) async fn issue_all(
         let note = stale_credentials::warning(&locked_out);
         events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
     }
+    let restored = std::mem::take(&mut *restored.lock());
+    if !restored.is_empty() {
+        events::credentials_restored(scope, &prepared.cluster, &restored_note(&restored)).await;
+    }
     if has_orders || waiting > 0 {
         wake_at(scope, &prepared.cluster, all.iter().filter_map(|(_, made)| made.renew_at));
     }
     all
 }
 
-async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Credentials {
-    let mut cached = scope.caches.own_secrets.get(&own_secret(&due.user));
+/// Whether the API server is deleting the user. The cache may show its Secret's deletion first, and
+/// a new Secret would then be orphaned in place of the devices' credentials.
+async fn is_deleted(scope: &Scope, user: &MqttUser) -> bool {
+    let api = RawObject::api::<MqttUser>(&scope.kube_client, user.metadata.namespace.as_deref());
+    // The operator may list users, but not get them.
+    let named = ListParams::default().fields(&format!("metadata.name={}", user.name_any()));
+    let is_leaving = |it: &RawObject| it.json["metadata"]["deletionTimestamp"].is_string();
+    api.list(&named).await.is_ok_and(|found| found.iter().all(is_leaving))
+}
+
+async fn issue(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+    due: &DueUser,
+    mut cached: Option<Arc<Secret>>,
+) -> Credentials {
+    let had_secret = due.before.as_ref().is_some_and(|it| *it != UserCredential::Missing);
+    if had_secret && cached.is_none() && is_deleted(scope, &due.user).await {
+        return failed(scope, due, "it is being deleted".to_owned(), None);
+    }
     if let Some(adopted) = adopted(scope, &due.user, cached.as_deref()).await {
         cached = Some(Arc::new(adopted));
     }
@@ -153,7 +194,12 @@ async fn issue_from(
         && let Err(error) = ensure_controlled_by(live, user.metadata.uid.as_deref().unwrap_or(""))
     {
         let known = kept(user, None, None);
-        return Ok(Credentials { credential: known, ..failed(scope, due, error.chain(), None) });
+        let mut message = error.chain();
+        if is_orphaned_copy(&live.metadata, &secret(user, &SecretData::new()).metadata) {
+            let username = quoted(&user.username());
+            message += &format!(", or adopt it with `kubectl mqtt orphans restore {username}`");
+        }
+        return Ok(Credentials { credential: known, ..failed(scope, due, message, None) });
     }
     let existing = existing(user, live.map(data_of), due.handover.as_deref(), &due.revoked);
     let request = IssueRequest {
@@ -164,7 +210,9 @@ async fn issue_from(
         existing: existing.as_ref(),
         revoked: &due.revoked,
     };
-    let made = make(scope, prepared, &request, live).await;
+    let with_hash =
+        IssueRequest { existing: existing.as_ref().or(due.earlier_hash.as_ref()), ..request };
+    let made = make(scope, prepared, &with_hash, live).await;
     let issued = match request.conclude(made, scope.now()) {
         Ok(issued) => issued,
         Err(problem) => {
@@ -277,7 +325,8 @@ async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Proble
     given_entry(user, &reference.name, &data_of(&secret)).map(Some)
 }
 
-fn secret(user: &MqttUser, data: &SecretData) -> Secret {
+/// A user's Secret with this content.
+pub(crate) fn secret(user: &MqttUser, data: &SecretData) -> Secret {
     let labels = [
         (NAME_LABEL, USER_APP),
         (INSTANCE_LABEL, user.spec.cluster_ref.name.as_str()),

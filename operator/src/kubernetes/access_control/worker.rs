@@ -26,6 +26,7 @@ use super::credential_tracker::{AllCredentials, Credentials};
 use super::enforce::EnforceResult;
 use super::finalizer;
 use super::objects::{Objects, cluster_of, has_work, objects};
+use super::orphaned_credentials::{OrphanedCredentials, finalise};
 use super::restored_users::Restored;
 use super::revocations::Revocations;
 use super::statuses::Statuses;
@@ -42,7 +43,7 @@ const DEBOUNCE_MAX: Duration = Duration::from_millis(500);
 /// continuous changes.
 const PAUSE_PER_EFFORT: u32 = 3;
 /// The broker poll interval while enforcement is pending.
-const RETRY: Duration = Duration::from_secs(1);
+pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// The maximum backoff while waiting for the cluster controller to prepare the cluster.
 const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
 /// The interval for checking that the brokers still enforce the policy.
@@ -69,6 +70,7 @@ pub(super) struct Worker {
     credentials: AllCredentials,
     config_maps: ConfigMaps,
     modules: Modules,
+    pub(super) orphans: OrphanedCredentials,
     pub(super) restored: Restored,
     pub(super) revocations: Revocations,
     /// Finalizers and Secrets that are being written.
@@ -109,6 +111,7 @@ impl Worker {
             permits,
             credentials: AllCredentials::default(),
             config_maps: ConfigMaps::default(),
+            orphans: OrphanedCredentials::default(),
             restored: Restored::default(),
             revocations: Revocations::default(),
             issuing: BackgroundTask::default(),
@@ -180,6 +183,9 @@ impl Worker {
             let _permit = self.permit().await;
             self.credentials.adopt(&self.scope, &objects.users);
         }
+        if self.orphans.read(&self.scope, &prepared.cluster) {
+            self.revocations.hold_orphaned(self.orphans.all.holds());
+        }
         // First, so that the API server has work during the compilation.
         self.issue(&prepared, &objects);
         self.compile(&prepared, &objects, is_news || is_handed_over).await;
@@ -200,6 +206,7 @@ impl Worker {
         let started = Instant::now();
         self.tend_revocations(&cluster, &prepared, &objects);
         self.keep_revocations(&prepared);
+        self.tend_orphans(&prepared, &objects);
         self.report(&cluster, &prepared, &objects, reached);
         self.effort = looked + started.elapsed();
         Outcome::Again(match reached {
@@ -289,8 +296,11 @@ impl Worker {
             self.credentials.expire_revoked(&revoked);
             self.revocations.owe_keys(&self.scope, &objects.users, &revoked);
         }
-        let batch =
+        let mut batch =
             self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
+        for due in &mut batch {
+            due.earlier_hash = self.orphans.all.earlier_hash(&due.user);
+        }
         if !batch.is_empty() {
             let check = self.key_check(prepared, &batch);
             let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch, check);
@@ -397,15 +407,12 @@ impl Worker {
             return;
         }
         let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
-        let revoker = self.revoker(prepared);
+        let (revoker, validated) = (self.revoker(prepared), Arc::clone(&prepared.cluster));
+        let leaving = self.orphans.leaving(leaving, objects);
         self.reporting.begin(&self.permits.writes, &self.wake, async move {
-            let is_revoked = match revoker {
-                Some(revoker) => revoker.revoke(&scope, &mut leaving).await,
-                None => true,
-            };
-            finalizer::remove(&scope, leaving).await;
+            let is_finalised = finalise(&scope, &validated, leaving, revoker).await;
             statuses.write(&scope, Some(&cluster), changes).await;
-            if !is_revoked {
+            if !is_finalised {
                 // The end of this work starts the next attempt.
                 tokio::time::sleep(RETRY).await;
             }

@@ -10,6 +10,7 @@ use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
+use operator_core::user::orphaned::{Orphans, RESTORED};
 use operator_core::user::stale_credentials::SecretChange;
 use operator_pki::Authority;
 
@@ -45,6 +46,10 @@ pub(super) struct Request<'a> {
     pub(super) uris: (&'a str, &'a str),
     /// The brokers' list of revoked certificates.
     pub(super) revoked: &'a List,
+    /// The credentials of deleted users.
+    pub(super) orphans: Option<&'a Orphans>,
+    /// Called for each user whose Secret `orphans restore` has written.
+    pub(super) restored: &'a dyn Fn(&MqttUser),
     /// Called with the result of each check of a user's Secret.
     pub(super) looked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
@@ -67,6 +72,11 @@ impl AllCredentials {
     /// Starts or ends a restore, and marks all credentials for a refresh.
     pub(super) fn restore(&mut self, handover: Option<Arc<IdentityImport>>) {
         self.handover = handover;
+        self.expire_all();
+    }
+
+    /// Marks all credentials for a refresh.
+    pub(super) fn expire_all(&mut self) {
         self.known.values_mut().for_each(|known| known.renew_at = Some(Timestamp::UNIX_EPOCH));
     }
 
@@ -155,11 +165,13 @@ fn make(
         Some(given) => given_entry(user, &named.name, &given.1),
         None => Err(missing(format!("Secret {} not found: add it to the manifests", named.name))),
     });
+    let earlier = request.orphans.and_then(|orphans| orphans.earlier_hash(user));
+    let with_hash = IssueRequest { existing: existing.as_ref().or(earlier.as_ref()), ..wanted };
     let made = match handover.is_some_and(|open| open.reserves(user)) {
         true => {
             Err(missing("the backup has a user of the cluster's owner with this username".into()))
         }
-        false => entry.transpose().and_then(|entry| wanted.issue(entry.as_deref(), now)),
+        false => entry.transpose().and_then(|entry| with_hash.issue(entry.as_deref(), now)),
     };
     let issued = wanted.conclude(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
@@ -177,7 +189,9 @@ fn make(
         Ok(made) => (made.credential, None, made.certificate, made.renew_at),
         Err(problem) => (kept(user, None, existing.as_ref()), Some(problem), None, None),
     };
-    if handover.is_none() {
+    if problem.is_none() && stored.as_ref().is_some_and(|data| data.contains_key(RESTORED)) {
+        (request.restored)(user);
+    } else if handover.is_none() {
         let (was_gone, before) = (stored.is_none(), kept(user, None, stored.as_ref()));
         (request.looked)(
             user,

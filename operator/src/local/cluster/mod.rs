@@ -14,6 +14,7 @@ mod credentials;
 mod declared_kinds;
 pub(crate) mod desired_state;
 pub(crate) mod metadata_file;
+mod orphaned_credentials;
 mod reconcile;
 mod report;
 mod restore;
@@ -34,6 +35,7 @@ use operator_api::latest::MqttUser;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::{Problem, ValidatedCluster};
 use operator_core::kinds::Copies;
+use operator_core::user::orphaned::Orphans;
 use tokio::sync::{mpsc, watch};
 
 use self::access_control::AccessControl;
@@ -134,6 +136,8 @@ pub(crate) struct ClusterTask {
     permissions: AccessControl,
     modules: Modules,
     revocations: Revocations,
+    /// The credentials of deleted users; `None` until they are read again.
+    orphans: Option<Orphans>,
     /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
@@ -182,6 +186,7 @@ impl ClusterTask {
             exits,
             permissions: AccessControl::new(),
             revocations: Revocations::default(),
+            orphans: None,
             integration_copies: None,
             backups: backups::Backups::new(),
             bootstrap: restore::RestoreState::default(),
@@ -241,17 +246,18 @@ impl ClusterTask {
         if self.edits.is_empty() {
             self.edits_noticed = newest.noticed;
         }
-        self.statuses.forget_deleted(&edits);
         self.forget_integrations(&edits);
         // Includes users deleted before this task created their credentials. Users deleted before
         // the task started were removed with their cluster, so their Secrets are kept.
         let deleted = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
-        self.note_deleted(deleted.clone().map(|edit| edit.name.as_str()));
+        let others = self.orphan(deleted.clone().map(|edit| edit.name.as_str()).collect());
+        self.note_deleted(others.into_iter());
         for edit in deleted {
             let (namespace, name) =
                 edit.name.split_once('/').unwrap_or((&self.namespace, &edit.name));
             self.platform.store.remove_secret(namespace, &MqttUser::secret_name_of(name));
         }
+        self.statuses.forget_deleted(&edits);
         self.edits.append(&mut edits);
         self.desired = newest;
         self.is_desired_new = true;

@@ -12,7 +12,7 @@ use operator_core::cluster::{
 use operator_core::membership::{self, Step};
 use operator_core::rollout::{NextStep, RolloutTarget};
 use operator_core::user::credentials::client_listener;
-use operator_core::user::stale_credentials;
+use operator_core::user::{orphaned, stale_credentials};
 
 use super::configuration::{Request, assign_ports, write};
 use super::metadata_file::ClusterRecord;
@@ -47,6 +47,7 @@ impl ClusterTask {
         if self.waits_for_archive(&cluster) {
             return UNDER_WAY;
         }
+        self.tend_orphans(&cluster);
         self.prepare(&cluster).await;
         if self.modules.is_due() {
             self.integrate(&cluster);
@@ -201,6 +202,7 @@ impl ClusterTask {
             self.uri(cluster, AuthenticationMethod::X509),
         );
         let locked_out = std::cell::RefCell::new(Vec::new());
+        let restored = std::cell::RefCell::new(Vec::new());
         let request = credentials::Request {
             store: &self.platform.store,
             authority,
@@ -208,6 +210,8 @@ impl ClusterTask {
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
             revoked: &self.known_as_revoked(),
+            orphans: self.orphans.as_ref(),
+            restored: &|user| restored.borrow_mut().push(user.key().into_owned()),
             looked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
                 let (name, has_password) =
@@ -220,6 +224,9 @@ impl ClusterTask {
         let is_changed = self.permissions.credentials.ensure(&request, &self.desired.users, now());
         if !locked_out.borrow().is_empty() {
             self.say(&format!("warning: {}", stale_credentials::warning(&locked_out.borrow())));
+        }
+        if !restored.borrow().is_empty() {
+            self.say(&orphaned::restored_note(&restored.borrow()));
         }
         if is_new || is_changed || self.permissions.driver().compiled().is_none() {
             self.permissions.compile(cluster, &self.desired);

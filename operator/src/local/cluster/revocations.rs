@@ -97,18 +97,21 @@ impl ClusterTask {
     /// Records the certificates of deleted users before their Secrets are removed.
     pub(super) fn note_deleted<'a>(&self, users: impl Iterator<Item = &'a str>) {
         let of = |name| self.certificates_of_user(name, Reason::CessationOfOperation);
-        let mut all: Vec<Revocation> = users.flat_map(of).collect();
+        self.revoke_later(users.flat_map(of).collect());
+    }
+
+    /// Adds to the pending revocations. Returns whether they are stored.
+    pub(super) fn revoke_later(&self, mut all: Vec<Revocation>) -> bool {
         if all.is_empty() {
-            return;
+            return true;
         }
         all.extend(self.pending_revocations());
         let json = serde_json::to_vec(&(self.cluster_id(), all)).unwrap_or_default();
-        if let Err(error) = write_private(&self.revocation_file(PENDING), &json) {
-            self.say(&format!(
-                "cannot revoke the certificates of deleted users: {}",
-                chain(&error)
-            ));
+        let written = write_private(&self.revocation_file(PENDING), &json);
+        if let Err(error) = &written {
+            self.say(&format!("cannot revoke the certificates of deleted users: {}", chain(error)));
         }
+        written.is_ok()
     }
 
     /// Sends pending revocations, refreshes the revocation list, and writes the CRL.

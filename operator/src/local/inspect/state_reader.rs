@@ -1,13 +1,14 @@
-//! Read access to the state directory for `mqtt-operator ctl`. IO.
+//! Access to the state directory for `mqtt-operator ctl`. IO.
 
 use std::path::{Path, PathBuf};
 
 use operator_core::user::SecretData;
 use serde_json::Value;
 
+use super::super::backup_request_files::reread_path;
 use super::super::cluster::metadata_file::ClusterRecord;
 use super::super::manifest::scoped;
-use super::super::state_directory::StateDir;
+use super::super::state_directory::{StateDir, StateError, write_private};
 use super::super::store::{Store, entries};
 
 /// The state directory of a running or stopped operator.
@@ -44,6 +45,15 @@ impl StateReader {
             .filter(|file| file.extension().is_some_and(|extension| extension == "json"))
             .filter_map(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok())
             .collect()
+    }
+
+    pub(crate) fn store(&self) -> Store {
+        Store::new(&self.0)
+    }
+
+    /// Tells the operator that a cluster's orphans or users' Secrets have changed.
+    pub(crate) fn request_reread(&self, namespace: &str, cluster: &str) -> Result<(), StateError> {
+        write_private(&reread_path(&self.0, &scoped(namespace, cluster)), b"")
     }
 
     pub(crate) fn secret(&self, namespace: &str, name: &str) -> Option<SecretData> {

@@ -27,6 +27,8 @@ pub(crate) struct Revocations {
     pub(crate) follower: Follower,
     pub(crate) keeper: MergeSchedule,
     pub(crate) schedule: CrlSchedule,
+    /// The certificates of deleted users that can still be restored.
+    pub(crate) orphaned: Vec<Revocation>,
     /// The certificates of suspended users, with their Secret's version, by user.
     holds: HashMap<String, (Option<String>, Vec<Revocation>)>,
 }
@@ -56,6 +58,7 @@ impl Revocations {
         now: Timestamp,
     ) -> Option<CrlInput> {
         let mut holds: Vec<_> = self.holds.values().flat_map(|held| held.1.clone()).collect();
+        holds.extend_from_slice(&self.orphaned);
         holds.sort_by(|one, other| one.serial.cmp(&other.serial));
         let input = CrlInput { spec, authority, list: Arc::clone(self.follower.list()), holds };
         (self.follower.is_read() && self.schedule.is_due(&input, now)).then_some(input)
@@ -68,7 +71,7 @@ pub(crate) struct CrlInput {
     spec: Crl,
     authority: Arc<Authority>,
     list: Arc<List>,
-    /// The certificates of suspended users, sorted by serial number.
+    /// The certificates of suspended and deleted users, sorted by serial number.
     holds: Vec<Revocation>,
 }
 

@@ -15,9 +15,9 @@ pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
 pub(crate) use list_replica::{Follower, caught_up};
 pub(crate) use saved_list::{MergeSchedule, Outcome};
 pub(crate) use user_certificates::{
-    certificates_in, certificates_of, is_listed, key_in, unlisted_key,
+    certificates_in, certificates_of, is_listed, key_in, note_earlier, unlisted_key,
 };
-pub(super) use user_certificates::{is_revoked_key, note_earlier, without_revoked_key};
+pub(super) use user_certificates::{is_revoked_key, without_revoked_key};
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 

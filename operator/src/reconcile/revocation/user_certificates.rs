@@ -97,6 +97,10 @@ pub(crate) fn note_earlier(before: Option<&SecretData>, next: &mut SecretData, n
     let Some(before) = before else { return };
     let kept = present(next);
     let mut earlier = certificates_in(before, Reason::Unspecified);
+    // A restored Secret brings its own.
+    let mut own = certificates_in(next, Reason::Unspecified);
+    own.retain(|entry| !earlier.contains(entry));
+    earlier.append(&mut own);
     earlier.retain(|entry| Some(entry) != kept.as_ref() && !entry.has_lapsed(now.as_second()));
     earlier.sort_by_key(|entry| Reverse(entry.expires_at));
     earlier.truncate(EARLIER_MAX);

@@ -1,0 +1,275 @@
+//! `orphans restore`: gives recreated users their earlier credentials.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use clap::{ArgGroup, Args};
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
+use operator_api::latest::{AccessObject as _, MqttUser};
+use operator_core::backup::Identities;
+use operator_core::cluster::adoption::is_orphan;
+use operator_core::policy::Teams;
+use operator_core::user::SecretData;
+use operator_core::user::orphaned::{self, Orphans, RESTORED, is_same_identity};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::CREDENTIALS;
+use super::secrets::{Secrets, WRITES_AT_ONCE};
+use crate::backup::keys::PrivateKeys;
+use crate::backup::manual;
+use crate::ctl::object_source::Platform;
+use crate::ctl::output::{CommandOutput, columns};
+use crate::kubernetes::{data_of, ensure_controlled_by};
+use crate::reconcile::revocation::note_earlier;
+
+/// How long the operator may take to accept a further Secret.
+const ACCEPTS_WITHIN: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("who").required(true).multiple(true).args(["users", "selector", "user_namespace"])))]
+pub(in crate::ctl) struct RestoreArgs {
+    /// A username, or a name from the list, such as credentials/pump-17.
+    #[arg(value_name = "USER")]
+    users: Vec<String>,
+    /// Restore the MqttUsers with these labels, such as site=north,model=p3.
+    #[arg(short = 'l', long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = label)]
+    selector: Vec<(String, String)>,
+    /// Restore the MqttUsers in this namespace: a team's, or the cluster's.
+    #[arg(long, value_name = "NAMESPACE", value_parser = crate::ctl::args::name)]
+    user_namespace: Option<String>,
+    /// Take the credentials of the first deletion since this time, such as 2027-01-03T09:00:00Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "from_backup")]
+    as_of: Option<Timestamp>,
+    /// Take the credentials from this archive of the cluster. Nothing else is restored.
+    #[arg(long, value_name = "FILE")]
+    from_backup: Option<PathBuf>,
+    /// An age-keygen private key file for an encrypted archive. May be repeated.
+    #[arg(long, value_name = "FILE", requires = "from_backup")]
+    key_file: Vec<PathBuf>,
+    /// Only list the users whose credentials would be replaced.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').filter(|(key, it)| !key.ends_with('!') && !it.contains('='));
+    pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("write it as KEY=VALUE")
+}
+
+/// The restore of one user.
+struct Restore<'a> {
+    user: &'a MqttUser,
+    /// The desired content of its Secret.
+    data: SecretData,
+    /// The version of its Secret.
+    version: Option<String>,
+    /// An earlier run has written the Secret, or the user never lost these credentials.
+    is_written: bool,
+}
+
+/// A username, and what happened to it or why it failed.
+type Outcome = (String, Result<&'static str, String>);
+
+pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<CommandOutput> {
+    if let Platform::Local(dir) = &secrets.session.platform
+        && let Some(stopped) = dir.stopped()
+    {
+        bail!(stopped);
+    }
+    let keys = PrivateKeys::in_files(&args.key_file);
+    let archive = match &args.from_backup {
+        Some(file) => Some(manual::identities_in(secrets.cluster, file, &keys).await?),
+        None => None,
+    };
+    let (users, orphans) = (selected(secrets, args).await?, secrets.orphans().await?);
+    let source =
+        Source { secrets, orphans: &orphans, archive: archive.as_ref(), as_of: args.as_of };
+    let (users, mut restores, mut outcomes) = (Vec::from_iter(&users), Vec::new(), Vec::new());
+    for (user, current) in users.iter().zip(secrets.of_users(&users).await?) {
+        match source.plan(user, current.as_ref()) {
+            Ok(Some(restore)) => restores.push(restore),
+            Ok(None) if args.users.is_empty() => {}
+            Ok(None) => outcomes.push((user.username(), Err(source.lacks().to_owned()))),
+            Err(why) => outcomes.push((user.username(), Err(why))),
+        }
+    }
+    ensure!(restores.len() + outcomes.len() > 0, "nothing to restore: {}", source.lacks());
+    if args.dry_run {
+        let planned =
+            |it: &Restore<'_>| if it.is_written { "unchanged" } else { "would be restored" };
+        outcomes.extend(restores.iter().map(|it| (it.user.username(), Ok(planned(it)))));
+    } else {
+        let restores = write(secrets, restores, &mut outcomes).await?;
+        let done = accepted(secrets, restores, &mut outcomes).await?;
+        // The brokers would accept the certificates of a later namesake, so those are revoked.
+        let used = done.iter().flat_map(|restore| {
+            orphans.of_user(restore.user).into_iter().map(|(name, orphan)| {
+                let is_used = is_same_identity(&orphan.credentials(), &restore.data);
+                (name, (!is_used).then(|| orphan.purged()))
+            })
+        });
+        secrets.replace(used.collect()).await?;
+    }
+    outcomes.sort();
+    let rows = outcomes.iter().map(|(username, outcome)| {
+        let text = outcome.clone().map_or_else(|why| format!("failed: {why}"), str::to_owned);
+        [username.clone(), text]
+    });
+    let items =
+        rows.clone().map(|[username, result]| json!({"username": username, "result": result}));
+    Ok(CommandOutput {
+        json: json!({"items": Vec::from_iter(items)}),
+        text: columns(["USER", "RESULT"], rows),
+        is_yes: outcomes.iter().all(|(_, outcome)| outcome.is_ok()),
+    })
+}
+
+/// The admitted users that match all arguments.
+async fn selected(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<Vec<MqttUser>> {
+    let Secrets { session, cluster } = secrets;
+    let names =
+        Vec::from_iter(args.users.iter().map(|it| it.strip_prefix(CREDENTIALS).unwrap_or(it)));
+    let (teams, mut users) = (Teams::of(cluster), Vec::<MqttUser>::new());
+    for namespace in teams.namespaces().chain([&*session.namespace]) {
+        let is_named =
+            |name: &&str| teams.of_username(name).unwrap_or(&session.namespace) == namespace;
+        if args.user_namespace.as_ref().is_none_or(|it| it == namespace)
+            && (names.is_empty() || names.iter().any(is_named))
+        {
+            users.extend(session.platform.list(Some(namespace), "").await?);
+        }
+    }
+    users.retain(|user| {
+        user.refers_to(&session.namespace, &cluster.name_any())
+            && user.metadata.deletion_timestamp.is_none()
+            && (names.is_empty() || names.contains(&&*user.username()))
+            && args.selector.iter().all(|(key, value)| user.labels().get(key) == Some(value))
+    });
+    let advice = "apply the manifests first, and check that the cluster admits their namespace";
+    if let Some(name) = names.iter().find(|name| users.iter().all(|it| it.username() != **name)) {
+        bail!("no MqttUser has the username {name:?}: {advice}");
+    }
+    ensure!(!users.is_empty(), "no MqttUser matches: {advice}");
+    Ok(users)
+}
+
+/// Where the earlier credentials are.
+struct Source<'a> {
+    secrets: Secrets<'a>,
+    orphans: &'a Orphans,
+    archive: Option<&'a Identities>,
+    as_of: Option<Timestamp>,
+}
+
+impl Source<'_> {
+    fn lacks(&self) -> &'static str {
+        match self.archive {
+            Some(_) => "the archive has no matching credentials",
+            None => "no credentials are orphaned; see `orphans list`, or use --from-backup",
+        }
+    }
+
+    /// `None` if the user has no earlier credentials.
+    fn plan<'a>(
+        &self,
+        user: &'a MqttUser,
+        secret: Option<&Secret>,
+    ) -> Result<Option<Restore<'a>>, String> {
+        if user.spec.authentication.x509.is_none() && user.given_secret().is_some() {
+            return Ok(None);
+        }
+        let is_local = matches!(self.secrets.session.platform, Platform::Local(_));
+        let uid = user.uid().unwrap_or_default();
+        let foreign = secret.filter(|it| !is_local && ensure_controlled_by(*it, &uid).is_err());
+        if foreign.is_some_and(|it| !is_orphan(&it.metadata)) {
+            return Err(format!("the Secret {} has another owner: delete it", user.secret_name()));
+        }
+        let earlier = match self.archive {
+            Some(archive) => archive.secret_of(user, None),
+            None => {
+                let retention = orphaned::retention(&self.secrets.cluster.spec.broker_config);
+                let own = self.orphans.of_user(user).into_iter().map(|(_, orphan)| orphan);
+                let own =
+                    Vec::from_iter(own.filter(|it| it.is_restorable(retention, Timestamp::now())));
+                // `--cascade=orphan` leaves a Secret without an owner.
+                orphaned::choose(&own, self.as_of)?
+                    .map(|it| it.credentials())
+                    .or(foreign.map(data_of))
+            }
+        };
+        let Some(earlier) = earlier else { return Ok(None) };
+        let current = secret.map(data_of).unwrap_or_default();
+        let is_written = foreign.is_none() && is_same_identity(&earlier, &current);
+        let mut data = orphaned::restored(user, earlier, &current)?;
+        // The replaced certificate stays valid, as after a renewal.
+        note_earlier(Some(&current), &mut data, Timestamp::now());
+        let version = secret.and_then(|it| it.resource_version());
+        Ok(Some(Restore { user, data, version, is_written }))
+    }
+}
+
+/// Writes the users' Secrets. Returns the restores that have not failed.
+async fn write<'a>(
+    secrets: Secrets<'_>,
+    restores: Vec<Restore<'a>>,
+    outcomes: &mut Vec<Outcome>,
+) -> Result<Vec<Restore<'a>>> {
+    let (count, mut written) = (restores.len(), Vec::new());
+    let writes = futures::stream::iter(restores).map(async |it| match it.is_written {
+        true => (Ok(()), it),
+        false => (secrets.write(it.user, it.version.as_deref(), &it.data).await, it),
+    });
+    let mut writes = std::pin::pin!(writes.buffer_unordered(WRITES_AT_ONCE));
+    while let Some((result, restore)) = writes.next().await {
+        secrets.session.progress.say(&format!("writing Secrets: {} of {count}", written.len()));
+        match result {
+            Ok(()) => written.push(restore),
+            Err(error) => outcomes.push((restore.user.username(), Err(format!("{error:#}")))),
+        }
+    }
+    secrets.tell_operator().map(|()| written)
+}
+
+/// Waits until the operator has processed the Secrets. Returns the restores that it has kept.
+async fn accepted<'a>(
+    secrets: Secrets<'_>,
+    mut waiting: Vec<Restore<'a>>,
+    outcomes: &mut Vec<Outcome>,
+) -> Result<Vec<Restore<'a>>> {
+    let (mut done, mut deadline) = (Vec::new(), Instant::now() + ACCEPTS_WITHIN);
+    while !waiting.is_empty() && Instant::now() < deadline {
+        secrets.session.progress.say(&format!("waiting for the operator: {} left", waiting.len()));
+        let (users, started) = (Vec::from_iter(waiting.iter().map(|it| it.user)), Instant::now());
+        let found = secrets.of_users(&users).await?;
+        for (restore, secret) in std::mem::take(&mut waiting).into_iter().zip(found) {
+            let now = secret.as_ref().map(data_of).unwrap_or_default();
+            if now.contains_key(RESTORED) {
+                waiting.push(restore);
+                continue;
+            }
+            deadline = Instant::now() + ACCEPTS_WITHIN;
+            let outcome = if !is_same_identity(&restore.data, &now) {
+                Err("its Secret has changed meanwhile: run the command again".to_owned())
+            } else if restore.is_written {
+                Ok("unchanged")
+            } else if now.get("tls.crt") != restore.data.get("tls.crt") {
+                Ok("restored with a new certificate: the earlier one is revoked or due for renewal")
+            } else {
+                Ok("restored")
+            };
+            let is_done = outcome.is_ok();
+            outcomes.push((restore.user.username(), outcome));
+            done.extend(is_done.then_some(restore));
+        }
+        sleep(started.elapsed().max(POLL)).await;
+    }
+    let late = "the operator has not accepted its Secret: see `why`, then run the command again";
+    outcomes.extend(waiting.iter().map(|it| (it.user.username(), Err(late.to_owned()))));
+    Ok(done)
+}
