@@ -65,3 +65,30 @@ fn a_team_publishes_below_its_prefix_and_within_its_quota_until_its_namespace_is
     );
     env.until("status lists it", || says("status", "mqttacl/booth: UnknownCluster"));
 }
+
+#[test]
+fn an_acl_typo_is_enforced_once_ready_and_its_rollback_wakes_the_dormant_subscription() {
+    let Some(mut env) = LocalFixture::with_one_broker() else { return };
+    env.write("team.yaml", TEAM);
+    env.edit("cluster.yaml", "replicas: 1", &format!("replicas: 1\n  {ALLOWED}"));
+    env.up_until_ready();
+    let says = |line: &str, part: &str| {
+        String::from_utf8(env.ctl(line).output().unwrap().stdout).unwrap().contains(part)
+    };
+    let publishes =
+        || env.ctl("-n paint publish -u pump-17 paint/1 x").output().unwrap().status.success();
+    let line = "-n paint subscribe -u pump-17 -i paint.booth -C 1 --timeout 300s paint/1";
+    let mut subscriber = env.ctl(line).spawn().unwrap();
+    env.until("it has subscribed", || says("clients paint.booth", "paint/1"));
+
+    env.edit("team.yaml", "'paint/#'", "'paint/typo'");
+    env.is_ready_within("60s");
+    assert!(!publishes());
+    assert!(says("why device/paint.booth", "subscription to paint/1 is dormant"));
+    env.until_printed("ACLs now deny existing subscriptions (count: 1)");
+
+    env.edit("team.yaml", "'paint/typo'", "'paint/#'");
+    env.is_ready_within("60s");
+    assert!(publishes() && subscriber.wait().unwrap().success());
+    assert!(!says("why device/paint.booth", "dormant"));
+}
