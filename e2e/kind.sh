@@ -55,6 +55,7 @@ export KUBECONFIG=$target/e2e-kubeconfig
 if ! kind get clusters 2>/dev/null | grep -qx "$cluster"; then
 	kind create cluster --config kind-config.yaml ${KIND_NODE_IMAGE:+--image "$KIND_NODE_IMAGE"} --wait 180s
 	if [ -z "$smoke" ]; then
+		kind load docker-image --name "$cluster" "$prefix/mqtt-operator:$version"
 		./e2e/install/chart.sh "$chart" "$operator"
 		./e2e/install/deb.sh dist/dunlin-broker_"$version"-*.deb "$cluster-control-plane"
 	fi

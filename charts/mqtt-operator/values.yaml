@@ -7,7 +7,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Whether this release installs missing CRDs, and refuses outdated ones. Helm never changes or deletes them.
+# Whether this release installs and upgrades the CRDs. It never downgrades or deletes them.
 installCRDs: true
 
 # One replica holds the leader Lease. Another takes over within seconds if its node is lost.

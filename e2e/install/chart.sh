@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Tests how the packaged chart treats the CRDs, on the cluster of KUBECONFIG. That cluster must not have them yet.
+# Tests how the packaged chart treats the CRDs, on the cluster of KUBECONFIG. That cluster must have the operator's image, but
+# not the CRDs.
 # The tests run with Helm 4 too, where it is on PATH as helm4.
 #   e2e/install/chart.sh CHART.tgz MQTT-OPERATOR
 set -euo pipefail
@@ -10,10 +11,8 @@ if command -v helm4 >/dev/null; then helms+=(helm4); fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# The chart's CRDs, where the source tree and the bundle have them.
 tar -xzf "$chart" -C "$work"
-cp -r "$work/mqtt-operator/definitions" "$work/crds"
-mapfile -t crds < <(basename -s .yaml "$work"/crds/* | sed 's/$/.mqtt.dunlin.io/')
+mapfile -t crds < <(basename -s .yaml "$work"/mqtt-operator/definitions/* | sed 's/$/.mqtt.dunlin.io/')
 
 # An older chart, which lacks a field and a kind.
 older=$work/mqtt-operator
@@ -23,6 +22,7 @@ rm "$older/definitions/mqttstreams.yaml"
 # The same, with the CRDs in its release, like the charts up to 0.3.0.
 legacy=$work/legacy
 cp -r "$older" "$legacy"
+rm "$legacy/templates/crd-upgrade.yaml"
 cat >"$legacy/templates/crds.yaml" <<'X'
 {{- range $_, $file := ternary (.Files.Glob "definitions/*") dict .Values.installCRDs }}
 ---
@@ -32,7 +32,11 @@ X
 
 installed() { kubectl get crd "${crds[@]}" --ignore-not-found -o name | wc -l; }
 schemas() { kubectl get crd "${crds[@]}" --ignore-not-found -o 'jsonpath={.items[*].spec}' | sha256sum; }
-release() { "$helm" upgrade --install "$@" --namespace $namespace --create-namespace --set image.pullPolicy=Never >/dev/null; }
+# The operator watches another namespace, so that it starts no brokers.
+release() {
+	"$helm" upgrade --install "$@" --namespace $namespace --create-namespace --set image.pullPolicy=Never \
+		--set 'watchNamespaces={kube-public}' >/dev/null
+}
 uninstall() { "$helm" uninstall "$@" --namespace $namespace >/dev/null; }
 delete_crds() { kubectl delete crd "${crds[@]}" >/dev/null; }
 
@@ -58,9 +62,8 @@ rolls_back() {
 	uninstall one
 	release one "$older"
 	expect "the chart installs its CRDs" $((${#crds[@]} - 1)) "$(installed)"
-	kubectl apply --server-side --force-conflicts -f "$work/crds/mqttclusters.yaml" >/dev/null
 	release one "$chart"
-	expect "an upgrade installs a new kind" "$current" "$(schemas)"
+	expect "an upgrade installs a new kind and a new field" "$current" "$(schemas)"
 	store 'quotaPercent: 25'
 	"$helm" rollback one 1 --namespace $namespace >/dev/null
 	intact "helm rollback keeps the CRDs and the stored fields"
@@ -76,18 +79,15 @@ rolls_back() {
 upgrades_a_release_that_contains_the_crds() {
 	release one "$legacy"
 	store
-	release one "$chart" 2>"$work/refusal" || true
-	expect "an upgrade stops at outdated CRDs" "lack MqttCluster.spec.allowedNamespaces.quotaPercent" "$(grep -o 'lack [A-Za-z.]*[a-z]' "$work/refusal")"
-	expect "it leaves the release unchanged" 1 "$("$helm" get metadata one --namespace $namespace | sed -n 's/^REVISION: //p')"
 	# The operator reports CrdsOutdated only with running brokers, so the command comes from its binary.
 	# shellcheck disable=SC2016
 	remedies=$(grep -aoP 'run `mqtt-operator crds \| \K[^`]+' "$operator" | sort -u)
 	while read -r remedy; do
 		expect "the operator's remedy applies over Helm's CRDs" ${#crds[@]} "$("$operator" crds | $remedy --dry-run=server | wc -l)"
 	done <<<"$remedies"
-	(cd "$work" && grep -o 'kubectl apply .*' refusal | bash -e >/dev/null)
 	release one "$chart"
-	expect "after the chart's remedy, the upgrade keeps the stored objects" fleet "$(kubectl -n $namespace get mqttclusters -o 'jsonpath={.items[*].metadata.name}')"
+	expect "the Job's permission is gone" "" "$(kubectl get clusterrole,clusterrolebinding one-mqtt-operator-crds --ignore-not-found -o name)"
+	expect "the upgrade keeps the stored objects" fleet "$(kubectl -n $namespace get mqttclusters -o 'jsonpath={.items[*].metadata.name}')"
 	store 'quotaPercent: 25'
 	intact "and the CRDs"
 	release one "$legacy" --reset-then-reuse-values --set installCRDs=false

@@ -52,8 +52,11 @@ pub enum Command {
     Import(crate::migrate::ImportArgs),
     /// Convert manifests and a backup to Mosquitto files.
     Export(crate::migrate::ExportArgs),
-    /// Print the CustomResourceDefinitions, for `kubectl apply --server-side -f -`.
+    /// Print the CustomResourceDefinitions, for `kubectl apply --server-side --force-conflicts -f -`.
     Crds,
+    /// Replace the installed CustomResourceDefinitions. The Helm chart starts this in a Job.
+    #[command(hide = true)]
+    UpgradeCrds,
     /// Run one step of a backup or restore. The operator starts this in a Job.
     #[command(hide = true)]
     BackupJob(crate::backup::job::JobArgs),

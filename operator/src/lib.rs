@@ -6,6 +6,7 @@ pub mod backup;
 pub mod broker_admin;
 pub mod capacity_plan;
 mod cert_manager_user;
+pub mod crd_upgrade;
 pub mod ctl;
 mod error_chain;
 pub mod health;

@@ -38,6 +38,7 @@ fn main() -> ExitCode {
             export.run().and_then(|text| print(&text)).map(|()| ExitCode::SUCCESS)
         }
         Command::Crds => print_crds().map(|()| ExitCode::SUCCESS),
+        Command::UpgradeCrds => operator::crd_upgrade::main().map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {
         // The error cannot be reported if standard error is closed.

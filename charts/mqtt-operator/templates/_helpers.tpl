@@ -39,19 +39,18 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- if or (eq $value "true") (and (ne $value "false") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end -}}
 {{- end -}}
 
-{{/* Fails if an installed schema lacks a field of the chart's. Takes the field's path, the chart's schema and the installed one. */}}
-{{- define "mqtt-operator.requireFields" -}}
-{{- $path := index . 0 -}}
-{{- $wanted := index . 1 -}}
-{{- $installed := index . 2 -}}
-{{- if not $installed -}}
-{{- fail (printf "the installed CRDs are older than this chart, and lack %s. Nothing was changed. Run this in the new version's source tree or bundle, and try again: kubectl apply --server-side --force-conflicts -f crds/" $path) -}}
-{{- end -}}
+{{/* Not empty if an installed schema lacks a field of the chart's. Takes the chart's schema and the installed one. */}}
+{{- define "mqtt-operator.lacksField" -}}
+{{- $wanted := index . 0 -}}
+{{- with $installed := index . 1 -}}
 {{- range $name, $field := $wanted.properties -}}
-{{- include "mqtt-operator.requireFields" (list (printf "%s.%s" $path $name) $field (dig "properties" $name dict $installed)) -}}
+{{- include "mqtt-operator.lacksField" (list $field (dig "properties" $name dict $installed)) -}}
 {{- end -}}
 {{- range $inner, $field := pick $wanted "items" "additionalProperties" -}}
-{{- include "mqtt-operator.requireFields" (list $path $field (get $installed $inner)) -}}
+{{- include "mqtt-operator.lacksField" (list $field (get $installed $inner)) -}}
+{{- end -}}
+{{- else -}}
+true
 {{- end -}}
 {{- end -}}
 

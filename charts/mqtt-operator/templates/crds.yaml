@@ -1,6 +1,7 @@
 {{- /*
 A release never contains a CRD: `helm rollback` would restore its older schema, and Kubernetes would drop the newer fields
 from stored objects. Helm only creates missing CRDs, as hooks, which rollbacks and `helm uninstall` ignore.
+crd-upgrade.yaml upgrades the others.
 
 `helm template` cannot look anything up, and renders ordinary manifests. Argo CD would delete and recreate a hook, and
 tools that prune would delete a CRD that is no longer rendered.
@@ -13,9 +14,7 @@ tools that prune would delete a CRD that is no longer rendered.
 {{- end }}
 {{- range $path, $_ := .Files.Glob "definitions/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
-{{- with lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name }}
-{{- include "mqtt-operator.requireFields" (list $crd.spec.names.kind (first $crd.spec.versions).schema.openAPIV3Schema (first .spec.versions).schema.openAPIV3Schema) }}
-{{- else }}
+{{- if not (lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name) }}
 {{- $_ := set $crd.metadata "labels" (include "mqtt-operator.labels" $ | fromYaml) }}
 {{- $_ := set $crd.metadata "annotations" $annotations }}
 ---
