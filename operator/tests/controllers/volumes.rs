@@ -91,7 +91,11 @@ async fn the_authority_is_taken_up_although_the_operator_died_right_after_a_swit
     world.delete(&world.cluster_path());
     world.apply_cluster(spec);
     let running = world.start();
-    world.until("everything is ready again", World::is_all_ready).await;
+    let has_loaded = |world: &World| {
+        load(world, &[0, 1, 2]);
+        world.is_all_ready()
+    };
+    world.until("everything is ready again", has_loaded).await;
     assert_eq!(root(&world), next);
     running.stop().await;
 }
