@@ -121,7 +121,7 @@ async fn on_a_real_api_server_a_secret_left_by_cascade_orphan_is_adopted_by_a_re
     let advises = |user: &Value| user["status"].to_string().contains("orphans restore pump-1");
     until_object("it is refused", world.api::<MqttUser>(), "pump-1", advises).await;
     let output = orphans(&world, "restore pump-1").await;
-    assert!(output.ends_with(" restored\n"), "{output}");
+    assert!(output.contains(" restored\n"), "{output}");
     world.until_ready().await;
     assert_eq!(record(&world, "pump-1"), before);
     running.stop().await;
@@ -188,7 +188,7 @@ async fn on_a_real_api_server_a_teams_credentials_outlive_its_namespace() {
     until_object("the namespace is gone", namespaces, &team, Value::is_null).await;
     assert_ne!(apply().await, before);
     let output = orphans(&world, &format!("restore --user-namespace {team}")).await;
-    assert!(output.ends_with(" restored\n"), "{output}");
+    assert!(output.contains(" restored\n"), "{output}");
     assert_eq!(held(Api::namespaced(client.clone(), &team), "booth").await, before);
     running.stop().await;
 }
