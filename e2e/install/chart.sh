@@ -14,14 +14,22 @@ trap 'rm -rf "$work"' EXIT
 tar -xzf "$chart" -C "$work"
 mapfile -t crds < <(basename -s .yaml "$work"/mqtt-operator/definitions/* | sed 's/$/.mqtt.dunlin.io/')
 
-# An older chart, which lacks a field and a kind.
 older=$work/mqtt-operator
+sed -i '/mqtt.dunlin.io.version":/s/: .*/: "0.3.1"/' "$older"/definitions/*
+
+# An older chart that differs only in a bound.
+stricter=$work/stricter
+cp -r "$older" "$stricter"
+sed -i '/^ *quotaPercent:/,/^ *type:/s/maximum: .*/maximum: 10/' "$stricter/definitions/mqttclusters.yaml"
+
+# One that lacks a field and a kind.
 sed -i '/^ *quotaPercent:/,/^ *type:/d' "$older/definitions/mqttclusters.yaml"
 rm "$older/definitions/mqttstreams.yaml"
 
 # The same, with the CRDs in its release, like the charts up to 0.3.0.
 legacy=$work/legacy
 cp -r "$older" "$legacy"
+sed -i '/^  annotations:/,+1d' "$legacy"/definitions/*
 rm "$legacy/templates/crd-upgrade.yaml"
 cat >"$legacy/templates/crds.yaml" <<'X'
 {{- range $_, $file := ternary (.Files.Glob "definitions/*") dict .Values.installCRDs }}
@@ -76,6 +84,17 @@ rolls_back() {
 	delete_crds
 }
 
+upgrades_a_bound() {
+	release one "$stricter"
+	expect_other "the older chart has another bound" "$current" "$(schemas)"
+	release one "$chart"
+	expect "an upgrade changes the bound" "$current" "$(schemas)"
+	release one "$chart"
+	expect "current CRDs need no Job" "" "$("$helm" get hooks one --namespace $namespace)"
+	uninstall one
+	delete_crds
+}
+
 upgrades_a_release_that_contains_the_crds() {
 	release one "$legacy"
 	store
@@ -106,6 +125,7 @@ delete_crds
 for helm in "${helms[@]}"; do
 	echo "== $helm"
 	rolls_back
+	upgrades_a_bound
 	upgrades_a_release_that_contains_the_crds
 done
 kubectl delete namespace $namespace --wait=false >/dev/null

@@ -39,21 +39,6 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- if or (eq $value "true") (and (ne $value "false") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end -}}
 {{- end -}}
 
-{{/* Not empty if an installed schema lacks a field of the chart's. Takes the chart's schema and the installed one. */}}
-{{- define "mqtt-operator.lacksField" -}}
-{{- $wanted := index . 0 -}}
-{{- with $installed := index . 1 -}}
-{{- range $name, $field := $wanted.properties -}}
-{{- include "mqtt-operator.lacksField" (list $field (dig "properties" $name dict $installed)) -}}
-{{- end -}}
-{{- range $inner, $field := pick $wanted "items" "additionalProperties" -}}
-{{- include "mqtt-operator.lacksField" (list $field (get $installed $inner)) -}}
-{{- end -}}
-{{- else -}}
-true
-{{- end -}}
-{{- end -}}
-
 {{/* The operator's minimal RBAC permissions in the namespaces that it watches. */}}
 {{- define "mqtt-operator.rules" -}}
 - apiGroups: [mqtt.dunlin.io]

@@ -1,20 +1,24 @@
 {{- /*
-Upgrades the CRDs if they lack a field of this chart's, so an older chart never downgrades them. Only this Job may change
+Upgrades the CRDs if they differ from this chart's, unless one is from a newer version. Only this Job may change
 CRDs, and Helm deletes its role afterwards.
 */}}
 {{- $names := list }}
-{{- $isOutdated := false }}
+{{- $differs := false }}
+{{- $isNewer := false }}
 {{- if include "mqtt-operator.installsCRDs" . }}
 {{- range $path, $_ := .Files.Glob "definitions/*.yaml" }}
 {{- $crd := $.Files.Get $path | fromYaml }}
 {{- $names = append $names $crd.metadata.name }}
 {{- with lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name }}
-{{- $schemas := list (first $crd.spec.versions).schema.openAPIV3Schema (first .spec.versions).schema.openAPIV3Schema }}
-{{- $isOutdated = or $isOutdated (include "mqtt-operator.lacksField" $schemas) }}
+{{- /* The merge keeps the API server's defaults, and replaces the list of versions as a whole. */}}
+{{- $differs = or $differs (ne (toJson .spec | fromJson | toJson) (mergeOverwrite (deepCopy .spec) $crd.spec | toJson)) }}
+{{- $installed := dig "annotations" "mqtt.dunlin.io/version" "0.0.0" .metadata | semver }}
+{{- $wanted := get $crd.metadata.annotations "mqtt.dunlin.io/version" | semver }}
+{{- $isNewer = or $isNewer (gt ($installed.Compare $wanted) 0) }}
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if $isOutdated }}
+{{- if and $differs (not $isNewer) }}
 {{- $name := printf "%s-crds" (include "mqtt-operator.fullname" . | trunc 58 | trimSuffix "-") }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $metadata := dict "name" $name "labels" (include "mqtt-operator.labels" . | fromYaml) "annotations" $hook }}

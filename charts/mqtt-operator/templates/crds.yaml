@@ -16,7 +16,7 @@ tools that prune would delete a CRD that is no longer rendered.
 {{- $crd := $.Files.Get $path | fromYaml }}
 {{- if not (lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $crd.metadata.name) }}
 {{- $_ := set $crd.metadata "labels" (include "mqtt-operator.labels" $ | fromYaml) }}
-{{- $_ := set $crd.metadata "annotations" $annotations }}
+{{- $_ := merge $crd.metadata.annotations $annotations }}
 ---
 {{ toYaml $crd }}
 {{- end }}

@@ -1,7 +1,7 @@
 //! Generates the CustomResourceDefinitions. Pure.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::CustomResourceExt;
+use kube::{CustomResourceExt, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::kinds::KINDS;
@@ -38,10 +38,16 @@ macro_rules! cluster_resource {
 }
 pub(crate) use cluster_resource;
 
-/// All CustomResourceDefinitions, in the order in which they are installed.
+/// All CustomResourceDefinitions, in the order in which they are installed. Each is annotated with
+/// this version, so that an older Helm chart does not downgrade it.
 #[must_use]
 pub fn crds() -> Vec<CustomResourceDefinition> {
-    KINDS.iter().map(|kind| (kind.crd)()).collect()
+    let mut crds = Vec::from_iter(KINDS.iter().map(|kind| (kind.crd)()));
+    for crd in &mut crds {
+        crd.annotations_mut()
+            .insert("mqtt.dunlin.io/version".into(), env!("CARGO_PKG_VERSION").into());
+    }
+    crds
 }
 
 /// Returns the CustomResourceDefinition of one kind.
