@@ -12,8 +12,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::state_directory::{StateError, make_private_dir};
 
-/// A larger log is rotated when the broker starts.
+/// A larger log is rotated.
 const LOG_BYTES_MAX: u64 = 16 * 1024 * 1024;
+/// Interval between checks of a log's size.
+const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a broker may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -75,8 +77,10 @@ impl Launch {
         let (kill, killed) = oneshot::channel();
         let (end, ended) = watch::channel(false);
         let name = self.name.clone();
+        let rotation = tokio::spawn(keep_rotating(self.log.clone()));
         tokio::spawn(async move {
             let how = wait(&mut child, killed).await;
+            rotation.abort();
             let _ = end.send(true);
             let _ = exits.send(Exited { name, pid, how }).await;
         });
@@ -145,10 +149,27 @@ fn open_log(path: &Path) -> Result<std::fs::File, StateError> {
     if let Some(dir) = path.parent() {
         make_private_dir(dir)?;
     }
-    if std::fs::metadata(path).is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
-        std::fs::rename(path, path.with_extension("log.1")).map_err(failed)?;
-    }
+    rotate(path);
     std::fs::File::options().create(true).append(true).open(path).map_err(failed)
+}
+
+async fn keep_rotating(log: PathBuf) {
+    loop {
+        tokio::time::sleep(LOG_CHECK_INTERVAL).await;
+        let log = log.clone();
+        let _ = tokio::task::spawn_blocking(move || rotate(&log)).await;
+    }
+}
+
+/// Copies and truncates a large log, because the broker keeps it open. A pipe would make the broker
+/// depend on a responsive operator. The log is truncated even if the disk has no room for the copy.
+fn rotate(log: &Path) {
+    if log.metadata().is_ok_and(|metadata| metadata.len() > LOG_BYTES_MAX) {
+        let copied = std::fs::copy(log, log.with_extension("log.1"));
+        if let Err(error) = std::fs::File::create(log).and(copied) {
+            tracing::warn!(log = %log.display(), %error, "cannot rotate the log");
+        }
+    }
 }
 
 /// The last lines of a broker's log, for display.

@@ -39,3 +39,18 @@ fn a_broker_that_does_not_stop_is_hurried_by_a_second_signal() {
     test_kit::signal("TERM", env.operator_pid());
     assert_eq!(env.ended(), Some(0));
 }
+
+#[test]
+fn the_log_of_a_running_broker_is_rotated() {
+    let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\nhead -c 17000000 /dev/zero\ncat\necho stopped\n";
+    let mut env = LocalFixture::with_script(script);
+    env.edit("cluster.yaml", "replicas: 3", "replicas: 1");
+    env.up();
+    let size = |log| env.state(log).metadata().map_or(0, |it| it.len());
+    env.until("a rotation", || {
+        size("logs/fleet-0.log.1") > 16 << 20 && size("logs/fleet-0.log") < 1 << 20
+    });
+    env.stop();
+    let log = env.read("logs/fleet-0.log");
+    assert!(log.len() < 1 << 20 && log.ends_with("stopped\n"));
+}
