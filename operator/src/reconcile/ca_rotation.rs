@@ -64,8 +64,6 @@ pub(crate) struct Rotation<E> {
     pub(crate) report: Option<AuthorityReport>,
     /// The reachable brokers that have not loaded their new files yet.
     pub(crate) behind: Vec<String>,
-    /// The brokers that serve an earlier server certificate than the one in its Secret.
-    pub(crate) outdated: Vec<String>,
     /// Whether a step was due.
     pub(crate) is_due: bool,
     /// Whether it was taken.
@@ -143,11 +141,6 @@ impl<B: Backend> Reconcile<'_, B> {
         Rotation {
             report: self.authority_report(certificates, &both),
             behind: names.filter(|name| both.waiting_for.contains(name)).collect(),
-            outdated: certificates
-                .leaves
-                .as_deref()
-                .map(|it| outdated(&seen, it))
-                .unwrap_or_default(),
             is_due: !both.steps.is_empty(),
             is_taken: both.steps.iter().any(|taken| matches!(taken, Ok(true))),
             problem: problem.or(both.steps.into_iter().find_map(Result::err)),
@@ -239,21 +232,6 @@ impl<B: Backend> Reconcile<'_, B> {
         self.backend.tell(Event::Rotated(news)).await;
         Ok(true)
     }
-}
-
-fn outdated(brokers: &[Broker], leaves: &[String]) -> Vec<String> {
-    let facts = leaves
-        .iter()
-        .filter_map(|pem| operator_pki::CertificateFacts::from_pem(pem.as_bytes()).ok());
-    let issued = Vec::from_iter(facts.map(|it| it.fingerprint));
-    let is_outdated = |broker: &&Broker| {
-        broker
-            .seen
-            .as_ref()
-            .and_then(|it| it.server.as_ref())
-            .is_some_and(|it| !issued.contains(it))
-    };
-    brokers.iter().filter(is_outdated).map(|it| it.name.clone()).collect()
 }
 
 fn broker(observed: &Observed) -> Broker {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use operator_core::cluster::ValidatedCluster;
+use operator_core::rollout::Observed;
 use operator_pki::{
-    Authority, CaSecrets, EnrolmentCa, IssueReason, LeafRequest, PkiError, ReconciledCa,
-    RotationEvent, SecretData, ensure_leaf, have_one_source, keep_authority,
+    Authority, CaSecrets, CertificateFacts, EnrolmentCa, IssueReason, LeafRequest, PkiError,
+    ReconciledCa, RotationEvent, SecretData, ensure_leaf, have_one_source, keep_authority,
 };
 
 use super::ca_rotation::wish;
@@ -93,6 +94,22 @@ impl<B: Backend> Reconcile<'_, B> {
         let leaves = is_whole.then_some(leaves);
         problems.splice(0..0, of_given.map(|problem| self.authority_error(problem)));
         Certificates { authority: Some(authority), is_stored, enrolment, admin, leaves, problems }
+    }
+
+    /// The brokers that serve an earlier server certificate than the one in its Secret.
+    pub(crate) fn outdated(
+        &self,
+        certificates: &Certificates<B::Error>,
+        brokers: &[Observed],
+    ) -> Vec<String> {
+        let Some(leaves) = &certificates.leaves else { return Vec::new() };
+        let fingerprint = |pem: &[u8]| Some(CertificateFacts::from_pem(pem).ok()?.fingerprint);
+        let issued = Vec::from_iter(leaves.iter().filter_map(|pem| fingerprint(pem.as_bytes())));
+        let is_outdated = |broker: &&Observed| {
+            let Ok(status) = &broker.status else { return false };
+            status.certificates.server.as_ref().is_some_and(|it| !issued.contains(&it.fingerprint))
+        };
+        brokers.iter().filter(is_outdated).map(|it| it.name.clone()).collect()
     }
 
     /// Reconciles the CA Secret.

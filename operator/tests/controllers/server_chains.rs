@@ -104,7 +104,7 @@ async fn old_brokers_get_no_key_that_they_would_refuse() {
 #[tokio::test]
 async fn a_chain_is_ordered_from_cert_manager_and_the_order_goes_with_its_entry() {
     let (world, running) = World::ready_at(5).await;
-    let entry = json!({"issuerRef": {"name": "company"}, "serverNames": ["MQTT.example"]});
+    let mut entry = json!({"issuerRef": {"name": "company"}, "serverNames": ["MQTT.example"]});
     world.set_spec("tls", json!({"serverCertificates": [entry]}));
     world
         .until_cluster_says("Ready", "CertificateNotIssued", "there is no Issuer \"company\"")
@@ -123,6 +123,16 @@ async fn a_chain_is_ordered_from_cert_manager_and_the_order_goes_with_its_entry(
     set_conditions(&world, &path, std::slice::from_ref(&ready));
     world.give(secret, &issued);
     world.until("it is rolled out", |world| has_copy(world, &issued) && world.is_all_ready()).await;
+
+    // This edit keeps the Secret's name, so it restarts no broker.
+    set_conditions(&world, &path, &[condition("Issuing", "True", "SecretMismatch", "")]);
+    entry["keyAlgorithm"] = json!("EcdsaP384");
+    world.set_spec("tls", json!({"serverCertificates": [entry]}));
+    world.until_cluster_says("Ready", "CertificatePending", "has not issued").await;
+    set_conditions(&world, &path, std::slice::from_ref(&ready));
+    let issued = company.server("mqtt.example", 0);
+    world.give(secret, &issued);
+    world.until("it is reissued", |world| has_copy(world, &issued) && world.is_all_ready()).await;
 
     set_conditions(
         &world,

@@ -59,6 +59,15 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
             -verify_return_error </dev/null"
     );
     shell(&both_work);
+
+    // `status --wait` returns only when a changed certificate is served.
+    env.edit("cluster.yaml", "tls: {", "tls: {subjectAltNames: [added.example], ");
+    env.is_ready_within("60s");
+    shell(&format!(
+        "openssl s_client -connect 127.0.0.1:{port} -CAfile {own}/ca.crt \
+            -verify_hostname added.example -verify_return_error </dev/null"
+    ));
+
     env.write("files.yaml", &secret("device.key"));
     env.until_printed("Secret files: tls.key does not belong to tls.crt");
     shell(&both_work);

@@ -6,7 +6,7 @@ use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
 
 use super::Problem;
-use crate::condition::{Finding, set_conditions, stall};
+use crate::condition::{Finding, is_true, set_conditions, stall};
 
 /// The status for an invalid spec. The previous broker state is preserved.
 #[must_use]
@@ -42,6 +42,20 @@ pub fn refuse(
     let finding = Finding::new("Ready", false, reason, message);
     set_conditions(&mut status.conditions, &[finding], generation, now);
     status.observed_generation = generation;
+}
+
+/// Withholds `Ready` until these brokers serve the new certificate. Any other reason is more urgent.
+pub fn await_certificate(
+    status: &mut MqttClusterStatus,
+    brokers: &[String],
+    generation: Option<i64>,
+    now: Timestamp,
+) {
+    if !brokers.is_empty() && is_true(&status.conditions, "Ready", generation) {
+        let message =
+            format!("the new server certificate is not served yet by {}", brokers.join(", "));
+        refuse(status, "Propagating", &message, generation, now);
+    }
 }
 
 /// Reports that certificates cannot be used or issued, which blocks all broker operations.

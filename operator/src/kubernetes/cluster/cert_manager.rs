@@ -52,6 +52,12 @@ struct Inputs {
 }
 
 impl Orders {
+    /// Why a `Certificate` is pending, unless the latest edit has been Ready.
+    pub(super) fn pending(&self, key: &ClusterKey) -> Option<Problem> {
+        let looks = self.0.lock();
+        Some(looks.get(key).filter(|look| !look.inputs.is_ready)?.delays.first()?.problem.clone())
+    }
+
     /// Forgets a cluster that is gone.
     pub(crate) fn forget(&self, key: &ClusterKey) {
         self.0.lock().remove(key);

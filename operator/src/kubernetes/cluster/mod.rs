@@ -48,6 +48,7 @@ use effective_spec::EffectiveSpec;
 use execute::StepResult;
 pub(super) use lookup::given_secret;
 use plan::Plan;
+use status_and_events::awaited_by_edit;
 
 /// The requeue delay after a step, which lets the caches catch up.
 const NEXT_STEP: Duration = Duration::from_millis(100);
@@ -180,9 +181,8 @@ async fn run(
     let rotation = pass.rotate(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.behind.is_empty();
-    let outdated = status_and_events::awaited_by_edit(object, rotation.outdated);
-    let behind = [rotation.behind, outdated.clone()].concat();
-    mounts::refresh_certificates(scope, &cluster, behind).await;
+    let outdated = awaited_by_edit(object, pass.outdated(&certificates, &brokers));
+    mounts::refresh_certificates(scope, &cluster, [&*rotation.behind, &outdated].concat()).await;
     scope.permissions.wake_if_new(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
@@ -197,6 +197,7 @@ async fn run(
         applied,
         hindrance: blockers::find(scope, key, &cluster, &plan.brokers).await,
         outdated_certificates: outdated,
+        pending_certificate: scope.orders.pending(key),
         outdated_crds: scope.discovered.missing_fields().problem(),
     };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };

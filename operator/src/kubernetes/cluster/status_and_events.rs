@@ -39,6 +39,8 @@ pub(super) struct Problems {
     pub(super) hindrance: Option<Finding>,
     /// The brokers that do not serve the certificate of the latest edit yet.
     pub(super) outdated_certificates: Vec<String>,
+    /// A certificate that cert-manager has not issued for the latest edit yet.
+    pub(super) pending_certificate: Option<Problem>,
     /// The fields that the installed CRDs lack.
     pub(super) outdated_crds: Option<Problem>,
 }
@@ -87,14 +89,11 @@ impl Problems {
         }
         // Any other reason is more urgent.
         let is_ready = is_true(&after.conditions, "Ready", self.in_effect.cluster.generation);
-        if let Some(problem) = self.outdated_crds.as_ref().filter(|_| is_ready) {
+        let awaited = self.outdated_crds.as_ref().or(self.pending_certificate.as_ref());
+        if let Some(problem) = awaited.filter(|_| is_ready) {
             failure_status::refuse_spec(&mut after, std::slice::from_ref(problem), generation, now);
         }
-        if is_ready && !self.outdated_certificates.is_empty() {
-            let brokers = self.outdated_certificates.join(", ");
-            let message = format!("the new server certificate is not served yet by {brokers}");
-            failure_status::refuse(&mut after, "Propagating", &message, generation, now);
-        }
+        failure_status::await_certificate(&mut after, &self.outdated_certificates, generation, now);
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
             failure_status::refuse(&mut after, first.as_str(), &message, generation, now);

@@ -8,7 +8,7 @@ use operator_api::cluster::Endpoint;
 use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::disk_clock_conditions::new_entries;
-use operator_core::cluster::failure_status::refuse_spec;
+use operator_core::cluster::failure_status::{await_certificate, refuse_spec};
 use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
 use operator_core::condition::{is_true, keep_transition_times, stall};
 use operator_core::membership::Step;
@@ -94,6 +94,11 @@ impl ClusterTask {
         self.tell_warnings(&before, &status);
         found.rollout.report(&mut status, now);
         let generation = self.desired.cluster.metadata.generation;
+        // Only edits wait, not routine renewals. An edited Secret does not change the generation.
+        if self.desired.receipt.is_some() || !is_true(&before.conditions, "Ready", generation) {
+            let outdated = self.begin(cluster).outdated(&self.certificates, &found.observed);
+            await_certificate(&mut status, &outdated, generation, now);
+        }
         if !self.problems.is_empty() {
             refuse_spec(&mut status, &self.problems, generation, now);
         }
