@@ -80,6 +80,26 @@ test("deletes a subscription and an offline session", async ({ page }) => {
   await expect(page.getByText("No broker has a session")).toBeVisible();
 });
 
+test("a client's page warns of a dormant subscription until it is allowed again", async ({ page }) => {
+  const setAllowed = (allow: boolean) =>
+    cluster().post("/v1/rights/roles", {
+      role: { name: "valves", acls: [{ action: "subscribe", topic: "#", allow }] },
+    });
+  await setAllowed(true);
+  const user = { name: "valve", roles: [{ name: "valves" }] };
+  await cluster().post("/v1/rights/users", { user, password: { set: "secret" } });
+  const client = await cluster().connect("valve-1", { username: "valve" }, 1);
+  await client.subscribeAsync("commands/#");
+  await setAllowed(false);
+  await cluster().open(page, "/client?id=valve-1", "viewer");
+  const notice = page.getByText("Its subscription to commands/# is dormant");
+  await expect(notice).toBeVisible();
+  await expectUsable(page, "client-dormant");
+  await setAllowed(true);
+  await expect(notice).toBeHidden();
+  await expect(row(card(page, "Subscriptions"), "commands/#")).toBeVisible();
+});
+
 test("publishes, subscribes, and deletes retained and delayed messages", async ({ page }) => {
   const client = await cluster().connect("talker", {}, 2);
   await client.subscribeAsync("from/page", { qos: 1 });

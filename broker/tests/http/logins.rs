@@ -162,3 +162,26 @@ fn an_mqtt_client_with_the_callers_identifier_keeps_its_session_beside_them() {
     let _successor = broker.plain("#http");
     assert_eq!(namesake.expect(DISCONNECT).body[0], 0x8E);
 }
+
+#[test]
+fn a_request_receives_no_reply_while_its_subscription_is_dormant() {
+    let (broker, allowed) = (with_users(), own_topics(&USERS));
+    let mut records = Vec::from_iter(allowed.records().records().map(|it| (**it).clone()));
+    for record in &mut records {
+        let Record::Role(role) = record else { continue };
+        let (acl_type, topic) = (AclType::SubscribeLiteral, "pump/back".into());
+        role.acls.push(Acl { acl_type, topic, priority: 1, allow: false });
+    }
+    let denied = Policy::from_records(records).unwrap();
+    let (mut device, mut caller) = (broker.plain("pump"), Raw::to(broker.process.listener("http")));
+    device.subscribe("pump/ask", 0);
+    let request = "POST /topics/pump/ask?reply=60s&responseTopic=pump/back";
+    let asking = std::thread::spawn(move || caller.ask(request, &basic("pump:secret")));
+    super::next(&mut device, |_| ());
+    for (from, to, reply) in [(&allowed, &denied, "dormant"), (&denied, &allowed, "resumed")] {
+        broker.change_policy(from, to);
+        broker.until_enforced(&to.revision().to_string());
+        device.publish_acknowledged("pump/back", reply.as_bytes());
+    }
+    check(&asking.join().unwrap(), 200, "resumed");
+}

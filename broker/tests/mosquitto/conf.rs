@@ -296,3 +296,20 @@ fn the_log_says_at_its_default_level_why_a_client_is_refused_or_may_not_publish(
     let texts = ["client may not publish", "client_id=\"bob's\"", "topic=\"b\"", "127.0.0.1:"];
     broker.log_with(&texts);
 }
+
+#[test]
+fn a_subscription_receives_nothing_while_the_acl_file_denies_it_and_then_resumes() {
+    let mut broker = Mosquitto::new();
+    broker.write("acl", "topic a\n");
+    broker.start_with("listener PORT 127.0.0.1\nallow_anonymous true\nacl_file acl\n");
+    let mut client = broker.client("c", None, b"");
+    client.subscribe("a", 0);
+    for access in ["write", "readwrite"] {
+        broker.write("acl", &format!("topic {access} a\ntopic loaded/{access}\n"));
+        broker.signal("HUP");
+        let marker = format!("loaded/{access}");
+        eventually(&marker, || publish(&mut client, &marker, false) != NOT_AUTHORIZED);
+        client.publish("a", access.as_bytes());
+        assert_eq!(client.message_before_ping().is_some(), access == "readwrite");
+    }
+}

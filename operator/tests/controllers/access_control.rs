@@ -341,3 +341,15 @@ async fn a_given_secret_without_its_label_is_told_apart_from_one_that_is_not_the
     world.until("the label is enough", |world| World::is_ready(&world.user("labelled"))).await;
     running.stop().await;
 }
+
+#[tokio::test]
+async fn a_warning_event_counts_the_dormant_subscriptions_of_all_brokers() {
+    let (world, running) = World::ready().await;
+    world.until_at_rest(&running).await;
+    assert!(!world.has_event("Warning SubscriptionsDormant"));
+    world.brokers.report_dormant(2);
+    world.edit_rule("fleet/%u/typo");
+    let event = "Warning SubscriptionsDormant: ACLs now deny existing subscriptions (count: 6)";
+    world.until(event, |world| world.has_event(event)).await;
+    running.stop().await;
+}

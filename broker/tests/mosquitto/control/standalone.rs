@@ -256,3 +256,27 @@ fn commands_work_beside_a_password_file_and_an_acl_file() {
     admin.fails(r#"createClient "username":"eve""#, "acl:1");
     assert!(!text(&broker, "rights.json").contains("eve\""));
 }
+
+#[test]
+fn a_subscription_is_dormant_while_a_command_denies_it() {
+    let (broker, mut admin) = started("");
+    admin.ok(CREATE_ANN);
+    let resume = || {
+        let mut ann = Client::plain(broker.address);
+        ann.send(&connect("a", Some("ann"), b"secret", false));
+        assert_eq!(ann.expect(CONNACK).body[1], 0);
+        ann
+    };
+    resume().subscribe("a", 1);
+    let acl = r#""rolename":"client","acltype":"subscribeLiteral","topic":"a""#;
+    admin.ok(&format!(r#"addRoleACL {acl},"allow":false,"priority":9"#));
+    // Each change of the role disconnects its clients.
+    let sender = || log_in(broker.address, "ann", "secret");
+    assert_ne!(sender().publish_acknowledged("a", b"offline"), NOT_AUTHORIZED);
+    let mut ann = resume();
+    assert_eq!(sender().publish_acknowledged("a", b"connected"), NO_SUBSCRIBERS);
+    admin.ok(&format!("removeRoleACL {acl}"));
+    ann.expect_kick();
+    assert_eq!(sender().publish_acknowledged("a", b"allowed"), 0);
+    assert_eq!(resume().acknowledged_message(), b"allowed");
+}

@@ -32,6 +32,7 @@ impl BrokerAdmin for FakeBrokers {
             let mut status = state.status(&broker.name).ok_or_else(missing)?;
             status.health.clone_from(&state.health);
             status.orphans.clone_from(&state.orphans);
+            status.dormant_subscriptions = state.dormant_subscriptions.try_into().ok();
             Ok(status)
         })
     }

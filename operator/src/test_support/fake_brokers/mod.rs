@@ -57,6 +57,7 @@ impl FakeBrokers {
                 is_policy_refused: false,
                 spreads_clients: false,
                 orphans: Vec::new(),
+                dormant_subscriptions: 0,
                 health: Default::default(),
                 feature_level: 1,
                 integration: IntegrationStatus {
@@ -121,6 +122,11 @@ impl FakeBrokers {
     /// Sets the health in every status.
     pub fn report_health(&self, health: broker_admin_api::BrokerHealth) {
         self.lock().health = health;
+    }
+
+    /// Sets the number of dormant subscriptions in every status.
+    pub fn report_dormant(&self, count: u64) {
+        self.lock().dormant_subscriptions = count;
     }
 
     /// Sets the orphans in every status.

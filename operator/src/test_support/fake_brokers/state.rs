@@ -29,6 +29,7 @@ pub(super) struct State {
     pub(super) spreads_clients: bool,
     pub(super) health: broker_admin_api::BrokerHealth,
     pub(super) orphans: Vec<broker_admin_api::Orphan>,
+    pub(super) dormant_subscriptions: u64,
     pub(super) feature_level: u32,
     /// The status that every broker reports for every integration.
     pub(super) integration: IntegrationStatus,

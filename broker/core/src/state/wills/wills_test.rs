@@ -1,5 +1,8 @@
 //! Tests for replicated wills.
 
+use broker_policy::records::{Opaque, Owner};
+use broker_policy::{Edit, Record, team::Quota};
+
 use super::table::{STEP_LOOKS_MAX, STEP_WILLS_MAX};
 use super::*;
 use crate::feed::FeedSpec;
@@ -16,10 +19,28 @@ const fn claim(seq: u64) -> Claim {
 
 impl Machine {
     fn keep_as(&mut self, client_id: &str, username: Option<&str>, seq: u64) -> OperationOutcome {
+        self.keep_within(u64::MAX, client_id, username, claim(seq))
+    }
+
+    /// How many of 400 wills a user can store under a limit of 256 wills. Names have four letters.
+    fn flood(&mut self, user: &str) -> usize {
+        let mut sample = Self::new();
+        sample.keep_as("name.000", Some("name"), 1);
+        let limit = 256 * sample.store.wills().totals().1;
+        let keep = |n| self.keep_within(limit, &format!("{user}.{n:03}"), Some(user), claim(1));
+        (0..400).map(keep).filter(|it| *it == OperationOutcome::Done).count()
+    }
+
+    fn keep_within(
+        &mut self,
+        bytes_max: u64,
+        client_id: &str,
+        username: Option<&str>,
+        claim: Claim,
+    ) -> OperationOutcome {
         let message = message("will", client_id, QoS::AtLeastOnce);
         let message = MessageForm::of(&message);
         let will = WillForm { message, message_expiry_seconds: None, delay_seconds: 0 };
-        let (claim, bytes_max) = (claim(seq), u64::MAX);
         let form = KeepForm { client_id, username, claim, worker: 0, bytes_max, will };
         self.one(Operation::Will(WillOperation::Keep(form)))
     }
@@ -114,4 +135,25 @@ fn a_dead_brokers_wills_reach_a_feed_once_and_under_their_clients_names() {
     let queued = machine.store.feeds().peek("presence", 0, 9).unwrap();
     let wills = queued.iter().map(|it| (it.message.topic(), &*it.stamp.client_id));
     assert_eq!(Vec::from_iter(wills), [("gone/d0000", "d0000"), ("will", "clean")]);
+}
+
+#[test]
+fn a_user_that_fills_the_limit_leaves_a_reserve_to_others_also_across_a_snapshot() {
+    let mut machine = Machine::fleet(0);
+    assert_eq!(machine.flood("bulk"), 256);
+    machine.restore();
+    assert_eq!([machine.flood("bulk"), machine.flood("pump")], [256, 3]);
+}
+
+#[test]
+fn a_teams_wills_stay_within_its_quota_and_release_it_when_they_are_published() {
+    let mut machine = Machine::fleet(0);
+    let quota =
+        Record::Other(Opaque::of(&Quota { namespace: "weld".into(), percent: 25 }).unwrap());
+    machine.policy = machine.policy.edited(&Edit::new(Owner::Console).put(quota)).unwrap();
+    assert_eq!(machine.flood("weld"), 64);
+    machine.restore();
+    machine.run(&[GONE]);
+    while machine.published_by(WillOperation::PublishOrphans) > 0 {}
+    assert_eq!([machine.flood("weld"), machine.flood("pump")], [64, 192]);
 }
