@@ -3,9 +3,11 @@
 //! Unchanged content is not rewritten.
 
 use std::collections::HashMap;
+use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use operator_core::kinds::{Object, Status};
 use operator_core::policy::SOURCE_ANNOTATION;
@@ -19,6 +21,7 @@ use super::state_directory::{StateDir, StateError, write_private};
 
 const OBJECTS: &str = "objects";
 const SECRETS: &str = "secrets";
+const TRASH: &str = "trash";
 
 /// The store of one state directory. Clones share the write cache.
 #[derive(Debug, Clone)]
@@ -26,11 +29,13 @@ pub(crate) struct Store {
     state: StateDir,
     /// The content hash of each object's file.
     written: Arc<Mutex<HashMap<PathBuf, u64>>>,
+    /// The thread that empties the trash.
+    emptying: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
 
 impl Store {
     pub(crate) fn new(state: &StateDir) -> Self {
-        Self { state: state.clone(), written: Arc::default() }
+        Self { state: state.clone(), written: Arc::default(), emptying: Arc::default() }
     }
 
     /// Loads the objects that the last operator applied, skipping unreadable ones.
@@ -97,7 +102,26 @@ impl Store {
     pub(crate) fn remove(&self, identity: &Identity) {
         let path = self.path(identity);
         self.written.lock().remove(&path);
-        let _ = std::fs::remove_file(path);
+        self.discard(&path);
+    }
+
+    /// Moves a file or directory to the trash. Deleting it can wait milliseconds for the disk.
+    fn discard(&self, path: &Path) {
+        let (trash, name) = (self.state.path(TRASH), u128::from_le_bytes(crate::random::bytes()));
+        let _ = std::fs::create_dir(&trash);
+        let _ = std::fs::rename(path, trash.join(name.to_string())).or_else(|_| delete(path));
+    }
+
+    /// Starts deleting the removed objects and Secrets in the background.
+    pub(crate) fn empty_trash(&self) {
+        let mut thread = self.emptying.lock();
+        if thread.as_ref().is_none_or(JoinHandle::is_finished)
+            && let paths = entries(&self.state.path(TRASH))
+            && !paths.is_empty()
+        {
+            let work = move || paths.iter().for_each(|path| drop(delete(path)));
+            *thread = std::thread::Builder::new().spawn(work).ok();
+        }
     }
 
     fn path(&self, identity: &Identity) -> PathBuf {
@@ -152,6 +176,8 @@ impl Store {
         if before == *data {
             return Ok(false);
         }
+        // `orphans restore` writes while the operator reads, which would replace a half-written Secret.
+        let _lock = File::open(&dir).inspect(|it| drop(it.lock()));
         // Write keys first, so that a reader of the certificate finds its key.
         let (keys, others): (Vec<_>, Vec<_>) =
             data.iter().partition(|(key, _)| key.ends_with(".key"));
@@ -161,14 +187,14 @@ impl Store {
             }
         }
         for key in before.keys().filter(|key| !data.contains_key(*key)) {
-            let _ = std::fs::remove_file(dir.join(key));
+            self.discard(&dir.join(key));
         }
         Ok(true)
     }
 
     /// Removes a Secret if it exists.
     pub(crate) fn remove_secret(&self, namespace: &str, name: &str) {
-        let _ = std::fs::remove_dir_all(self.secret_dir(namespace, name));
+        self.discard(&self.secret_dir(namespace, name));
     }
 
     /// The directory of a Secret.
@@ -195,11 +221,16 @@ impl Store {
     }
 }
 
+fn delete(path: &Path) -> std::io::Result<()> {
+    std::fs::remove_file(path).or_else(|_| std::fs::remove_dir_all(path))
+}
+
 /// Reads a Secret from a directory with one file per entry.
 pub(crate) fn read_secret(dir: &Path) -> Option<SecretData> {
     if !dir.is_dir() {
         return None;
     }
+    let _lock = File::open(dir).inspect(|it| drop(it.lock_shared()));
     let files = entries(dir);
     let data = files.iter().filter_map(|path| {
         let name = path.file_name()?.to_str()?.to_owned();
@@ -292,6 +323,19 @@ mod tests {
         store.write_secret("iot", "t", &SecretData::new()).unwrap();
         store.remove_secret("default", "s");
         assert_eq!(store.secret("default", "s"), None);
+    }
+
+    #[test]
+    fn a_secret_is_never_read_half_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let (reader, writer) = (store(&dir), store(&dir));
+        let data = |byte| SecretData::from(["a", "b"].map(|key| (key.into(), vec![byte])));
+        let write = move |byte| assert!(writer.write_secret("default", "s", &data(byte)).unwrap());
+        write(0);
+        let writing = std::thread::spawn(|| (1..100).for_each(write));
+        while !writing.is_finished() {
+            assert!(reader.secret("default", "s").is_some_and(|it| it["a"] == it["b"]));
+        }
     }
 
     #[test]

@@ -85,6 +85,8 @@ async fn on_a_real_api_server_pruned_users_get_their_credentials_back_only_by_a_
     until("the brokers have the earlier records", async || records(), |it| *it == before.0).await;
     assert_eq!((secrets().await, orphan_count(&world).await), (before.1, 0));
     assert!(world.brokers.revoked().is_empty());
+    let actors = USERS.map(|it| world.brokers.provenance(&RecordKey::client(it)).unwrap().actor);
+    assert_eq!(actors, ["orphans restore (admin)"; 2]);
     let events = async || json!(world.list("events.k8s.io", "v1", "Event").await).to_string();
     let events = until("it is reported", events, |it| it.contains("CredentialsRestored")).await;
     assert!(events.contains("DataOrphaned") && !events.contains("CredentialsReplaced"));

@@ -8,12 +8,14 @@
 //! reject them meanwhile, because they have no user or predate its `certificatesSince`.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use broker_config::Limits;
-use broker_revocation::{Reason, Revocation};
+use broker_revocation::{IssuerId, KeyId, List, Reason, Revocation};
 use data_encoding::HEXLOWER;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -29,7 +31,7 @@ use crate::policy::seniority;
 
 /// The value of the name label on an orphan's Secret.
 pub const APP: &str = "mqtt-orphaned-credentials";
-/// The entry that marks a user's Secret as restored, until the operator has reported that.
+/// The entry that names who restored a user's Secret, until the operator has reported that.
 pub const RESTORED: &str = "restored";
 /// The only entry of an orphan's Secret.
 const ENTRY: &str = "orphan.json";
@@ -37,8 +39,8 @@ const ENTRY: &str = "orphan.json";
 const TEAM_ORPHANS_MAX: usize = 50_000;
 /// The largest credentials of a team's user that are kept. A team can add to its Secrets.
 const TEAM_BYTES_MAX: usize = 16 << 10;
-/// How long before its issue a certificate becomes valid.
-const BACKDATED_BY: SignedDuration = SignedDuration::from_mins(5);
+/// The tolerated clock skew. A certificate becomes valid this long before its issue.
+const SKEW: SignedDuration = SignedDuration::from_mins(5);
 
 /// How long a cluster keeps orphans, given its `spec.brokerConfig`.
 #[must_use]
@@ -61,10 +63,15 @@ fn user_prefix(cluster: &str, user: &MqttUser) -> String {
     format!("{}{}-", name_prefix(cluster), digest(&user.username()))
 }
 
-/// Whether brokers reject an earlier user's certificates without a revocation. With a provided CA
-/// they do not check dates.
-fn can_hold(cluster: &ValidatedCluster) -> bool {
-    cluster.authority_secret.is_none()
+/// A revocation list entry that makes the operator purge a username's present orphans. It matches no
+/// certificate. Its serial number is a hash of the username, and its issuer keeps repeats apart.
+#[must_use]
+pub fn tombstone(username: &str, retention: SignedDuration, now: Timestamp) -> Revocation {
+    Revocation {
+        issuer: Some(IssuerId::of_name(&now.as_second().to_be_bytes())),
+        expires_at: Some(now.as_second().saturating_add(retention.as_secs())),
+        ..KeyId::of(username.as_bytes()).entry(Reason::CessationOfOperation)
+    }
 }
 
 /// The credentials of one deleted user. `Debug` shows no secret.
@@ -78,6 +85,9 @@ pub struct Orphan {
     pub deleted_at: Timestamp,
     /// The certificates that a purge revokes. A team's user has none.
     pub certificates: Vec<Revocation>,
+    /// Whether a cert-manager issuer signed them.
+    #[serde(default)]
+    has_issuer: bool,
     /// From the user's Secret. After the retention only `certificatesSince` remains.
     entries: BTreeMap<String, ByteString>,
 }
@@ -119,11 +129,12 @@ impl Orphan {
             namespace: user.metadata.namespace.clone().unwrap_or_default(),
             deleted_at,
             certificates,
+            has_issuer: user.spec.authentication.x509.iter().any(|it| it.issuer_ref.is_some()),
             entries: data.into_iter().map(|(key, value)| (key, ByteString(value))).collect(),
         };
         let is_kept = orphan.has_secrets()
             && retention(&cluster.broker_config).is_positive()
-            && (can_hold(cluster) || orphan.certificates.is_empty())
+            && (orphan.can_hold(cluster) || orphan.certificates.is_empty())
             && (user.team().is_none() || bytes <= TEAM_BYTES_MAX);
         let deletion = digest(&format!("{:?} {deleted_at}", user.metadata.uid));
         is_kept.then(|| (user_prefix(&cluster.name, user) + &deletion, orphan))
@@ -170,13 +181,27 @@ impl Orphan {
         Self { username: String::new(), entries: BTreeMap::new(), ..self.clone() }
     }
 
-    /// The step that is due, if any.
+    /// Whether brokers reject its certificates without a revocation. With a provided CA they do not
+    /// check dates, and an identity provider may admit an issuer's certificate as an external user.
+    fn can_hold(&self, cluster: &ValidatedCluster) -> bool {
+        let mut providers = cluster.authentication.iter().flat_map(|it| &it.certificates);
+        cluster.authority_secret.is_none()
+            && (!self.has_issuer || providers.all(|it| it.issuer_ref.is_some()))
+    }
+
+    fn has_tombstone(&self, list: &List) -> bool {
+        let Revocation { serial, .. } = tombstone(&self.username, SKEW, self.deleted_at);
+        let since = self.deleted_at.as_second() - SKEW.as_secs();
+        list.with_serial(&serial).any(|it| it.revoked_at >= Some(since))
+    }
+
+    /// The step that is due, if any, given the brokers' revocation `list`.
     #[must_use]
-    pub fn step(&self, cluster: &ValidatedCluster, now: Timestamp) -> Option<Step> {
+    pub fn step(&self, cluster: &ValidatedCluster, list: &List, now: Timestamp) -> Option<Step> {
         let valid = || self.certificates.iter().filter(|it| !it.has_lapsed(now.as_second()));
         let is_expired = now >= self.expires_at(retention(&cluster.broker_config));
-        let must_go = if valid().next().is_some() { !can_hold(cluster) } else { is_expired };
-        if must_go || self.username.is_empty() {
+        let must_go = if valid().next().is_some() { !self.can_hold(cluster) } else { is_expired };
+        if must_go || self.username.is_empty() || !list.is_empty() && self.has_tombstone(list) {
             return Some(Step::Delete(valid().cloned().collect()));
         }
         (is_expired && self.has_secrets()).then(|| {
@@ -253,7 +278,7 @@ fn predates(other: &MqttUser, user: &MqttUser) -> bool {
     let dates = report
         .and_then(|it| it.not_before.as_ref().zip(other.metadata.creation_timestamp.as_ref()));
     seniority(other) < seniority(user)
-        || dates.is_some_and(|(begins, created)| created.0.duration_since(begins.0) <= BACKDATED_BY)
+        || dates.is_some_and(|(begins, created)| created.0.duration_since(begins.0) <= SKEW)
 }
 
 /// Selects among a user's restorable orphans, oldest first: the one that was in use at `as_of`.
@@ -289,6 +314,7 @@ pub fn restored(
     user: &MqttUser,
     mut earlier: SecretData,
     current: &SecretData,
+    caller: &str,
 ) -> Result<SecretData, String> {
     let fits = match user.spec.authentication.x509 {
         Some(_) => earlier.contains_key(CERTIFICATE),
@@ -299,8 +325,25 @@ pub fn restored(
     }
     earlier
         .extend([URI, CA].into_iter().filter_map(|it| Some((it.into(), current.get(it)?.clone()))));
-    earlier.insert(RESTORED.to_owned(), b"true".to_vec());
+    earlier.insert(RESTORED.to_owned(), caller.into());
     Ok(earlier)
+}
+
+/// The audit trail's actor for a Secret that was just restored.
+#[must_use]
+pub fn restored_by(data: &SecretData) -> Option<String> {
+    Some(format!("orphans restore ({:.256})", String::from_utf8_lossy(data.get(RESTORED)?)))
+}
+
+/// The user with any `actor` as its field manager, whom the audit trail names for its next change.
+#[must_use]
+pub fn edited_by(user: &Arc<MqttUser>, actor: Option<&String>) -> Arc<MqttUser> {
+    let mut user = Arc::clone(user);
+    if actor.is_some() {
+        let entry = ManagedFieldsEntry { manager: actor.cloned(), ..Default::default() };
+        Arc::make_mut(&mut user).metadata.managed_fields = Some(vec![entry]);
+    }
+    user
 }
 
 /// The warning about new orphans.

@@ -1,5 +1,6 @@
 //! `orphans restore`: gives recreated users their earlier credentials.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_core::backup::Identities;
-use operator_core::cluster::adoption::is_orphan;
 use operator_core::policy::Teams;
 use operator_core::user::SecretData;
 use operator_core::user::orphaned::{self, Orphans, RESTORED, is_same_identity};
@@ -88,8 +88,8 @@ pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<
         None => None,
     };
     let (users, orphans) = (selected(secrets, args).await?, secrets.orphans().await?);
-    let source =
-        Source { secrets, orphans: &orphans, archive: archive.as_ref(), as_of: args.as_of };
+    let (archive, caller) = (archive.as_ref(), secrets.caller().await?);
+    let source = Source { secrets, orphans: &orphans, archive, as_of: args.as_of, caller };
     let (users, mut restores, mut outcomes) = (Vec::from_iter(&users), Vec::new(), Vec::new());
     for (user, current) in users.iter().zip(secrets.of_users(&users).await?) {
         match source.plan(user, current.as_ref()) {
@@ -134,7 +134,7 @@ pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<
 async fn selected(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<Vec<MqttUser>> {
     let Secrets { session, cluster } = secrets;
     let names =
-        Vec::from_iter(args.users.iter().map(|it| it.strip_prefix(CREDENTIALS).unwrap_or(it)));
+        BTreeSet::from_iter(args.users.iter().map(|it| it.strip_prefix(CREDENTIALS).unwrap_or(it)));
     let (teams, mut users) = (Teams::of(cluster), Vec::<MqttUser>::new());
     for namespace in teams.namespaces().chain([&*session.namespace]) {
         let is_named =
@@ -148,11 +148,12 @@ async fn selected(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<Vec<MqttUs
     users.retain(|user| {
         user.refers_to(&session.namespace, &cluster.name_any())
             && user.metadata.deletion_timestamp.is_none()
-            && (names.is_empty() || names.contains(&&*user.username()))
+            && (names.is_empty() || names.contains(&*user.username()))
             && args.selector.iter().all(|(key, value)| user.labels().get(key) == Some(value))
     });
     let advice = "apply the manifests first, and check that the cluster admits their namespace";
-    if let Some(name) = names.iter().find(|name| users.iter().all(|it| it.username() != **name)) {
+    let found = BTreeSet::from_iter(users.iter().map(MqttUser::username));
+    if let Some(name) = names.iter().find(|name| !found.contains(**name)) {
         bail!("no MqttUser has the username {name:?}: {advice}");
     }
     ensure!(!users.is_empty(), "no MqttUser matches: {advice}");
@@ -165,6 +166,7 @@ struct Source<'a> {
     orphans: &'a Orphans,
     archive: Option<&'a Identities>,
     as_of: Option<Timestamp>,
+    caller: String,
 }
 
 impl Source<'_> {
@@ -187,8 +189,16 @@ impl Source<'_> {
         let is_local = matches!(self.secrets.session.platform, Platform::Local(_));
         let uid = user.uid().unwrap_or_default();
         let foreign = secret.filter(|it| !is_local && ensure_controlled_by(*it, &uid).is_err());
-        if foreign.is_some_and(|it| !is_orphan(&it.metadata)) {
+        // After a large prune, the garbage collector needs minutes for the deleted users' Secrets.
+        let owner = foreign
+            .iter()
+            .flat_map(|it| it.owner_references())
+            .find(|it| it.controller == Some(true));
+        if owner.is_some_and(|it| it.kind != "MqttUser" || it.name != user.name_any()) {
             return Err(format!("the Secret {} has another owner: delete it", user.secret_name()));
+        }
+        if secret.is_some_and(|it| it.metadata.deletion_timestamp.is_some()) {
+            return Err("its Secret is being deleted: run the command again".to_owned());
         }
         let earlier = match self.archive {
             Some(archive) => archive.secret_of(user, None),
@@ -200,13 +210,13 @@ impl Source<'_> {
                 // `--cascade=orphan` leaves a Secret without an owner.
                 orphaned::choose(&own, self.as_of)?
                     .map(|it| it.credentials())
-                    .or(foreign.map(data_of))
+                    .or(foreign.filter(|_| owner.is_none()).map(data_of))
             }
         };
         let Some(earlier) = earlier else { return Ok(None) };
         let current = secret.map(data_of).unwrap_or_default();
         let is_written = foreign.is_none() && is_same_identity(&earlier, &current);
-        let mut data = orphaned::restored(user, earlier, &current)?;
+        let mut data = orphaned::restored(user, earlier, &current, &self.caller)?;
         // The replaced certificate stays valid, as after a renewal.
         note_earlier(Some(&current), &mut data, Timestamp::now());
         let version = secret.and_then(|it| it.resource_version());

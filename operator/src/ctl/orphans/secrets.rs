@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _};
+use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{DeleteParams, Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt as _};
 use operator_api::latest::{MqttCluster, MqttUser};
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER, NAME_LABEL, USER_APP};
@@ -32,6 +33,16 @@ impl Secrets<'_> {
     async fn list(self, namespace: &str, app: &str) -> Result<Vec<Secret>> {
         let labels = format!("{NAME_LABEL}={app},{INSTANCE_LABEL}={}", self.cluster.name_any());
         self.session.platform.list(Some(namespace), &labels).await
+    }
+
+    /// The caller's Kubernetes username, or its login name in local mode.
+    pub(super) async fn caller(self) -> Result<String> {
+        let Platform::Kubernetes(client) = &self.session.platform else {
+            return Ok(std::env::var("USER").unwrap_or_else(|_| "local".to_owned()));
+        };
+        let (api, review) = (Api::all(client.clone()), SelfSubjectReview::default());
+        let review = in_time(api.create(&PostParams::default(), &review)).await?;
+        Ok(review.status.and_then(|it| it.user_info?.username).unwrap_or_default())
     }
 
     pub(super) async fn orphans(self) -> Result<Orphans> {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use broker_admin_api::{Forgotten, MessagePlace, Person, PersonRequest, path};
+use broker_revocation::{RevokeRequest, Revoked};
 use jiff::Timestamp;
+use operator_core::user::orphaned::{retention, tombstone};
 use serde::Serialize;
 use serde_json::json;
 
@@ -54,11 +56,8 @@ pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Resu
         report.left.extend(rest);
     }
     // Last, because deleting the MqttUser orphans its credentials.
-    let secrets = Secrets { session, cluster: &session.cluster(Some(&inventory.cluster)).await? };
-    match secrets.purge(&args.person.user, args.dry_run).await {
-        Ok(0) => {}
-        Ok(count) => report.removed.push(format!("orphaned credentials: {count}")),
-        Err(error) => report.left.push(format!("any orphaned credentials: {error:#}")),
+    if let Err(error) = purge_credentials(session, &inventory, &mut report).await {
+        report.left.push(format!("any orphaned credentials: {error:#}"));
     }
     let is_yes = report.left.is_empty();
     let next = if is_yes || args.dry_run { Vec::new() } else { vec![again] };
@@ -75,6 +74,22 @@ pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Resu
         list("Then run", &next),
     ]);
     Ok(CommandOutput { text, json: json!(report), is_yes })
+}
+
+/// A caller that can't edit Secrets leaves a tombstone with the brokers, for the operator.
+async fn purge_credentials(session: &Session, of: &Inventory, report: &mut Report) -> Result<()> {
+    let (cluster, username) = (&session.cluster(Some(&of.cluster)).await?, &of.request.username);
+    if let Ok(count) = (Secrets { session, cluster }).purge(username, report.dry_run).await {
+        report.removed.extend((count > 0).then(|| format!("orphaned credentials: {count}")));
+        return Ok(());
+    }
+    if !report.dry_run {
+        let entry = tombstone(username, retention(&cluster.spec.broker_config), Timestamp::now());
+        let request = RevokeRequest { certificates: vec![entry], no_wait: true };
+        of.brokers.ask::<Revoked>(&of.newest, path::REVOCATIONS, &request).await?;
+    }
+    report.later.push("any orphaned credentials, which the operator purges within a minute".into());
+    Ok(())
 }
 
 async fn plan(session: &Session, inventory: &Inventory) -> Result<Report> {

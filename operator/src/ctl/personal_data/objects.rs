@@ -55,7 +55,7 @@ impl Objects {
         });
         let teams = session.get(cluster).await?.as_ref().map(Teams::of).unwrap_or_default();
         let team = teams.of_username(username).filter(|_| users.is_empty()).map(|namespace| {
-            format!("an MqttUser in namespace {namespace} may define the user: delete it there")
+            format!("an MqttUser in namespace {namespace} may define the user: delete it and retry")
         });
         let untouched = acls.chain(secrets).chain(team).collect();
         Ok(Self { other_username: named.filter(|_| users.is_empty()), users, untouched })

@@ -51,6 +51,8 @@ pub(super) struct Credentials {
     pub(super) generation: Option<i64>,
     /// When the Secret and the finalizer were written.
     pub(super) written_at: Timestamp,
+    /// Who restored them, until the brokers enforce that.
+    pub(super) restored_by: Option<String>,
 }
 
 /// The inputs of a user's credentials. Unchanged inputs mean unchanged credentials.
@@ -152,6 +154,7 @@ impl AllCredentials {
                 inputs,
                 generation: None,
                 written_at: Timestamp::UNIX_EPOCH,
+                restored_by: None,
             };
             self.0.entry(user.key().into_owned()).or_insert(credentials);
         }
@@ -218,12 +221,18 @@ impl AllCredentials {
     /// Records the results of a batch. Returns whether they affect the policy.
     pub(super) fn note(&mut self, made: Vec<(String, Credentials)>) -> bool {
         let mut is_news = false;
-        for (name, made) in made {
-            let credential = made.credential.clone();
-            let before = self.0.insert(name, made);
-            is_news |= before.is_none_or(|before| before.credential != credential);
+        for (name, mut made) in made {
+            let same = self.0.remove(&name).filter(|before| before.credential == made.credential);
+            is_news |= same.is_none();
+            made.restored_by = made.restored_by.or(same.and_then(|it| it.restored_by));
+            self.0.insert(name, made);
         }
         is_news
+    }
+
+    /// Notes that the brokers enforce all credentials, so that later changes have their own actor.
+    pub(super) fn enforced(&mut self) {
+        self.0.values_mut().for_each(|known| known.restored_by = None);
     }
 }
 

@@ -59,7 +59,7 @@ impl OrphanedCredentials {
         for (name, packed) in &now {
             if self.secrets.remove(name).is_none_or(|known| !Arc::ptr_eq(&known, packed)) {
                 is_news = true;
-                match packed.unpack().and_then(|secret| Orphan::read(&data_of(&secret))) {
+                match packed.unpack().and_then(|secret| read(&secret, cluster)) {
                     Some(orphan) => self.all.0.insert(name.clone(), orphan),
                     None => self.all.0.remove(name),
                 };
@@ -96,6 +96,13 @@ impl OrphanedCredentials {
     }
 }
 
+/// A Secret that the cluster does not control still expires, but can't revoke a certificate.
+fn read(secret: &Secret, cluster: &ValidatedCluster) -> Option<Orphan> {
+    let mut orphan = Orphan::read(&data_of(secret))?;
+    orphan.certificates.retain(|_| ensure_controlled_by(secret, &cluster.uid).is_ok());
+    Some(orphan)
+}
+
 impl Worker {
     /// Starts expiring and deleting the orphans that are due.
     pub(super) fn tend_orphans(&mut self, prepared: &PreparedCluster, objects: &Objects) {
@@ -105,8 +112,9 @@ impl Worker {
             return;
         }
         let (OrphanedCredentials { all, secrets, .. }, now) = (&self.orphans, self.scope.now());
+        let list = self.revocations.known.follower.list();
         let due = all.0.iter().filter_map(|(name, orphan)| {
-            Some((orphan.step(&prepared.cluster, now)?, secrets.get(name)?.unpack()?))
+            Some((orphan.step(&prepared.cluster, list, now)?, secrets.get(name)?.unpack()?))
         });
         let due = Vec::from_iter(due.take(finalizer::BATCH));
         if due.is_empty() {

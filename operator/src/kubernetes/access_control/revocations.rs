@@ -30,7 +30,7 @@ use crate::reconcile::revocation::{
 /// A worker's revocation state.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
-    known: revocation::Revocations,
+    pub(super) known: revocation::Revocations,
     following: BackgroundTask<Follower>,
     keeping: BackgroundTask<Outcome>,
     /// The mark of the list that the users' certificates were last compared with.
@@ -47,11 +47,6 @@ impl Revocations {
         let list = Arc::clone(self.known.follower.list());
         let is_news = std::mem::replace(&mut self.compared, list.mark()) != self.compared;
         (list, is_news)
-    }
-
-    /// Puts the certificates of orphans on hold in the CRL.
-    pub(super) fn hold_orphaned(&mut self, certificates: Vec<Revocation>) {
-        self.known.orphaned = certificates;
     }
 
     /// Notes the keys of users' revoked certificates, before their Secrets change. A deletion revokes

@@ -19,7 +19,7 @@ use operator_core::cluster::names::{
 use operator_core::lenient_decode::is_dropped;
 use operator_core::policy::{Problem, ProblemReason, UserCredential};
 use operator_core::user::SecretData;
-use operator_core::user::orphaned::{RESTORED, restored_note};
+use operator_core::user::orphaned::{restored_by, restored_note};
 use operator_core::user::stale_credentials::{self, SecretChange};
 
 use super::super::RawObject;
@@ -66,16 +66,10 @@ pub(super) async fn issue_all(
     let pause = pause.clamp(SEARCH_AFTER, LOOK_AGAIN);
     let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
     let locked_out = &parking_lot::Mutex::new(Vec::new());
-    let restored = &parking_lot::Mutex::new(Vec::new());
     let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
         .map(|due| async move {
-            let cached = scope.caches.own_secrets.get(&own_secret(&due.user));
-            let is_restored =
-                cached.iter().flat_map(|it| &it.data).any(|it| it.contains_key(RESTORED));
-            let (is_held, mut made) = tokio::join!(
-                finalizer::add(scope, &due.user),
-                issue(scope, prepared, &due, cached)
-            );
+            let (is_held, mut made) =
+                tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
             if due.lacks_given_secret() {
                 made.renew_at = scope.now().checked_add(pause).ok();
             }
@@ -84,17 +78,8 @@ pub(super) async fn issue_all(
             }
             let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
             let look = SecretChange { was_gone, before, after: &made.credential };
-            if is_restored && made.problem.is_none() {
-                let (cluster, user) = (&prepared.cluster, due.user.key().into_owned());
-                tracing::info!(
-                    cluster.namespace,
-                    cluster.name,
-                    user,
-                    "restored a user's credentials"
-                );
-                restored.lock().push(user);
-            } else if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref())
-            {
+            let is_restored = made.restored_by.is_some() || due.handover.is_some();
+            if !is_restored && look.locks_out(&due.user, due.user.status.as_ref()) {
                 locked_out.lock().push(due.user.key().into_owned());
             }
             (due.user.key().into_owned(), made)
@@ -107,7 +92,8 @@ pub(super) async fn issue_all(
         let note = stale_credentials::warning(&locked_out);
         events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
     }
-    let restored = std::mem::take(&mut *restored.lock());
+    let restored = all.iter().filter(|(_, made)| made.restored_by.is_some());
+    let restored = Vec::from_iter(restored.map(|(key, _)| key.clone()));
     if !restored.is_empty() {
         events::credentials_restored(scope, &prepared.cluster, &restored_note(&restored)).await;
     }
@@ -127,12 +113,8 @@ async fn is_deleted(scope: &Scope, user: &MqttUser) -> bool {
     api.list(&named).await.is_ok_and(|found| found.iter().all(is_leaving))
 }
 
-async fn issue(
-    scope: &Scope,
-    prepared: &PreparedCluster,
-    due: &DueUser,
-    mut cached: Option<Arc<Secret>>,
-) -> Credentials {
+async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Credentials {
+    let mut cached = scope.caches.own_secrets.get(&own_secret(&due.user));
     let had_secret = due.before.as_ref().is_some_and(|it| *it != UserCredential::Missing);
     if had_secret && cached.is_none() && is_deleted(scope, &due.user).await {
         return failed(scope, due, "it is being deleted".to_owned(), None);
@@ -201,7 +183,9 @@ async fn issue_from(
         }
         return Ok(Credentials { credential: known, ..failed(scope, due, message, None) });
     }
-    let existing = existing(user, live.map(data_of), due.handover.as_deref(), &due.revoked);
+    let stored = live.map(data_of);
+    let restored_by = stored.as_ref().and_then(restored_by);
+    let existing = existing(user, stored, due.handover.as_deref(), &due.revoked);
     let request = IssueRequest {
         user,
         cluster_id: &prepared.cluster.cluster_id,
@@ -240,6 +224,7 @@ async fn issue_from(
         inputs,
         generation: due.user.metadata.generation,
         written_at: scope.now(),
+        restored_by,
     })
 }
 
@@ -282,6 +267,7 @@ fn failed(
         inputs: due.inputs.clone(),
         generation: due.user.metadata.generation,
         written_at: scope.now(),
+        restored_by: None,
     }
 }
 

@@ -14,6 +14,7 @@ use operator_core::kinds::{DesiredRecords, Find};
 use operator_core::policy::{
     InputFingerprints, Problem, ProblemReason, SourceChange, UserCredential, UserInput,
 };
+use operator_core::user::orphaned::edited_by;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
@@ -184,7 +185,7 @@ impl Worker {
             self.credentials.adopt(&self.scope, &objects.users);
         }
         if self.orphans.read(&self.scope, &prepared.cluster) {
-            self.revocations.hold_orphaned(self.orphans.all.holds());
+            self.revocations.known.orphaned = self.orphans.all.holds();
         }
         // First, so that the API server has work during the compilation.
         self.issue(&prepared, &objects);
@@ -196,6 +197,7 @@ impl Worker {
         let looked = started.elapsed();
         let reached = self.enforce(&prepared).await;
         if reached == EnforceResult::Enforced {
+            self.credentials.enforced();
             self.restored
                 .enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
                 .await;
@@ -312,18 +314,17 @@ impl Worker {
     /// revoke a permission never wait.
     async fn compile(&mut self, prepared: &PreparedCluster, objects: &Objects, is_news: bool) {
         let settings = &prepared.cluster.policy;
-        let staying = || {
-            let users = objects.users.iter().map(|user| &**user);
-            users.filter(|user| user.metadata.deletion_timestamp.is_none())
-        };
+        let staying = || objects.users.iter().filter(|it| it.metadata.deletion_timestamp.is_none());
         let acls = || objects.acls.iter().map(|acl| &**acl);
-        let sources = InputFingerprints::new(staying(), acls(), settings);
+        let sources = InputFingerprints::new(staying().map(|user| &**user), acls(), settings);
         let is_edit = self.sources.change_to(&sources) == SourceChange::Edit;
         if !is_news && !is_edit && !self.driver.must_compile(&prepared.cluster) {
             return;
         }
         let _permit = self.permit().await;
-        let users = staying().filter_map(|user| {
+        let actor = |user| self.credentials.of(user)?.restored_by.as_ref();
+        let staying = Vec::from_iter(staying().map(|user| edited_by(user, actor(user))));
+        let users = staying.iter().filter_map(|user| {
             // Restored brokers may know a new user already. Without a record its sessions would end.
             let may_be_known = prepared.cluster.awaits_backup || is_restored(&user.metadata);
             let restored = may_be_known.then_some(UserCredential::Missing);

@@ -15,6 +15,7 @@ use operator_core::cluster::status::PolicyState;
 use operator_core::condition::Obstacle;
 use operator_core::kinds::DesiredRecords;
 use operator_core::policy::{UserCredential, UserInput};
+use operator_core::user::orphaned::edited_by;
 
 use super::super::manifest::{Identity, Kind};
 use super::super::store::Store;
@@ -75,7 +76,9 @@ impl AccessControl {
     /// Recompiles users and ACLs.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
         self.driver.declare(&desired.cluster);
-        let present = || desired.users.iter().map(|user| &**user);
+        let actor = |user: &MqttUser| self.credentials.restored_by.get(&*user.key());
+        let users = Vec::from_iter(desired.users.iter().map(|user| edited_by(user, actor(user))));
+        let present = || users.iter().map(|user| &**user);
         let archived = self.credentials.handover.iter().flat_map(|open| open.unclaimed());
         let stand_ins = stand_ins(cluster, archived, present());
         let users = present().chain(&stand_ins).map(|user| {
@@ -146,7 +149,9 @@ impl AccessControl {
         if standing == SyncState::Unknown && self.driver.compiled().is_some() {
             self.driver.mark_behind(now);
         }
-        matches!(standing, SyncState::Enforced { .. })
+        let is_enforced = matches!(standing, SyncState::Enforced { .. });
+        self.credentials.restored_by.retain(|_, _| !is_enforced);
+        is_enforced
     }
 
     /// The policy's part of the cluster's status.

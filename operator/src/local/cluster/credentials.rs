@@ -1,6 +1,6 @@
 //! Generates, stores and renews user credentials in the state directory. IO.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use broker_revocation::List;
@@ -10,7 +10,7 @@ use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_api::user::CertificateReport;
 use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
-use operator_core::user::orphaned::{Orphans, RESTORED};
+use operator_core::user::orphaned::{Orphans, restored_by};
 use operator_core::user::stale_credentials::SecretChange;
 use operator_pki::Authority;
 
@@ -41,15 +41,13 @@ pub(super) struct Request<'a> {
     pub(super) authority: &'a Authority,
     pub(super) cluster_id: &'a str,
     /// Secrets of the manifests, by key.
-    pub(super) secrets: &'a std::collections::BTreeMap<String, GivenSecret>,
+    pub(super) secrets: &'a BTreeMap<String, GivenSecret>,
     /// Connection URIs for password and certificate authentication.
     pub(super) uris: (&'a str, &'a str),
     /// The brokers' list of revoked certificates.
     pub(super) revoked: &'a List,
     /// The credentials of deleted users.
-    pub(super) orphans: Option<&'a Orphans>,
-    /// Called for each user whose Secret `orphans restore` has written.
-    pub(super) restored: &'a dyn Fn(&MqttUser),
+    pub(super) orphans: &'a Orphans,
     /// Called with the result of each check of a user's Secret.
     pub(super) looked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
@@ -60,6 +58,8 @@ pub(super) struct AllCredentials {
     known: HashMap<String, Credentials>,
     /// Identifies the CA that the credentials were issued with.
     mark: String,
+    /// Who restored each user's credentials, until the brokers enforce them.
+    pub(super) restored_by: BTreeMap<String, String>,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<IdentityImport>>,
 }
@@ -118,16 +118,9 @@ impl AllCredentials {
             });
             let credentials = known.unwrap_or_else(|| {
                 is_changed = true;
-                make(request, user, given, uri, self.handover.as_deref(), now)
+                make(request, user, given, uri, self, now)
             });
             kept.insert(name, credentials);
-        }
-        // The remaining users were deleted. A team's may only have lost its admission.
-        for (_, gone) in self.known.drain() {
-            if gone.user.team().is_none() {
-                request.store.remove_secret(&namespace(&gone.user), &gone.user.secret_name());
-            }
-            is_changed = true;
         }
         self.known = kept;
         is_changed
@@ -139,19 +132,15 @@ fn given(request: &Request<'_>, user: &MqttUser) -> Option<GivenSecret> {
     request.secrets.get(&user.team().map_or(name.clone(), |team| format!("{team}/{name}"))).cloned()
 }
 
-fn namespace(user: &MqttUser) -> String {
-    user.namespace().unwrap_or_default()
-}
-
 fn make(
     request: &Request<'_>,
     user: &Arc<MqttUser>,
     given: Option<GivenSecret>,
     uri: &str,
-    handover: Option<&IdentityImport>,
+    all: &mut AllCredentials,
     now: Timestamp,
 ) -> Credentials {
-    let stored = request.store.secret_of(user);
+    let (stored, handover) = (request.store.secret_of(user), all.handover.as_deref());
     let existing = existing(user, stored.clone(), handover, request.revoked);
     let wanted = IssueRequest {
         user,
@@ -165,7 +154,7 @@ fn make(
         Some(given) => given_entry(user, &named.name, &given.1),
         None => Err(missing(format!("Secret {} not found: add it to the manifests", named.name))),
     });
-    let earlier = request.orphans.and_then(|orphans| orphans.earlier_hash(user));
+    let earlier = request.orphans.earlier_hash(user);
     let with_hash = IssueRequest { existing: existing.as_ref().or(earlier.as_ref()), ..wanted };
     let made = match handover.is_some_and(|open| open.reserves(user)) {
         true => {
@@ -175,8 +164,8 @@ fn make(
     };
     let issued = wanted.conclude(made, now).and_then(|issued| {
         if stored.as_ref() != Some(&issued.data) {
-            let name = user.secret_name();
-            let written = request.store.write_secret(&namespace(user), &name, &issued.data);
+            let (namespace, name) = (user.namespace().unwrap_or_default(), user.secret_name());
+            let written = request.store.write_secret(&namespace, &name, &issued.data);
             written.map_err(|error| missing(chain(&error)))?;
         }
         Ok(issued)
@@ -189,8 +178,8 @@ fn make(
         Ok(made) => (made.credential, None, made.certificate, made.renew_at),
         Err(problem) => (kept(user, None, existing.as_ref()), Some(problem), None, None),
     };
-    if problem.is_none() && stored.as_ref().is_some_and(|data| data.contains_key(RESTORED)) {
-        (request.restored)(user);
+    if let Some(actor) = stored.as_ref().and_then(restored_by).filter(|_| problem.is_none()) {
+        all.restored_by.insert(user.key().into_owned(), actor);
     } else if handover.is_none() {
         let (was_gone, before) = (stored.is_none(), kept(user, None, stored.as_ref()));
         (request.looked)(

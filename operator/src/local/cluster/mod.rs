@@ -31,7 +31,6 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use operator_api::latest::MqttUser;
 use operator_core::certificate_expiry::Forecast;
 use operator_core::cluster::{Problem, ValidatedCluster};
 use operator_core::kinds::Copies;
@@ -136,8 +135,10 @@ pub(crate) struct ClusterTask {
     permissions: AccessControl,
     modules: Modules,
     revocations: Revocations,
-    /// The credentials of deleted users; `None` until they are read again.
-    orphans: Option<Orphans>,
+    /// The credentials of deleted users.
+    orphans: Orphans,
+    /// The deleted users that still have their Secrets.
+    leaving: Vec<orphaned_credentials::Leaving>,
     /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
@@ -186,7 +187,8 @@ impl ClusterTask {
             exits,
             permissions: AccessControl::new(),
             revocations: Revocations::default(),
-            orphans: None,
+            orphans: Orphans::default(),
+            leaving: Vec::new(),
             integration_copies: None,
             backups: backups::Backups::new(),
             bootstrap: restore::RestoreState::default(),
@@ -202,12 +204,17 @@ impl ClusterTask {
     pub(crate) async fn run(mut self) {
         let mut stop = self.ending.stop.clone();
         let seconds = self.platform.metrics.reconcile_seconds.with_label_values(&["cluster"]);
+        self.read_orphans();
         loop {
             let timer = seconds.start_timer();
             let pause = tokio::select! {
                 pause = self.pass() => pause,
                 () = told(&mut stop) => break,
             };
+            // After the reconcile, which has revoked their access.
+            let pause =
+                if self.orphan(orphaned_credentials::BATCH) { Duration::ZERO } else { pause };
+            self.platform.store.empty_trash();
             timer.observe_duration();
             if let Some(started) = self.started.take() {
                 let _ = started.send(()).await;
@@ -222,6 +229,7 @@ impl ClusterTask {
                 self.note_exit(&exited);
             }
         }
+        self.orphan(usize::MAX);
         let console = self.platform.console.clone();
         self.brokers.stop(&console, &mut self.ending.hurry).await;
     }
@@ -247,16 +255,7 @@ impl ClusterTask {
             self.edits_noticed = newest.noticed;
         }
         self.forget_integrations(&edits);
-        // Includes users deleted before this task created their credentials. Users deleted before
-        // the task started were removed with their cluster, so their Secrets are kept.
-        let deleted = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
-        let others = self.orphan(deleted.clone().map(|edit| edit.name.as_str()).collect());
-        self.note_deleted(others.into_iter());
-        for edit in deleted {
-            let (namespace, name) =
-                edit.name.split_once('/').unwrap_or((&self.namespace, &edit.name));
-            self.platform.store.remove_secret(namespace, &MqttUser::secret_name_of(name));
-        }
+        self.note_deleted(&edits, &newest);
         self.statuses.forget_deleted(&edits);
         self.edits.append(&mut edits);
         self.desired = newest;

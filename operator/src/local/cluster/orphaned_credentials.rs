@@ -3,88 +3,117 @@
 use std::collections::HashSet;
 
 use broker_revocation::Reason;
+use jiff::Timestamp;
 use operator_api::latest::{AccessObject as _, MqttUser};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::user::orphaned::{self, Orphan, Step};
 
 use super::super::backup_request_files::reread_path;
+use super::desired_state::{Desired, Edit};
 use super::{ClusterTask, now};
 use crate::error_chain::chain;
 
+/// How many Secrets are orphaned or expired between two reconciles.
+pub(super) const BATCH: usize = 1_000;
+
+/// A deleted user's key. If it may leave an orphan, also the user and the time of its deletion.
+pub(super) type Leaving = (String, Option<(MqttUser, Timestamp)>);
+
 impl ClusterTask {
-    /// Orphans the credentials of deleted users, before their Secrets are removed. Returns the keys
-    /// of those that leave no orphan.
-    pub(super) fn orphan<'a>(&mut self, mut keys: HashSet<&'a str>) -> HashSet<&'a str> {
-        let Some(cluster) = self.cluster.as_ref().filter(|_| !keys.is_empty()) else { return keys };
+    /// Queues the users that the `next` state deletes. Those deleted before the task started were
+    /// removed with their cluster, so their Secrets are kept.
+    pub(super) fn note_deleted(&mut self, edits: &[Edit], next: &Desired) {
+        let edits = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
+        let mut keys: HashSet<_> = edits.map(|edit| edit.name.clone()).collect();
+        let staying: HashSet<_> = next.users.iter().map(|user| user.key()).collect();
         let all = || self.desired.users.iter().map(|user| &**user);
-        let deleted = all().filter(|user| keys.contains(&*user.key())).map(|user| MqttUser {
-            status: self.statuses.users.get(&*user.key()).cloned(),
+        // A busy task can miss edits. A team's user may only have lost its admission.
+        let is_gone = |user: &MqttUser| user.team().is_none() && !staying.contains(&user.key());
+        let deleted = all().filter(|user| keys.remove(&*user.key()) || is_gone(user));
+        let deleted = Vec::from_iter(deleted.map(|user| MqttUser {
+            status: self.statuses.users.remove(&*user.key()),
             ..user.clone()
-        });
-        let deleted = Vec::from_iter(deleted);
-        let deleted = Vec::from_iter(&deleted);
-        let room = self.orphans.get_or_insert_default().have_room(&deleted, all());
-        let (store, mut usernames) = (&self.platform.store, Vec::new());
-        for (user, _) in deleted.into_iter().zip(room).filter(|(_, has_room)| *has_room) {
-            let certificates = self.certificates_of_user(&user.key(), Reason::CessationOfOperation);
-            let data = store.secret_of(user).unwrap_or_default();
-            let Some((name, orphan)) = Orphan::of(cluster, user, data, certificates, now()) else {
-                continue;
-            };
-            if let Err(error) = store.write_secret(&self.namespace, &name, &orphan.secret_data()) {
-                self.say(&format!("cannot keep a deleted user's credentials: {}", chain(&error)));
-                continue;
-            }
-            keys.remove(&*user.key());
-            if orphan.is_restorable(orphaned::retention(&cluster.broker_config), now()) {
-                usernames.push(orphan.username);
-            }
+        }));
+        let room = self.orphans.have_room(&Vec::from_iter(&deleted), all());
+        for (user, has_room) in deleted.into_iter().zip(room) {
+            self.leaving.push((user.key().into_owned(), has_room.then(|| (user, now()))));
+        }
+        self.leaving.extend(keys.into_iter().map(|key| (key, None)));
+        // A recreated user must not find its predecessor's Secret.
+        self.orphan(
+            self.leaving.iter().rposition(|it| staying.contains(&*it.0)).map_or(0, |at| at + 1),
+        );
+    }
+
+    /// Orphans or revokes the credentials of up to `count` deleted users, and removes their
+    /// Secrets. Returns whether there were any.
+    pub(super) fn orphan(&mut self, count: usize) -> bool {
+        let batch = Vec::from_iter(self.leaving.drain(..count.min(self.leaving.len())));
+        let (store, mut usernames, mut revoked) = (&self.platform.store, Vec::new(), Vec::new());
+        for (key, user) in &batch {
+            let certificates = self.certificates_of_user(key, Reason::CessationOfOperation);
+            let kept =
+                user.as_ref().zip(self.cluster.as_ref()).and_then(|((user, at), cluster)| {
+                    let data = store.secret_of(user)?;
+                    let (name, orphan) =
+                        Orphan::of(cluster, user, data, certificates.clone(), *at)?;
+                    let written = store.write_secret(&self.namespace, &name, &orphan.secret_data());
+                    written
+                        .map_err(|it| self.say(&format!("cannot orphan {key}: {}", chain(&it))))
+                        .ok()?;
+                    if orphan.is_restorable(orphaned::retention(&cluster.broker_config), now()) {
+                        usernames.push(orphan.username.clone());
+                    }
+                    Some((name, orphan))
+                });
+            revoked.extend(certificates.into_iter().filter(|_| kept.is_none()));
+            self.orphans.0.extend(kept);
+        }
+        self.revoke_later(revoked);
+        for (key, _) in &batch {
+            let (namespace, name) = key.split_once('/').unwrap_or((&self.namespace, key));
+            store.remove_secret(namespace, &MqttUser::secret_name_of(name));
         }
         if !usernames.is_empty() {
             self.say(&orphaned::orphaned_note(&usernames));
         }
-        self.orphans = None;
-        keys
+        !batch.is_empty()
     }
 
-    fn read_orphans(&mut self, cluster: &ValidatedCluster) {
-        let orphans = self.platform.store.orphans(&self.namespace, &cluster.name);
-        self.revocations.orphaned = orphans.holds();
-        self.orphans = Some(orphans);
+    pub(super) fn read_orphans(&mut self) {
+        self.orphans = self.platform.store.orphans(&self.namespace, &self.name());
     }
 
-    /// Notices the changes of `ctl orphans`, and expires and deletes the orphans that are due.
+    /// Notices the changes of `ctl orphans`, and expires and deletes some orphans that are due.
     pub(super) fn tend_orphans(&mut self, cluster: &ValidatedCluster) {
         if std::fs::remove_file(reread_path(&self.platform.state, &self.scoped_name)).is_ok() {
             self.permissions.credentials.expire_all();
-            (self.orphans, self.certificates_at) = (None, None);
+            self.certificates_at = None;
+            self.read_orphans();
         }
-        if self.orphans.is_none() {
-            self.read_orphans(cluster);
-        }
-        let (store, now) = (&self.platform.store, now());
-        let all = self.orphans.iter().flat_map(|orphans| &orphans.0);
-        let due = all.filter_map(|(name, it)| Some((name.clone(), it.step(cluster, now)?)));
-        let (mut revoked, mut deleted, mut is_changed) = (Vec::new(), Vec::new(), false);
-        for (name, step) in due {
+        let (store, list, now) = (&self.platform.store, self.revocations.follower.list(), now());
+        let all = self.orphans.0.iter_mut();
+        let due = all.filter_map(|(name, it)| Some((it.step(cluster, list, now)?, name, it)));
+        let (mut revoked, mut deleted) = (Vec::new(), Vec::new());
+        for (step, name, orphan) in due.take(BATCH) {
             match step {
                 Step::Expire(rest) => {
                     // After a failure the step is still due.
-                    is_changed |=
-                        store.write_secret(&self.namespace, &name, &rest.secret_data()).is_ok();
+                    if store.write_secret(&self.namespace, name, &rest.secret_data()).is_ok() {
+                        *orphan = rest;
+                    }
                 }
                 Step::Delete(certificates) => {
                     revoked.extend(certificates);
-                    deleted.push(name);
+                    deleted.push(name.clone());
                 }
             }
         }
-        if !deleted.is_empty() && self.revoke_later(revoked) {
-            deleted.iter().for_each(|name| store.remove_secret(&self.namespace, name));
-            is_changed = true;
-        }
-        if is_changed {
-            self.read_orphans(cluster);
+        if self.revoke_later(revoked) {
+            for name in deleted {
+                store.remove_secret(&self.namespace, &name);
+                self.orphans.0.remove(&name);
+            }
         }
     }
 }

@@ -58,7 +58,7 @@ impl ClusterTask {
         let pushed = self.permissions.push(&cluster, &self.desired, &*admin, &self.brokers).await;
         self.platform.metrics.records_sent(pushed.upserts, pushed.removals);
         self.brokers.observe(&*admin).await;
-        let is_enforced = self.permissions.observe(&self.brokers);
+        let is_enforced = self.permissions.observe(&self.brokers) && self.leaving.is_empty();
         self.tend_revocations(&*admin).await;
         let found = self.found(&cluster);
         if self.remember(&found.rollout) {
@@ -202,7 +202,6 @@ impl ClusterTask {
             self.uri(cluster, AuthenticationMethod::X509),
         );
         let locked_out = std::cell::RefCell::new(Vec::new());
-        let restored = std::cell::RefCell::new(Vec::new());
         let request = credentials::Request {
             store: &self.platform.store,
             authority,
@@ -210,8 +209,7 @@ impl ClusterTask {
             secrets: &self.desired.secrets,
             uris: (&uris.0, &uris.1),
             revoked: &self.known_as_revoked(),
-            orphans: self.orphans.as_ref(),
-            restored: &|user| restored.borrow_mut().push(user.key().into_owned()),
+            orphans: &self.orphans,
             looked: &|user, look| {
                 // Issuers are ignored here, so no key is pinned.
                 let (name, has_password) =
@@ -225,8 +223,9 @@ impl ClusterTask {
         if !locked_out.borrow().is_empty() {
             self.say(&format!("warning: {}", stale_credentials::warning(&locked_out.borrow())));
         }
-        if !restored.borrow().is_empty() {
-            self.say(&orphaned::restored_note(&restored.borrow()));
+        let restored = &self.permissions.credentials.restored_by;
+        if is_changed && !restored.is_empty() {
+            self.say(&orphaned::restored_note(&Vec::from_iter(restored.keys().cloned())));
         }
         if is_new || is_changed || self.permissions.driver().compiled().is_none() {
             self.permissions.compile(cluster, &self.desired);

@@ -94,12 +94,6 @@ impl ClusterTask {
         data.map(|data| certificates_in(&data, reason)).unwrap_or_default()
     }
 
-    /// Records the certificates of deleted users before their Secrets are removed.
-    pub(super) fn note_deleted<'a>(&self, users: impl Iterator<Item = &'a str>) {
-        let of = |name| self.certificates_of_user(name, Reason::CessationOfOperation);
-        self.revoke_later(users.flat_map(of).collect());
-    }
-
     /// Adds to the pending revocations. Returns whether they are stored.
     pub(super) fn revoke_later(&self, mut all: Vec<Revocation>) -> bool {
         if all.is_empty() {
@@ -156,6 +150,7 @@ impl ClusterTask {
         let version = |_: &MqttUser| Some(self.permissions.compilations().to_string());
         let read = |user: &MqttUser, reason| self.certificates_of_user(&user.key(), reason);
         known.hold(&self.desired.users, version, read);
+        known.orphaned = self.orphans.holds();
         self.revocations = known;
         let Some(input) = self.revocations.due_crl(spec, authority, now()) else { return };
         let before = std::fs::read_to_string(&path).unwrap_or_default();
