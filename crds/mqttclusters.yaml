@@ -63,7 +63,7 @@ spec:
               description: "A cluster of MQTT brokers."
               properties:
                 allowedNamespaces:
-                  description: "Other namespaces whose MqttUsers and MqttAcls may refer to this cluster; default: none.\nRemoving one disconnects its clients and deletes their sessions."
+                  description: "Other namespaces whose MqttUsers and MqttAcls may refer to this cluster; default: none.\nRemoving one disconnects its clients and orphans their sessions."
                   items:
                     description: "A namespace whose MqttUsers and MqttAcls may refer to the cluster."
                     properties:

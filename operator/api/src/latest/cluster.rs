@@ -137,7 +137,7 @@ pub struct MqttClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_accounts: Option<ServiceAccounts>,
     /// Other namespaces whose MqttUsers and MqttAcls may refer to this cluster; default: none.
-    /// Removing one disconnects its clients and deletes their sessions.
+    /// Removing one disconnects its clients and orphans their sessions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
