@@ -8,7 +8,8 @@ pub const REWRITES: [(&str, &str); 2] = [("old/#", "$1"), ("m/old/#", "m/$1")];
 pub const MOUNTS: [&str; 2] = ["", "m/"];
 /// The topics below each mount point.
 pub const TOPICS: [&str; 6] = ["a/a", "a/b", "ann/a", "ann/b", "$x/a", "$x/b"];
-const ACTIONS: [&str; 5] = ["Publish", "Receive", "Subscribe", "Unsubscribe", "Replay"];
+/// The actions of an MqttAcl.
+pub const ACTIONS: [&str; 5] = ["Publish", "Receive", "Subscribe", "Unsubscribe", "Replay"];
 
 /// A linear congruential generator with its seed.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl Generator {
         let (actions, topic) = (ACTIONS.into(), self.pick(&["#", "#", "+/#", "$x/#"]).to_owned());
         acls[1].push(Rule { allows: true, is_literal: false, actions, topic, priority: 0 });
         let defaults = ACTIONS[..4].iter().copied().filter(|_| self.pick(&[true, false])).collect();
-        Reference { acls, defaults }
+        Reference { acls: acls.into(), defaults }
     }
 
     fn rule(&mut self) -> Rule {
@@ -66,19 +67,26 @@ impl Generator {
     }
 }
 
+/// A rule of an MqttAcl, with one topic filter.
 #[derive(Debug)]
-struct Rule {
-    allows: bool,
-    is_literal: bool,
-    actions: Vec<&'static str>,
-    topic: String,
-    priority: i32,
+pub struct Rule {
+    /// Whether its effect is `Allow`.
+    pub allows: bool,
+    /// Whether it has `match: Literal`.
+    pub is_literal: bool,
+    /// Some of the [`ACTIONS`].
+    pub actions: Vec<&'static str>,
+    /// The topic filter.
+    pub topic: String,
+    /// Its precedence within the MqttAcl.
+    pub priority: i32,
 }
 
 /// The policy, and the authoriser.
 #[derive(Debug)]
 pub struct Reference {
-    acls: [Vec<Rule>; 2],
+    /// The rules of each MqttAcl, in evaluation order.
+    pub acls: Vec<Vec<Rule>>,
     /// The actions that are allowed where no rule matches.
     pub defaults: Vec<&'static str>,
 }
@@ -104,7 +112,7 @@ impl Reference {
         self.allows(action, &real) && (!needs_replay || self.allows("Replay", &real))
     }
 
-    /// The MqttAcls in YAML.
+    /// The two generated MqttAcls in YAML.
     pub fn manifests(&self) -> [String; 2] {
         let rule = |Rule { allows, is_literal, actions, topic, priority }: &Rule| {
             let effect = if *allows { "Allow" } else { "Deny" };

@@ -34,20 +34,20 @@ pub(super) fn nested(depth: usize) -> Value {
 }
 
 /// A field of a schema, and extreme values that its own rules admit. `0` is the key of a list's item.
-struct Field {
-    path: Vec<String>,
-    values: Vec<Value>,
+pub(crate) struct Field {
+    pub(crate) path: Vec<String>,
+    pub(crate) values: Vec<Value>,
 }
 
-struct Generator {
-    kind: &'static Kind,
-    schema: Value,
+pub(crate) struct Generator {
+    pub(crate) kind: &'static Kind,
+    pub(crate) schema: Value,
     /// Valid objects to start from, smallest first.
     examples: Vec<Value>,
-    fields: Vec<Field>,
+    pub(crate) fields: Vec<Field>,
 }
 
-static GENERATORS: LazyLock<Vec<Generator>> = LazyLock::new(|| {
+pub(crate) static GENERATORS: LazyLock<Vec<Generator>> = LazyLock::new(|| {
     let examples = include_str!("../../api/tests/manifests/admitted.yaml");
     let examples: Vec<Value> = serde_yaml::from_str(examples).expect("YAML");
     let mut texts = HashMap::new();
@@ -95,7 +95,7 @@ fn fields(schema: &Value, path: &[String], texts: &mut HashMap<Value, Vec<Value>
     all
 }
 
-fn child<'a>(schema: &'a Value, key: &str) -> &'a Value {
+pub(crate) fn child<'a>(schema: &'a Value, key: &str) -> &'a Value {
     let unnamed = if key == "0" { "items" } else { "additionalProperties" };
     schema["properties"].get(key).unwrap_or(&schema[unnamed])
 }
@@ -134,14 +134,14 @@ fn set(object: &mut Value, schema: &Value, path: &[String], value: &Value) {
     set(inner, child(schema, key), rest, value);
 }
 
-fn pick<T>(items: &[T], seed: impl Hash) -> Option<&T> {
+pub(crate) fn pick<T>(items: &[T], seed: impl Hash) -> Option<&T> {
     let mut hasher = DefaultHasher::new();
     seed.hash(&mut hasher);
     items.get((hasher.finish() as usize).checked_rem(items.len())?)
 }
 
 impl Generator {
-    fn with(&self, object: &Value, field: &Field, value: &Value) -> Value {
+    pub(crate) fn with(&self, object: &Value, field: &Field, value: &Value) -> Value {
         let mut object = object.clone();
         set(&mut object, &self.schema, &field.path, value);
         object

@@ -33,7 +33,7 @@ mod device_keys;
 mod enrolment;
 mod expiry;
 mod extensions;
-mod generated;
+pub(crate) mod generated;
 mod handover;
 mod identity_providers;
 mod idle;

@@ -29,3 +29,4 @@ mod rollout;
 mod rotation;
 mod schemas;
 mod teams;
+mod undo;
