@@ -222,6 +222,7 @@ async fn restore(
     if context.meta.status().phase != RaftPhase::Uninitialised {
         return Err(has_state());
     }
+    let awaits_policy = request.headers().contains_key(path::AWAIT_POLICY_HEADER);
     let (header, content) = receive(&context, options.allow_foreign, request).await?;
     let (index, term) = (header.log_index, header.log_term);
     let checked = spawn_blocking(move || CheckedState::check(index, term, content));
@@ -234,7 +235,8 @@ async fn restore(
         "bootstrapping the cluster from a backup"
     );
     let meta = context.meta.clone();
-    let founded = tokio::spawn(async move { meta.restore(state).await }).await;
+    let founded =
+        tokio::spawn(async move { meta.restore(state.awaiting_policy(awaits_policy)).await }).await;
     let founded = founded.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?;
     let founded = founded.map_err(|error| match error {
         MembershipError::AlreadyInitialised => has_state(),

@@ -84,6 +84,12 @@ impl Worker {
         let serial = policy.serial();
         self.shared.tls.revoked().follow(&policy);
         self.enforcing.policy.replace(Some(Arc::clone(&policy)));
+        if policy.is_provisional() {
+            self.enforcing.covered.take();
+            if self.id().0 == 0 {
+                tracing::info!("logins wait until the operator has replaced the restored policy");
+            }
+        }
         self.engine.borrow_mut().begin_policy(self.now(), policy);
         let is_going_on = self.continue_enforcing();
         let is_first = {
@@ -137,11 +143,22 @@ impl Worker {
             covered.admits(username, client_id).is_ok()
                 && policy.borrow().as_ref().zip(username).is_none_or(has_same_roles)
         };
-        if self.has_validators() || covered.borrow().as_ref().is_some_and(is_known) {
+        if self.admits_all() || covered.borrow().as_ref().is_some_and(is_known) {
             return answer(self);
         }
-        logins.borrow_mut().retain(|it| self.socket(it.0).is_some());
-        logins.borrow_mut().push((connection, Box::new(answer)));
+        let mut logins = logins.borrow_mut();
+        if logins.len() == logins.capacity() {
+            logins.retain(|it| self.socket(it.0).is_some());
+            let waiting = logins.len();
+            logins.reserve(waiting);
+        }
+        logins.push((connection, Box::new(answer)));
+    }
+
+    /// Whether no login has to wait. A backup's policy may lack schemas that were applied with it.
+    fn admits_all(&self) -> bool {
+        self.has_validators()
+            && !self.enforcing.policy.borrow().as_ref().is_some_and(|it| it.is_provisional())
     }
 
     /// Whether the newest policy's schemas and extensions are active.
@@ -155,9 +172,11 @@ impl Worker {
 
     fn report_if_checked(&self) {
         let Enforcing { swept, policy, covered, logins, .. } = &self.enforcing;
-        if self.has_validators() {
+        if self.admits_all() {
             covered.replace(policy.borrow().clone());
             logins.take().into_iter().for_each(|(_, answer)| answer(self));
+        }
+        if self.has_validators() {
             for serial in swept.take() {
                 self.hub.push(ToHub::PolicyEnforced { worker: self.id(), serial });
             }

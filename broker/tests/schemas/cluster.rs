@@ -14,9 +14,10 @@ use super::{BAD, GOOD, TEMPERATURE, TOO_HOT, assert_holds, assert_passes, assert
 use crate::console::ask;
 use crate::console::clients::resume;
 use crate::support::broker::Broker;
-use crate::support::client::{DISCONNECT, PUBACK, PUBLISH, publish_qos1};
+use crate::support::client::{CONNACK, Client, DISCONNECT, PUBACK, PUBLISH, connect, publish_qos1};
 use crate::support::eventually;
 use crate::support::node::policy;
+use crate::support::process::connection;
 
 /// A schema for the topic of its name.
 fn record(name: &str, source: &str, on_failure: &Value) -> Record {
@@ -208,14 +209,17 @@ fn a_record_that_does_not_compile_lets_no_bad_message_through_before_or_after_a_
     assert_passes(&mut pump, "other", BAD);
 }
 
+/// These take longer to compile than a restored broker takes to elect itself.
+fn slow_schemas() -> impl Iterator<Item = Record> {
+    let field = |n| (format!("f{n}"), json!({"pattern": format!("^\\w{{1,3}}{n}$")}));
+    let slow = json!({"properties": serde_json::Map::from_iter((0..10).map(field))}).to_string();
+    (0..20).map(move |n| record(&format!("a{n}"), &slow, &json!({})))
+}
+
 #[test]
 fn after_a_restore_the_first_client_meets_the_schemas_and_flagged_messages_are_kept() {
     let before = Broker::cluster(1);
-    // These take longer to compile than a restored broker takes to elect itself.
-    let field = |n| (format!("f{n}"), json!({"pattern": format!("^\\w{{1,3}}{n}$")}));
-    let slow = json!({"properties": serde_json::Map::from_iter((0..10).map(field))}).to_string();
-    let slow = (0..20).map(|n| record(&format!("a{n}"), &slow, &json!({})));
-    let records = slow.chain([schema("flag", "flag"), schema("t", "refuse")]);
+    let records = slow_schemas().chain([schema("flag", "flag"), schema("t", "refuse")]);
     set(&before, &policy(&["pump"]), records.collect());
     until_all(&before, 22, Running);
     assert_passes(&mut before[0].plain("pump"), "flag", BAD);
@@ -227,4 +231,33 @@ fn after_a_restore_the_first_client_meets_the_schemas_and_flagged_messages_are_k
     let mut pump = eventually("it serves", || next.try_log_in("pump", "pump"));
     assert_refused(&mut pump, "t", BAD, TOO_HOT);
     flagged(&next, 1);
+}
+
+#[test]
+fn after_the_operators_restore_a_login_waits_for_the_schemas_that_the_backup_lacks() {
+    let before = Broker::cluster(1);
+    before[0].until_feature_level(6);
+    let (_, backup) = before[0].call_bytes("GET", path::BACKUP, b"");
+    let next = Broker::start();
+    let upload = connection(next.process.admin, &next.administrator)
+        .unwrap()
+        .with_header(path::AWAIT_POLICY_HEADER, "1");
+    assert_eq!(upload.once("POST", path::RESTORE, &backup).unwrap().status(), 200);
+    let mut pump =
+        eventually("it listens", || Client::try_plain(next.process.listener("plain")).ok());
+    pump.send(
+        &[connect("pump", Some("pump"), b"secret", true), publish_qos1("t", BAD, false)].concat(),
+    );
+
+    let archived = policy(&["pump"]);
+    let restored = archived.apply(&archived.set_provisional(true).unwrap()).unwrap();
+    let removals = restored.set_provisional(false).unwrap().removals;
+    let change =
+        restored.change(slow_schemas().chain([schema("t", "refuse")]).collect(), removals).unwrap();
+    assert_eq!(
+        next.call("POST", path::POLICY_CHANGES, &serde_json::to_string(&change).unwrap()).0,
+        200
+    );
+    assert_eq!(pump.expect(CONNACK).body[1], 0);
+    assert_eq!(pump.expect(PUBACK).body.get(2), Some(&0x99));
 }

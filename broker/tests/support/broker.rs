@@ -25,7 +25,7 @@ pub(crate) struct Broker {
     pub(crate) pki: Arc<Pki>,
     pub(crate) raw: RawConfig,
     name: String,
-    administrator: Arc<ClientConfig>,
+    pub(crate) administrator: Arc<ClientConfig>,
     _dir: Arc<tempfile::TempDir>,
 }
 

@@ -89,7 +89,9 @@ impl HttpsAdmin {
             sent.send_modify(|bytes| *bytes += piece.as_ref().map_or(0, Bytes::len) as u64);
             piece.map(Frame::data)
         });
-        let request = question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
+        let mut request =
+            question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
+        request.headers_mut().insert(path::AWAIT_POLICY_HEADER, 1.into());
         let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
         let answered = async {
             let response = question.send(&mut connection, request).await?;

@@ -11,6 +11,7 @@ use broker_core::cluster_state::{
 };
 use broker_core::message_store::{FileRange, MessageStore};
 use broker_core::state::LogGap;
+use broker_policy::Policy;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{EntryPayload, Membership, RaftLogReader as _};
 
@@ -132,6 +133,8 @@ pub struct CheckedState {
     log_term: u64,
     content: FileRange,
     is_latest: bool,
+    policy: Policy,
+    awaits_policy: bool,
 }
 
 impl CheckedState {
@@ -143,8 +146,14 @@ impl CheckedState {
         if log_index.max(log_term) > LOG_NUMBER_MAX {
             return Err(CheckError::OutOfRange { log_index, log_term });
         }
-        StateSnapshot::read(&content)?;
-        Ok(Self { log_index, log_term, content, is_latest: false })
+        let policy = StateSnapshot::read(&content)?.policy().clone();
+        Ok(Self { log_index, log_term, content, is_latest: false, policy, awaits_policy: false })
+    }
+
+    /// Sets whether logins wait until the operator has replaced the backup's policy.
+    #[must_use]
+    pub fn awaiting_policy(self, awaits_policy: bool) -> Self {
+        Self { awaits_policy, ..self }
     }
 
     /// Declares that no client has seen a later state, so that QoS 2 exchanges continue unchanged.
@@ -220,7 +229,8 @@ impl<E: Environment> RaftGroup<E> {
         if !self.log.is_pristine() {
             return Err(MembershipError::AlreadyInitialised);
         }
-        let CheckedState { log_index, log_term, content, is_latest } = restored;
+        let CheckedState { log_index, log_term, content, is_latest, policy, awaits_policy } =
+            restored;
         let this = self.links.node_id().0;
         let last_log_id = LogId::from_form(LogIdForm::new(log_term, log_index));
         let last_log_id = last_log_id.map_err(stopped)?;
@@ -240,7 +250,14 @@ impl<E: Environment> RaftGroup<E> {
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped)?;
         let marker = self.rewind_marker(self.level.highest).filter(|_| !is_latest);
-        let last = self.append_as_leader(log_term, Some(last_log_id), Vec::from_iter(marker));
+        let mark = policy
+            .set_provisional(awaits_policy)
+            .and_then(|it| self.entry_of(&Command::ApplyPolicy(it)));
+        let last = self.append_as_leader(
+            log_term,
+            Some(last_log_id),
+            marker.into_iter().chain(mark).collect(),
+        );
         let last = last.await;
         self.raft.runtime_config().elect(true);
         self.lead_after(last?).await
@@ -248,9 +265,15 @@ impl<E: Environment> RaftGroup<E> {
 
     /// The entry that must precede all clients' operations after history was lost.
     pub(super) fn rewind_marker(&self, feature_level: u16) -> Option<Payload> {
-        let command = Command::LogGap(LogGap::Rewound).encode().ok()?;
-        let batch = CommandBatch::new(self.level.retained_limits, [&command]);
-        Feature::LogGaps.is_in(feature_level).then_some(EntryPayload::Normal(batch))
+        self.entry_of(&Command::LogGap(LogGap::Rewound))
+            .filter(|_| Feature::LogGaps.is_in(feature_level))
+    }
+
+    fn entry_of(&self, command: &Command) -> Option<Payload> {
+        Some(EntryPayload::Normal(CommandBatch::new(
+            self.level.retained_limits,
+            [&command.encode().ok()?],
+        )))
     }
 
     /// Appends entries as if a leader of `term` had sent them. Returns the last index.

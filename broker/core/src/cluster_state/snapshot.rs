@@ -187,6 +187,12 @@ impl StateSnapshot {
         &self.sessions
     }
 
+    /// The policy.
+    #[must_use]
+    pub const fn policy(&self) -> &Policy {
+        &self.records.policy
+    }
+
     /// Whether [`Self::write_local`] writes links in place of messages.
     #[must_use]
     pub const fn has_links(&self) -> bool {

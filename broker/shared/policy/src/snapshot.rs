@@ -13,6 +13,10 @@ use crate::record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, R
 use crate::scram::ScramCost;
 use crate::team::Quotas;
 
+/// An empty role that marks a policy as provisional. The operator's first push removes it, like any
+/// undeclared record, after it has added and replaced all others.
+const PROVISIONAL_ROLE: &str = "$restored";
+
 /// An immutable policy. Cloning it or applying a change is cheap, because unchanged records and
 /// compiled rule sets are shared.
 #[derive(Debug, Clone, Default)]
@@ -111,6 +115,22 @@ impl Policy {
         removals: Vec<RecordKey>,
     ) -> Result<PolicyChange, InvalidRecord> {
         self.declared().change(upserts, removals)
+    }
+
+    /// Whether it comes from a backup, and the operator has yet to replace it.
+    pub fn is_provisional(&self) -> bool {
+        self.role(PROVISIONAL_ROLE).is_some()
+            && self.declared().get(&RecordKey::role(PROVISIONAL_ROLE)).is_some()
+    }
+
+    /// The change that sets [`Self::is_provisional`], if one is needed.
+    pub fn set_provisional(&self, is_provisional: bool) -> Option<PolicyChange> {
+        let marker = Record::Role(Role::new(PROVISIONAL_ROLE));
+        match (self.is_provisional(), is_provisional) {
+            (false, true) => self.change(vec![marker], Vec::new()).ok(),
+            (true, false) => self.change(Vec::new(), vec![marker.key()]).ok(),
+            _ => None,
+        }
     }
 
     /// The records of the operator, or of a stand-alone broker's files.
