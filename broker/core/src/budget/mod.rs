@@ -20,7 +20,7 @@ pub const SUBSCRIPTION_BYTES: u64 = 256;
 
 /// The first allowance is the limit divided by this.
 const SMALL: u64 = 16;
-/// A team's connected client can always queue the team's limit divided by this.
+/// A very small owner has less than the limit divided by this.
 const TINY: u64 = 1_024;
 /// A reserve is used in this many equal steps, each of which halves the allowance.
 const STEPS: u64 = 16;
@@ -76,9 +76,23 @@ impl Sub for Load {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reserve {
     /// An eighth of the limit. Client IDs cost nothing, so one application can use it up.
-    Common = 8,
-    /// From there to half of the limit, for connected sessions and for users.
-    Last = 2,
+    Common,
+    /// For the offline queues of very small users. It ends before it would lower the allowance of `Last`.
+    Offline,
+    /// From an eighth to half of the limit, for connected sessions and for users.
+    Last,
+}
+
+impl Reserve {
+    /// How far beyond a limit it begins and ends.
+    const fn bounds(self, limit: u64) -> (u64, u64) {
+        let (eighth, half) = (limit / 8, limit / 2);
+        match self {
+            Self::Common => (0, eighth),
+            Self::Offline => (eighth, eighth + (half - eighth) / STEPS),
+            Self::Last => (eighth, half),
+        }
+    }
 }
 
 /// A shared limit and its use, including the item that asks for admission. The default admits all.
@@ -174,7 +188,7 @@ impl Budget {
 
     /// The bytes that are used beyond the limit and all reserves.
     pub(crate) const fn excess_bytes(&self) -> u64 {
-        let reserve = self.limit.bytes / Reserve::Last as u64;
+        let reserve = Reserve::Last.bounds(self.limit.bytes).1;
         self.used.bytes.saturating_sub(self.limit.bytes.saturating_add(reserve))
     }
 
@@ -190,9 +204,10 @@ fn allowance(used: u64, limit: u64, reserve: Reserve) -> u64 {
     if used <= limit {
         return u64::MAX;
     }
-    let start = if reserve == Reserve::Last { limit / Reserve::Common as u64 } else { 0 };
-    let step_size = ((limit / reserve as u64 - start) / STEPS).max(1);
+    let (start, end) = reserve.bounds(limit);
+    let step_size = ((end - start) / STEPS).max(1);
     match (used - limit).saturating_sub(start) / step_size {
+        step @ ..STEPS if reserve == Reserve::Offline => (limit / TINY) >> step,
         step @ ..STEPS => (limit / SMALL) >> step,
         _ => 0,
     }
@@ -221,33 +236,40 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn greedy_owners_reach_the_limit_and_stay_within_the_reserve(
-                count in 0..5_000_u64,
-                bytes in 0..1_000_000_u64,
-                size in 1..2_000_u64,
-                owners in 1..3_000_usize,
-                reserve in prop_oneof![Just(Reserve::Common), Just(Reserve::Last)],
-            ) {
-                let limit = Load { count, bytes };
-                let used = fill(&mut vec![Load::default(); owners], size, limit, reserve);
-                prop_assert!(used.count >= count || used.bytes + size > bytes);
-                prop_assert!(used.count <= count + count / reserve as u64);
-                prop_assert!(used.bytes <= bytes + bytes / reserve as u64);
-            }
-
-            #[test]
-            fn no_number_of_offline_queues_shuts_out_a_connected_one(
-                size in 1..100_000_u64,
-                owners in 1..20_000_usize,
-            ) {
-                let limit = Load { count: 16_384, bytes: 16 << 20 };
-                let used = fill(&mut vec![Load::default(); owners], size, limit, Reserve::Common);
-                let budget = Budget { used: used + Load::one(1 << 16), limit };
-                let queue = Load { count: 50, bytes: 50_000 };
-    prop_assert!(budget.admits_queued(queue, 1 << 16, true));
-            }
+        #[test]
+        fn greedy_owners_reach_the_limit_and_stay_within_the_reserve(
+            count in 0..5_000_u64,
+            bytes in 0..1_000_000_u64,
+            size in 1..2_000_u64,
+            owners in 1..3_000_usize,
+            reserve in prop_oneof![Just(Reserve::Common), Just(Reserve::Last)],
+        ) {
+            let limit = Load { count, bytes };
+            let used = fill(&mut vec![Load::default(); owners], size, limit, reserve);
+            prop_assert!(used.count >= count || used.bytes + size > bytes);
+            prop_assert!(used.count <= count + reserve.bounds(count).1);
+            prop_assert!(used.bytes <= bytes + reserve.bounds(bytes).1);
         }
+
+        #[test]
+        fn no_number_of_offline_queues_shuts_out_a_connected_one(
+            size in 1..100_000_u64,
+            owners in 1..20_000_usize,
+        ) {
+            let limit = Load { count: 16_384, bytes: 16 << 20 };
+            let used = fill(&mut vec![Load::default(); owners], size, limit, Reserve::Common);
+            let budget = Budget { used: used + Load::one(1 << 16), limit };
+            let queue = Load { count: 50, bytes: 50_000 };
+            prop_assert!(budget.admits_queued(queue, 1 << 16, true));
+        }
+    }
+
+    #[test]
+    fn long_offline_queues_with_a_user_each_leave_the_reserve_to_short_ones() {
+        let limit = Load { count: 1 << 20, bytes: 1 << 30 };
+        let used = fill(&mut [Load::default(); 100], 10_000, limit, Reserve::Offline);
+        assert!(Budget { used, limit }.admits_queued(Load::one(1 << 20), 100, false));
+    }
 
     #[test]
     fn beyond_the_limit_the_largest_owners_are_refused_first() {

@@ -118,6 +118,12 @@ impl Owners {
             || budget.admits(self.held(Key::Name(owner.user)) + item, Reserve::Last)
     }
 
+    /// Whether an offline queue may have this size, because its user would be small even if all
+    /// its sessions, which `self` counts, held as much.
+    pub(crate) fn admits_offline(&self, budget: &Budget, owner: Owner, queue: Load) -> bool {
+        budget.admits(queue.times(self.held(Key::Name(owner.user)).count.max(1)), Reserve::Offline)
+    }
+
     /// Like [`Self::admits`], for the result of [`Owner::of_single`].
     pub(crate) fn admits_single(&self, budget: &Budget, owner: Owner, item: Load) -> bool {
         budget.is_within_limit()

@@ -163,7 +163,7 @@ impl<'a> Applier<'a> {
             self.store.congested_at.store(self.now.0, Ordering::Relaxed);
         }
         self.store.publish_totals(&self.control);
-        self.store.note_crowding(&self.batch_limits, &self.control.queues.teams.of_batch);
+        self.store.note_crowding(&self.batch_limits, &self.control);
         self.store.streams().end_batch();
         self.control.woken.drain(..).for_each(std::task::Waker::wake);
         if let Some(proposer) = self.control.proposers.get_mut(&self.origin.node) {

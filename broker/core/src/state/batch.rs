@@ -136,7 +136,7 @@ impl SessionBatch {
     /// Encodes the header. Returns `None` on failure, which never occurs in practice.
     pub(crate) fn header(&self) -> Option<Vec<u8>> {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
-        let mut bytes = postcard::to_stdvec(&header).ok()?;
+        let mut bytes = postcard::to_extend(&header, Vec::with_capacity(128)).ok()?;
         bytes.extend(self.limits.refuses.then_some(REFUSES));
         bytes.extend(STRATEGIES.iter().find(|it| it.1 == self.limits.strategy).map(|it| it.0));
         match self.limits.payload_bytes {

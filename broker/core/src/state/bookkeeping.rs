@@ -13,7 +13,7 @@ use super::sessions::queue_ledger::QueueLedger;
 use super::sessions::record::SessionRecord;
 use super::sessions::subscription_index::IndexEntry;
 use super::{OperationOutcome, SessionHolder};
-use crate::budget::{Load, Owners};
+use crate::budget::Load;
 use crate::topic::is_shared;
 use crate::types::NodeId;
 
@@ -98,8 +98,6 @@ pub(super) struct Bookkeeping {
     pub(super) downtime: Downtime,
     pub(super) totals: SessionTotals,
     pub(super) queues: QueueLedger,
-    /// The number of sessions of each user.
-    pub(super) users: Owners,
     /// Sessions whose clients are connected, by process.
     pub(super) held: BTreeMap<(NodeId, u64), u64>,
     /// Members of feeds that are woken at the end of the batch.
@@ -149,7 +147,7 @@ impl Bookkeeping {
     /// Adds a session to the totals.
     pub(super) fn enter(&mut self, record: &SessionRecord) {
         self.totals.sessions += 1;
-        self.users.add(record.owner(), Load::one(0));
+        self.queues.users.add(record.owner(), Load::one(0));
         self.hold(record.holder);
         if record.holder.is_none() {
             self.goes_away(record);

@@ -227,7 +227,8 @@ impl<'a> Applier<'a> {
             is_shared,
             ..Incoming::addressed(message, &limits, self.context.log_index, self.now)
         };
-        if self.lacks_room_for(bytes) {
+        let is_spent = self.payload_bytes.map(|_| limits.budget.is_spent());
+        if is_spent.unwrap_or_else(|| self.lacks_room_for(bytes)) {
             kept.full = 1;
         } else {
             if shards != 0 {

@@ -176,13 +176,10 @@ impl Applier<'_> {
         bytes: u64,
         limits: &SessionLimits,
     ) -> bool {
-        shard
-            .table
-            .at(slot)
-            .is_none_or(|it| it.has_room(bytes, limits, &self.control.queues.teams.of_batch))
+        shard.table.at(slot).is_none_or(|it| it.has_room(bytes, limits, &self.control.queues))
             || shard.table.at_mut(slot).is_some_and(|record| {
                 record.drop_expired(self.now, limits, &mut self.control.queues, &mut self.applied);
-                record.has_room(bytes, limits, &self.control.queues.teams.of_batch)
+                record.has_room(bytes, limits, &self.control.queues)
             })
     }
 }

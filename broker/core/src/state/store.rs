@@ -40,6 +40,7 @@ pub struct ReplicatedState {
     pub(super) congested_at: AtomicU64,
     /// Whether a queue may be near its allowance of a shared limit.
     pub(super) is_crowded: AtomicBool,
+    pub(super) has_broadcast_backlog: AtomicBool,
     control: Mutex<Bookkeeping>,
     pub(super) coverage: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
@@ -84,6 +85,7 @@ impl ReplicatedState {
             has_unvalidated: AtomicBool::default(),
             congested_at: AtomicU64::default(),
             is_crowded: AtomicBool::default(),
+            has_broadcast_backlog: AtomicBool::default(),
             control: Mutex::default(),
             coverage: Mutex::default(),
             wills: WillStore::default(),
@@ -308,6 +310,7 @@ impl ReplicatedState {
         };
         self.queued_messages.store(control.queues.queued.count, Ordering::Relaxed);
         self.queued_bytes.store(bytes, Ordering::Relaxed);
+        self.has_broadcast_backlog.store(control.broadcasts.is_half_full(), Ordering::Relaxed);
         self.has_unvalidated.store(!control.delayed.unjudged().is_empty(), Ordering::Release);
     }
 
@@ -375,7 +378,7 @@ impl ReplicatedState {
         self.consumers.lock().session_ended(client_id);
         lock(&self.sessions.windows).take(&record.client_id);
         control.totals.sessions -= 1;
-        control.users.remove(record.owner(), Load::one(0));
+        control.queues.users.remove(record.owner(), Load::one(0));
         control.let_go(record.holder);
         if record.holder.is_none() {
             control.comes_back(&record);

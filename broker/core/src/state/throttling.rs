@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::bookkeeping::Bookkeeping;
+use super::sessions::batched_fan_out::BROADCASTS_MAX;
 use super::sessions::record::SessionRecord;
-use super::{
-    DurableRoute, Pick, ReplicatedState, SessionKey, SessionLimits, SessionStore, TeamUses, lock,
-};
+use super::{DurableRoute, Pick, ReplicatedState, SessionKey, SessionLimits, SessionStore, lock};
 use crate::budget::{Budget, Load};
 use crate::types::{ClientId, Millis};
 
 /// How long publishers wait for a connected subscriber that accepts nothing.
 const CONGESTION_MILLIS: u64 = 15_000;
+/// Maximum connected members of a group that decide whether publishers wait, and maximum groups.
+const MEMBERS_MAX: usize = 17;
 /// Publishers do not wait for a topic with more subscriptions.
-const SUBSCRIPTIONS_MAX: u64 = 16;
-/// The same near a shared limit, where a connected subscriber counts among offline ones.
-const CROWDED_SUBSCRIPTIONS_MAX: u64 = 1_024;
+const SUBSCRIPTIONS_MAX: u64 = 1_024;
 /// Maximum sessions whose progress is tracked.
 const AWAITED_MAX: usize = 16_384;
 
@@ -34,7 +34,8 @@ impl ReplicatedState {
         now.0 < self.congested_at.load(Ordering::Relaxed) + CONGESTION_MILLIS
     }
 
-    /// Whether a queue may be near its allowance of the total limit or of a team's quota.
+    /// Whether a queue may be near its allowance of the total limit or of a team's quota, or
+    /// broadcasts are near theirs.
     #[inline]
     pub(crate) fn is_crowded(&self) -> bool {
         self.is_crowded.load(Ordering::Relaxed)
@@ -42,14 +43,22 @@ impl ReplicatedState {
 
     /// Updates [`Self::is_crowded`] after a batch.
     #[inline]
-    pub(super) fn note_crowding(&self, limits: &SessionLimits, teams: &TeamUses) {
+    pub(super) fn note_crowding(&self, limits: &SessionLimits, control: &Bookkeeping) {
+        let teams = &control.queues.teams.of_batch;
         let count = limits.messages_max.saturating_add(limits.in_flight_max);
         let (longest, limit) = (Load { count, bytes: limits.bytes_max }, limits.total());
         let is_crowded = limits.payload_bytes.is_some()
             && (Budget { used: self.queue_use(), limit }.may_be_crowded(longest)
                 || !teams.is_empty()
                     && teams.values().any(|it| it.budget(0, limit).may_be_crowded(longest)));
-        self.is_crowded.store(is_crowded, Ordering::Relaxed);
+        self.is_crowded.store(is_crowded || control.broadcasts.is_half_full(), Ordering::Relaxed);
+    }
+
+    /// Whether many broadcasts are pending, and a message on this topic could become another.
+    pub(crate) fn awaits_broadcasts(&self, topic: &str) -> bool {
+        self.has_broadcast_backlog.load(Ordering::Relaxed)
+            && self.sessions.read_index().matching(topic, 0, &mut Vec::new())
+                > self.at_once / BROADCASTS_MAX as u64
     }
 
     /// Whether a topic has a durable subscriber that keeps up, but is near its allowance of a shared
@@ -73,10 +82,7 @@ impl ReplicatedState {
                         .is_some_and(|it| it.budget(more.bytes, limit).is_team_crowded_by(queue)),
             )
         };
-        let mut matched = Vec::new();
-        sessions.read_index().matching(topic, CROWDED_SUBSCRIPTIONS_MAX, &mut matched);
-        let mut places = matched.iter().map(|it| it.place);
-        places.any(|it| crowds(sessions.shard_at(it.shard()).table.at(it.slot())) == Some(true))
+        sessions.map_subscribers(topic, |it| crowds(Some(it))).1.any(|it| it)
             || sessions.members_by_group(topic).iter().any(|members| {
                 // Any member may get the message, so it is pending for each.
                 let ids = members.iter().map(ClientId::as_str);
@@ -105,7 +111,20 @@ impl SessionStore {
         known.waited_millis >= CONGESTION_MILLIS
     }
 
-    /// Whether a topic has durable subscribers, which are all connected and have reached a limit.
+    /// The number of a topic's durable subscriptions, and the results of a test on their sessions.
+    /// Beyond [`SUBSCRIPTIONS_MAX`], only some are tested.
+    fn map_subscribers(
+        &self,
+        topic: &str,
+        mut test: impl FnMut(&Arc<SessionRecord>) -> Option<bool>,
+    ) -> (u64, impl Iterator<Item = bool>) {
+        let mut matched = Vec::new();
+        let count = self.read_index().matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
+        let places = matched.into_iter().map(|it| it.place);
+        (count, places.filter_map(move |it| test(self.shard_at(it.shard()).table.at(it.slot())?)))
+    }
+
+    /// Whether a topic has connected durable subscribers, which have all reached a limit.
     /// Group members count only if it has no others.
     /// A publisher never waits for itself, because its acknowledgements would wait too.
     pub(crate) fn are_all_behind(
@@ -117,37 +136,35 @@ impl SessionStore {
         bytes: u64,
     ) -> bool {
         let is_behind = |record: &Arc<SessionRecord>| {
-            record.holder.is_some()
-                && record.client_id != *publisher
+            record.client_id != *publisher
                 && (record.messages >= messages || record.bytes > bytes)
                 && !self.is_hung(now, record)
         };
-        let mut matched = Vec::new();
-        let count = self.read_index().matching(topic, SUBSCRIPTIONS_MAX, &mut matched);
-        if count > 0 {
-            return count <= SUBSCRIPTIONS_MAX
-                && matched.iter().all(|it| {
-                    self.shard_at(it.place.shard()).table.at(it.place.slot()).is_some_and(is_behind)
-                });
+        let (count, mut connected) =
+            self.map_subscribers(topic, |it| it.holder.map(|_| is_behind(it)));
+        if count > SUBSCRIPTIONS_MAX {
+            return false;
+        }
+        if let Some(first) = connected.next() {
+            return first && connected.all(|it| it);
         }
         let members = self.members_by_group(topic).concat();
-        (1..=SUBSCRIPTIONS_MAX).contains(&(members.len() as u64))
+        (1..MEMBERS_MAX).contains(&members.len())
             && members
                 .iter()
                 .all(|id| self.shard(id.as_str()).get(id.as_str()).is_some_and(is_behind))
     }
 
-    /// The connected members of each group of a topic, up to one more than [`SUBSCRIPTIONS_MAX`].
+    /// The connected members of each group of a topic, up to [`MEMBERS_MAX`].
     fn members_by_group(&self, topic: &str) -> Vec<Vec<SessionKey>> {
-        const COUNT: usize = SUBSCRIPTIONS_MAX as usize + 1;
         let (index, mut route) = (self.read_index(), DurableRoute::default());
         index.route(topic, &mut route);
         let groups = route.groups.iter().filter_map(|it| index.groups.get(&it.key));
         let members = groups.map(|group| {
             Vec::from_iter(
-                group.candidates(Pick::Next, None, true).take(COUNT).map(|it| it.0.clone()),
+                group.candidates(Pick::Next, None, true).take(MEMBERS_MAX).map(|it| it.0.clone()),
             )
         });
-        members.filter(|it| !it.is_empty()).take(COUNT).collect()
+        members.filter(|it| !it.is_empty()).take(MEMBERS_MAX).collect()
     }
 }

@@ -103,18 +103,19 @@ impl Engine {
         let (limits, mut subscribers) = (&self.config.sessions, Vec::new());
         let limit =
             Load { count: limits.queued_messages_total_max, bytes: limits.durable_bytes_max };
-        let is_crowded = store.has_awaited_subscriber(now, publish.topic, limit, |client_id| {
-            subscribers.push(client_id.clone());
-            // Every other engine may have as much.
-            self.durable.backlog.pending(client_id).times(self.config.budgets.queues.accounts())
-        });
+        let is_crowded = store.awaits_broadcasts(publish.topic)
+            || store.has_awaited_subscriber(now, publish.topic, limit, |client_id| {
+                subscribers.push(client_id.clone());
+                // Every other engine may have as much.
+                self.durable.backlog.pending(client_id).times(self.config.budgets.queues.accounts())
+            });
         if !is_crowded {
             self.durable.backlog.add_pending(subscribers, stored_bytes(publish));
         }
         is_crowded
     }
 
-    /// Whether all durable subscribers are connected, and about to drop the message.
+    /// Whether all connected durable subscribers are about to drop the message.
     fn outruns_subscribers(
         &mut self,
         now: Millis,

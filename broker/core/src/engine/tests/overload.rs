@@ -166,8 +166,9 @@ fn an_mqtt_3_publisher_waits_for_a_connected_subscriber_unless_it_hangs() {
 
 #[test]
 fn mqtt_3_clients_that_publish_once_wait_for_a_subscriber_or_a_group() {
-    for filter in ["t", "$share/g/t"] {
+    for (filter, abandoned) in [("t", 0), ("t", 20), ("$share/g/t", 0), ("$share/g/t", 1)] {
         let mut rig = with_queues(SessionWhenFull::DropNewest);
+        (0..abandoned).for_each(|number| rig.sleeper(&format!("tab-{number}"), "#"));
         let subscriber = rig.connect(returning("s"));
         rig.subscribe(subscriber, filter, AtLeastOnce);
         for number in 0..20 {

@@ -7,8 +7,8 @@ use super::overload::keep_sessions_in_memory;
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Publish};
 use crate::engine::{DelayedLimits, EngineConfig};
-use crate::state::DelayLimits;
-use crate::types::ConnectionId;
+use crate::state::{DelayLimits, ReplicatedState};
+use crate::types::{ConnectionId, NodeId};
 
 pub(super) const TOTAL_BYTES: u64 = 1 << 20;
 
@@ -145,6 +145,39 @@ fn a_small_offline_queue_keeps_a_reserve_beside_a_large_one() {
         let meter = rig.connect_returning("meter");
         assert_eq!(rig.consume(meter), Vec::from_iter(0..100));
     }
+}
+
+#[test]
+fn one_users_abandoned_sessions_leave_a_reserve_to_another_users_offline_queue() {
+    let [_, mut rig] = rigs();
+    rig.commit_policy(policy(&["ann"], &[]));
+    let backend = Connect { user_name: Some("ann"), ..returning("backend") };
+    let at = rig.subscriber(backend, "alarms");
+    for number in 0..300 {
+        rig.sleeper(&format!("tab-{number}"), "noise");
+        rig.send_numbers("noise", 2, 1);
+    }
+    rig.lose(at);
+    assert_eq!(rig.send_numbers("alarms", 3, 1), 0);
+}
+
+#[test]
+fn a_backlog_of_broadcasts_makes_other_publishers_wait_instead_of_dropping_their_messages() {
+    let (mut rig, mut store) = (Rig::durable(), ReplicatedState::default());
+    store.at_once = 4;
+    rig.join(NodeId(1), store.into(), Default::default());
+    (0..5).for_each(|it| rig.sleeper(&format!("meter-{it}"), "all"));
+    (0..2).for_each(|number| rig.sleeper(&format!("valve-{number}"), "t"));
+    let [flood, other] = ["flood", "other"].map(|id| rig.client(id));
+    (1..=1_024)
+        .for_each(|id| rig.send(flood, &Packet::Publish(publish("all", AtLeastOnce, id, "0"))));
+    rig.put(other, AtLeastOnce, 1, "1");
+    rig.lose(flood);
+    while rig.engine.has_paused_input(other) {
+        rig.expire();
+        rig.wait(50);
+    }
+    assert_eq!(rig.received(other), ["PUBACK #1 0x00"]);
 }
 
 #[test]

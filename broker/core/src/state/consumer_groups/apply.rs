@@ -186,7 +186,7 @@ impl Applier<'_> {
         let limits = &self.with_budget(self.limits, 0);
         (self.payload_bytes.is_some() || self.control.queues.queued.bytes < limits.bytes_total_max)
             && self.store.sessions.shard(client_id).get(client_id).is_some_and(|record| {
-                record.has_room(0, limits, &self.control.queues.teams.of_batch)
+                record.has_room(0, limits, &self.control.queues)
                     && record.messages <= limits.in_flight_max + limits.messages_max / 2
                     && record.bytes <= limits.bytes_max / 2
             })

@@ -7,13 +7,14 @@ use std::sync::{Arc, MutexGuard};
 use broker_policy::{Action, Policy};
 
 use super::SessionStore;
+use super::dormancy::Access;
 use super::record::SessionRecord;
 use super::shard::Shard;
 use super::table::Slot;
 use crate::admin_scan::{
     DELAYED_STEP, DelayedKey, HeldMessage, STEP_WORK, SessionInfo, SubscriptionVisitor, show,
 };
-use crate::budget::{Budget, Holding, Load, SessionLoad};
+use crate::budget::{Budget, Holding, Load, Owners, SessionLoad};
 use crate::codec::packet::SubscriptionOptions;
 use crate::routing_dry_run::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::state::{ReplicatedState, SHARDS};
@@ -49,46 +50,55 @@ impl ReplicatedState {
         policy: &Policy,
         visit: &mut impl FnMut(RouteReceiver<'_>),
     ) {
-        let topic = probe.message.topic();
+        let (topic, users) = (probe.message.topic(), self.control().queues.users.clone());
         self.sessions.walk("", |record| {
             let holder = record.as_holder();
-            if holder.is_connected {
+            let is_suspended =
+                |it: Access<'_>| !it.admits(holder.username, holder.client_id, record.attachment);
+            if holder.is_connected || self.access(policy).is_some_and(is_suspended) {
                 return Some(0);
             }
             let decide = |filter: &str, subscribed: QoS| {
                 let qos = probe.message.qos().min(subscribed);
-                // The state queues messages regardless of ACLs, which are checked on reconnection.
                 let client = policy.authorizer(holder.username, holder.client_id);
                 let denial = DeliveryOutcome::unless_allowed(&client, Action::Receive, topic)
                     .or_else(|| {
-                        DeliveryOutcome::unless_allowed(&client, Action::Subscribe, filter)
-                            .filter(|_| !client.allows(Action::Subscribe, topic))
+                        DeliveryOutcome::unless_allowed(&client, Action::Subscribe, filter).filter(
+                            |_| {
+                                self.access(policy).is_some()
+                                    || !client.allows(Action::Subscribe, topic)
+                            },
+                        )
                     });
                 let fate = denial.unwrap_or_else(|| match qos {
                     QoS::AtMostOnce => DeliveryOutcome::AwayAtQoS0,
-                    _ => self.refusal_of(now, record, probe).unwrap_or(DeliveryOutcome::Away),
+                    _ => {
+                        self.refusal_of(now, record, probe, &users).unwrap_or(DeliveryOutcome::Away)
+                    }
                 });
                 (qos, fate)
             };
             // A full queue is searched for expired messages.
-            let is_full = !record.has_room(
-                probe.message.bytes() as u64,
-                &self.in_effect(probe.limits),
-                &self.team_uses(),
-            );
+            let is_full = !record
+                .fits_own_limits(probe.message.bytes() as u64, &self.in_effect(probe.limits));
             let searched = if is_full { record.queue.len() } else { 0 };
             Some(searched + probe.show(topic, holder, record.filters(), decide, visit))
         });
     }
 
-    /// Why a session would not enqueue a QoS 1 or 2 message.
+    /// Why a connected session would not enqueue a QoS 1 or 2 message.
     pub(crate) fn refusal(
         &self,
         now: Millis,
         client_id: &str,
         probe: &Probe,
     ) -> Option<DeliveryOutcome> {
-        self.refusal_of(now, self.sessions.shard(client_id).get(client_id)?, probe)
+        self.refusal_of(
+            now,
+            self.sessions.shard(client_id).get(client_id)?,
+            probe,
+            &Owners::default(),
+        )
     }
 
     fn refusal_of(
@@ -96,6 +106,7 @@ impl ReplicatedState {
         now: Millis,
         record: &SessionRecord,
         probe: &Probe,
+        users: &Owners,
     ) -> Option<DeliveryOutcome> {
         let (bytes, limits) = (probe.message.bytes() as u64, &self.in_effect(probe.limits));
         let budget = Budget { used: self.queue_use_with(Load::one(bytes)), limit: limits.total() };
@@ -103,11 +114,11 @@ impl ReplicatedState {
         if probe.is_state_full
             || !record.fits_quota(bytes, limits, &teams)
             || !self.has_queue_room(limits.total(), bytes)
-            || !budget.admits_queued(record.load(), bytes, record.holder.is_some())
+            || !record.fits_total(bytes, &budget, users)
         {
             return Some(DeliveryOutcome::StateFull);
         }
-        let has_room = record.has_room(bytes, limits, &teams)
+        let has_room = record.fits_own_limits(bytes, limits)
             || record.holder.is_none() && record.expired(now).next().is_some();
         (!has_room).then_some(DeliveryOutcome::QueueFull)
     }

@@ -97,11 +97,12 @@ impl Applier<'_> {
         let control = &mut self.control;
         let mut shard = self.store.sessions.shard(client_id);
         control
+            .queues
             .users
             .remove(shard.get(client_id).map(|it| it.owner()).unwrap_or_default(), Load::one(0));
         shard.set_user(client_id, asked.username);
         shard.change(client_id, |record| {
-            control.users.add(record.owner(), Load::one(0));
+            control.queues.users.add(record.owner(), Load::one(0));
             control.comes_back(record);
             (record.attachment, record.claim) = (attachment, claim);
             (record.holder, record.checked) = (Some(holder), Default::default());
@@ -129,7 +130,7 @@ impl Applier<'_> {
         let Some(quotas) = self.store.quotas(self.context.policy) else {
             return budget.is_within_limit();
         };
-        let users = &self.control.users;
+        let users = &self.control.queues.users;
         is_replaced
             || users.fits_quota(quotas, owner.team, sessions(1), budget.limit)
                 && users.admits_single(&budget, owner, sessions(1))

@@ -34,7 +34,7 @@ const PORTION: u64 = 256;
 
 /// Maximum pending broadcasts. Another is rejected as queue-full, unless one batch can finish the
 /// oldest.
-pub(super) const BROADCASTS_MAX: usize = 1_024;
+pub(in crate::state) const BROADCASTS_MAX: usize = 1_024;
 
 /// The broadcasts not yet fully distributed. Persisted in snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -71,6 +71,10 @@ impl Broadcasts {
 
     pub(in crate::state) const fn is_full(&self) -> bool {
         self.waiting.len() >= BROADCASTS_MAX
+    }
+
+    pub(in crate::state) const fn is_half_full(&self) -> bool {
+        self.waiting.len() >= BROADCASTS_MAX / 2
     }
 
     /// The bytes that they will add to all queues.

@@ -7,7 +7,7 @@ use broker_policy::team::TeamId;
 use super::queue_entry::Entry;
 use super::record::SessionRecord;
 use super::team_queues::TeamQueues;
-use crate::budget::Load;
+use crate::budget::{Load, Owners};
 use crate::message_store::{MessageKey, StoredMessage};
 
 /// The cost of a queue entry, without its message.
@@ -26,6 +26,8 @@ pub(in crate::state) struct QueueLedger {
     /// The bytes that `queued` counts more than once.
     repeated_bytes: u64,
     pub(in crate::state) teams: TeamQueues,
+    /// The number of sessions of each user.
+    pub(in crate::state) users: Owners,
 }
 
 impl QueueLedger {
@@ -41,7 +43,7 @@ impl QueueLedger {
 
     /// Whether a queue has this shared message.
     pub(super) fn has<Tag>(&self, message: &StoredMessage<Tag>) -> bool {
-        self.shared.contains_key(&message.key())
+        !self.shared.is_empty() && self.shared.contains_key(&message.key())
     }
 
     /// Notes new entries of a message. Without `is_shared`, it is looked up but not remembered.
@@ -67,10 +69,18 @@ impl QueueLedger {
     }
 
     /// Notes that an entry no longer holds its message.
+    #[inline]
     pub(in crate::state) fn release(&mut self, team: TeamId, entry: &Entry) {
         if team != TeamId::default() {
             self.teams.release(team, entry);
         }
+        if !self.shared.is_empty() {
+            self.release_shared(entry);
+        }
+    }
+
+    #[inline(never)]
+    fn release_shared(&mut self, entry: &Entry) {
         let Some(key) = entry.stored().map(StoredMessage::key) else { return };
         match self.shared.get_mut(&key) {
             None => {}

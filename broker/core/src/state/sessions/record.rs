@@ -11,7 +11,7 @@ use super::queue::Queue;
 use super::queue_entry::{Entry, Progress};
 use super::queue_ledger::QueueLedger;
 use super::team_queues::TeamUses;
-use crate::budget::{Load, Owner};
+use crate::budget::{Budget, Load, Owner, Owners};
 use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{SubscriptionState, Subscriptions};
@@ -201,15 +201,24 @@ impl SessionRecord {
         self.fresh_until = 0;
     }
 
-    /// Whether a message of this size fits. A connected client's in-flight window adds to the
-    /// limit.
+    /// Whether a message of this size fits in its own and in all shared limits.
     #[inline]
     pub(in crate::state) fn has_room(
         &self,
         bytes: u64,
         limits: &SessionLimits,
-        teams: &TeamUses,
+        ledger: &QueueLedger,
     ) -> bool {
+        let teams = &ledger.teams.of_batch;
+        self.fits_own_limits(bytes, limits)
+            && (limits.budget.is_within_limit()
+                || self.fits_total(bytes, &limits.budget, &ledger.users))
+            && (teams.is_empty() || self.fits_quota(bytes, limits, teams))
+    }
+
+    /// A connected client's in-flight window adds to its limit.
+    #[inline]
+    pub(super) fn fits_own_limits(&self, bytes: u64, limits: &SessionLimits) -> bool {
         let in_flight = if self.holder.is_some() { limits.in_flight_max } else { 0 };
         let messages_max = limits.messages_max.saturating_add(in_flight);
         // Completed messages still occupy entries after an incomplete one.
@@ -217,8 +226,13 @@ impl SessionRecord {
         self.messages < messages_max
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
             && (self.queue.len() as u64) < beyond_window.saturating_add(SPAN_MAX as u64)
-            && limits.budget.admits_queued(self.load(), bytes, self.holder.is_some())
-            && (teams.is_empty() || self.fits_quota(bytes, limits, teams))
+    }
+
+    /// Whether the total limit or one of its reserves admits a message of this size.
+    #[inline(never)]
+    pub(super) fn fits_total(&self, bytes: u64, budget: &Budget, users: &Owners) -> bool {
+        budget.admits_queued(self.load(), bytes, self.holder.is_some())
+            || users.admits_offline(budget, self.owner(), self.load() + Load::one(bytes))
     }
 
     /// Whether its team's quota admits a message of this size.

@@ -269,9 +269,9 @@ fn keep(
     // A message that could not be refused, such as a broadcast, exceeds the limit instead.
     let is_forced = incoming.limits.refuses && entry.share().is_none();
     let bytes = entry.bytes();
-    if !is_forced && !record.has_room(bytes, incoming.limits, &ledger.teams.of_batch) {
+    if !is_forced && !record.has_room(bytes, incoming.limits, ledger) {
         let has_dropped = record.drop_expired(incoming.now, incoming.limits, ledger, applied);
-        if !has_dropped || !record.has_room(bytes, incoming.limits, &ledger.teams.of_batch) {
+        if !has_dropped || !record.has_room(bytes, incoming.limits, ledger) {
             kept.full += 1;
             // Another group member may have capacity.
             if entry.share().is_none() {

@@ -111,7 +111,9 @@ impl TeamQueues {
 
     /// Starts a batch with its proposer's measurement.
     pub(in crate::state) fn begin_batch(&mut self, measured: &TeamUses) {
-        (self.of_batch, self.added) = (measured.clone(), BTreeMap::new());
+        if !measured.is_empty() || !self.of_batch.is_empty() {
+            (self.of_batch, self.added) = (measured.clone(), BTreeMap::new());
+        }
     }
 
     /// Notes that a team's queue has taken the current message.
@@ -179,6 +181,6 @@ impl ReplicatedState {
     pub fn of_team(&self, team: TeamId) -> [Load; 3] {
         let wills = self.wills.lock().of_team(team);
         let control = self.control();
-        [control.users.of_team(team), wills, control.delayed.of_team(team)]
+        [control.queues.users.of_team(team), wills, control.delayed.of_team(team)]
     }
 }
