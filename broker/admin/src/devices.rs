@@ -67,7 +67,7 @@ async fn describe(
     Ok(Json(Gathered { answer: answer.with_dormant(dormant), silent: by_id.silent }))
 }
 
-/// Peer query for the dormant subscriptions of an in-memory session.
+/// Peer query for the dormant subscriptions of a connected or in-memory session.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Dormant(String);
 
@@ -87,9 +87,7 @@ async fn dormant_filters(
     client_id: String,
 ) -> Result<Vec<String>, ApiError> {
     let (store, policy, id) = (context.meta.state(), context.records.current(), client_id.clone());
-    if let Some(stored) = spawn_blocking(move || store.dormant_filters(&id, &policy)).await? {
-        return Ok(stored);
-    }
+    let stored = spawn_blocking(move || store.dormant_filters(&id, &policy)).await?;
     let parts = everywhere(context, actor, Dormant(client_id)).await?;
-    Ok(parts.given.into_values().flatten().collect())
+    Ok(parts.given.into_values().chain(stored).find(|it| !it.is_empty()).unwrap_or_default())
 }

@@ -52,6 +52,7 @@ mod rule_dry_run;
 mod schemas;
 mod senders;
 mod serve;
+mod session_watch;
 mod status;
 mod streams;
 mod token;
@@ -61,6 +62,7 @@ mod worker_queries;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use futures::FutureExt as _;
@@ -113,10 +115,11 @@ pub async fn start_metrics(
     Ok(address)
 }
 
-/// Starts the tasks that run without a listener: the metrics history, the watch on shared limits, and disconnects by extensions.
+/// Starts the tasks that run without a listener: the metrics history, the watches on limits and sessions, and disconnects by extensions.
 pub fn start_tasks(tasks: &mut JoinSet<()>, context: &AdminContext) {
     tasks.spawn(extensions::disconnect_for(context.clone()).boxed());
     tasks.spawn(near_limits::watch(context.clone()).boxed());
+    tasks.spawn(session_watch::watch(context.clone()).boxed());
     if context.history.is_on() {
         tasks.spawn(Arc::clone(&context.history).run().boxed());
     }
@@ -144,6 +147,7 @@ pub fn context(parts: AdminParts) -> AdminContext {
         diagnosis: Arc::default(),
         moves: Arc::default(),
         near_limits: Arc::default(),
+        dormant_subscriptions: Arc::default(),
         live: live_views::CollectorHandle::default(),
         parts: Arc::new(parts),
     }
@@ -167,6 +171,7 @@ pub struct AdminContext {
     diagnosis: Arc<overview::Diagnosis>,
     moves: Arc<client_moves::Moves>,
     near_limits: Arc<near_limits::NearLimits>,
+    dormant_subscriptions: Arc<AtomicU64>,
     live: live_views::CollectorHandle,
 }
 

@@ -7,8 +7,6 @@ use std::time::Duration;
 use broker_admin_api::{Fill, LimitUser, NearLimit};
 use broker_core::admin_scan::{DelayedKey, HeldMessage};
 use broker_core::budget::{Budget, Holding, LargestUsers, Load, SUBSCRIPTION_BYTES, SessionLoad};
-use broker_core::engine::Inspector;
-
 use broker_core::types::Millis;
 use broker_policy::team::TeamId;
 use tokio::time::Instant;
@@ -234,25 +232,25 @@ async fn largest(
     let Ok(users) = tokio::task::spawn_blocking(scan).await else { return Ok(Vec::new()) };
     let users = match store {
         Store::MemoryQueues => {
-            on_workers(context, users, 0, |it, _, users, from| {
+            worker_queries::fold(context, users, 0, |it, _, users, from| {
                 it.show_sessions(from, QUEUE, |it| users.add(it))
             })
             .await?
         }
         Store::Subscriptions => {
-            on_workers(context, users, 0, |it, _, users, from| {
+            worker_queries::fold(context, users, 0, |it, _, users, from| {
                 it.show_sessions(from, SUBSCRIPTIONS, |it| users.add(it))
             })
             .await?
         }
         Store::Retained | Store::Groups => {
-            on_workers(context, users, 0, |it, _, users, from| {
+            worker_queries::fold(context, users, 0, |it, _, users, from| {
                 it.show_sessions(from, QUEUE, |it| users.identify(it))
             })
             .await?
         }
         Store::MemoryDelayed => {
-            on_workers(context, users, FIRST_DELAYED, |it, _, users, from| {
+            worker_queries::fold(context, users, FIRST_DELAYED, |it, _, users, from| {
                 it.show_delayed(from, &mut |it| users.add(held(it)))
             })
             .await?
@@ -260,21 +258,4 @@ async fn largest(
         _ => users,
     };
     Ok(users.finish())
-}
-
-/// Passes the count through all workers, one after the other.
-async fn on_workers<C: Copy + Send + 'static>(
-    context: &AdminContext,
-    mut users: LargestUsers,
-    first: C,
-    batch: fn(Inspector<'_>, Millis, &mut LargestUsers, C) -> Option<C>,
-) -> Result<LargestUsers, ApiError> {
-    for worker in context.workers.iter() {
-        let mut next = Some(first);
-        while let Some(from) = next {
-            let step = move |it: Inspector<'_>, now| (batch(it, now, &mut users, from), users);
-            (next, users) = worker_queries::inspect(worker, |it, now, _| step(it, now)).await?;
-        }
-    }
-    Ok(users)
 }

@@ -43,10 +43,10 @@ async fn purge(Call(context, actor, body): Call<NameRequest>) -> Answer<EntryDel
 
 /// The orphans for a status, newest first.
 pub(super) fn recent(context: &AdminContext) -> Vec<Orphan> {
-    let mut orphans = context.kinds.integrations.orphans();
+    let state = context.meta.state();
+    let mut orphans = state.unmeasured_orphans(context.meta.now());
     orphans.sort_by_key(|orphan| std::cmp::Reverse(orphan.orphaned_at));
-    orphans.truncate(RECENT_MAX);
-    orphans
+    orphans.into_iter().filter_map(|it| state.measured(it)).take(RECENT_MAX).collect()
 }
 
 /// The overview's warning about an orphan.

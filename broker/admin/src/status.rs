@@ -1,5 +1,7 @@
 //! `GET /v1/status`: a snapshot of this broker's state.
 
+use std::sync::atomic::Ordering;
+
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::latest::BrokerStatus;
@@ -65,7 +67,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     });
     status.near_limits = context.near_limits.read();
     status.dormant_subscriptions =
-        std::num::NonZero::new(readings().map(|it| it.dormant_subscriptions).sum());
+        context.dormant_subscriptions.load(Ordering::Relaxed).try_into().ok();
     status.orphans = super::orphans::recent(context);
     status.health = context.meta.health_report();
     status.health.abstains = context.meta.is_abstaining();

@@ -67,3 +67,20 @@ pub(super) async fn on_each<T: Send + 'static>(
     let tasks: Vec<_> = context.workers.iter().map(|it| command(it, task.clone())).collect();
     try_join_all(tasks).await
 }
+
+/// Passes a value through the batches of all workers, one after the other.
+pub(super) async fn fold<T: Send + 'static, C: Copy + Send + 'static>(
+    context: &AdminContext,
+    mut value: T,
+    first: C,
+    batch: fn(Inspector<'_>, Millis, &mut T, C) -> Option<C>,
+) -> Result<T, ApiError> {
+    for worker in context.workers.iter() {
+        let mut next = Some(first);
+        while let Some(from) = next {
+            let step = move |it: Inspector<'_>, now| (batch(it, now, &mut value, from), value);
+            (next, value) = inspect(worker, |it, now, _| step(it, now)).await?;
+        }
+    }
+    Ok(value)
+}

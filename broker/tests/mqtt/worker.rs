@@ -226,7 +226,7 @@ fn a_closed_gate_refuses_newcomers_and_keeps_who_is_in() {
 }
 
 #[test]
-fn a_changed_policy_ends_the_sessions_of_deleted_users() {
+fn a_changed_policy_disconnects_deleted_users() {
     let node = Node::start(Options { policy: policy(&["pump", "camera"]), ..Options::default() });
     let mut camera = Client::plain(node.plain);
     assert_eq!(camera.connect("camera", Some("camera"), b"secret"), 0);

@@ -7,16 +7,14 @@ use crate::rollout::Observed;
 pub struct ReportedDormant(u64);
 
 impl ReportedDormant {
-    /// Returns a message when the first subscriptions become dormant, and when their number doubles.
+    /// Returns a message whenever more subscriptions have become dormant.
     pub fn update(&mut self, brokers: &[Observed]) -> Option<String> {
         let statuses = brokers.iter().flat_map(|broker| &broker.status);
         self.count(statuses.filter_map(|it| it.dormant_subscriptions).map(u64::from).sum())
     }
 
     fn count(&mut self, count: u64) -> Option<String> {
-        let is_news = count > 0 && count / 2 >= self.0;
-        self.0 = if is_news { count } else { self.0.min(count) };
-        is_news.then(|| {
+        (count > std::mem::replace(&mut self.0, count)).then(|| {
             format!(
                 "ACLs now deny existing subscriptions (count: {count}). They are dormant, and work \
                  again when they are allowed: see `kubectl mqtt why device/ID`"
@@ -30,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_is_reported_when_it_appears_and_when_it_doubles() {
+    fn a_count_is_reported_whenever_it_rises() {
         let mut reported = ReportedDormant::default();
-        let news = [0, 1, 1, 40, 79, 80, 0, 3].map(|it| reported.count(it).is_some());
+        let news = [0, 1, 1, 40, 39, 41, 0, 3].map(|it| reported.count(it).is_some());
         assert_eq!(news, [false, true, false, true, false, true, false, true]);
     }
 }

@@ -241,6 +241,7 @@ impl Engine {
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
             dormant: LazyBox::default(),
+            orphan: None,
             in_flight: LazyBox::default(),
             in_flight_counted: 0,
             queue: LazyBox::default(),

@@ -160,7 +160,9 @@ impl Engine {
             }
         }
         let Some(session) = self.sessions.get_mut(slot) else { return };
-        if session.expires_at <= now {
+        let expires_at =
+            session.expires_at.min(session.orphan.as_ref().map_or(Millis::NEVER, |it| it.until));
+        if expires_at <= now {
             if let Some(claim) = session.given_away() {
                 return self.forget_rest(now, slot, claim);
             }
@@ -168,7 +170,7 @@ impl Engine {
             self.deliveries().emit_expired_queue(now, slot);
             self.end_session(now, slot);
         } else {
-            let at = session.expires_at.min(session.will_at);
+            let at = expires_at.min(session.will_at);
             let key = super::timers::TimerKey::Session(slot, session.serial);
             self.timers.arm(key, at, &mut session.timer_at);
         }
@@ -267,7 +269,6 @@ impl Registry<'_> {
         self.counters.subscriptions -= session.subscriptions.len() as u64;
         let shared = session.subscriptions.iter().filter(|sub| is_shared(&sub.filter)).count();
         self.counters.shared_subscriptions -= shared as u64;
-        self.counters.dormant_subscriptions -= session.dormant.len() as u64;
         self.counters.queued_messages -= session.queue.len() as u64;
         self.counters.queued_bytes -= session.queue.bytes() as u64;
         self.counters.in_flight_bytes -= session.in_flight_counted;

@@ -57,8 +57,6 @@ pub struct Counters {
     pub subscriptions: u64,
     /// Current shared subscriptions, counted once per member.
     pub shared_subscriptions: u64,
-    /// Subscriptions that ACLs deny at present. They are not among the others.
-    pub dormant_subscriptions: u64,
     /// Current stream subscriptions.
     pub stream_readers: u64,
     /// Stream messages sent to readers, or proposed for their durable queues.

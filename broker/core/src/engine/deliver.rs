@@ -33,6 +33,9 @@ impl Engine {
             && session.queue.is_empty()
             && session.retained_cursors.is_empty()
             && session.durable.as_ref().is_none_or(|view| !view.has_more)
+            // The recheck decides whether the queue waits, and calls this again.
+            || session.has_unchecked_filters
+            || session.subscriptions.is_empty() && self.is_queue_dormant(slot, session)
         {
             return;
         }

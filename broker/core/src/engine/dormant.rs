@@ -4,42 +4,82 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::split_borrows::Registry;
-use crate::session::{SessionSlot, Subscription};
+use super::timers::TimerKey;
+use crate::session::{Session, SessionSlot, Subscription};
+use crate::topic::is_shared;
 use crate::types::Millis;
+
+/// The time in which other engines apply the same policy, and withdraw the members that it denies.
+const WITHDRAWAL_MILLIS: u64 = 2_000;
 
 impl Engine {
     /// Makes a session's denied subscriptions dormant, and its allowed ones active.
     pub(super) fn recheck_subscriptions(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
-        let is_allowed =
-            |it: &&Subscription| session.authorizer.allows_subscription(&it.filter, it.options.qos);
+        let is_admitted = session.orphan.is_none() && self.admits(session);
+        let is_allowed = |it: &&Subscription| {
+            is_admitted && session.authorizer.allows_subscription(&it.filter, it.options.qos)
+        };
         let allowed = Vec::from_iter(session.dormant.values().filter(is_allowed).cloned());
         let denied = session.subscriptions.iter().filter(|it| !is_allowed(it));
         for filter in Vec::from_iter(denied.map(|it| Arc::clone(&it.filter))) {
             if let Some(subscription) = self.registry().take_subscription(slot, &filter) {
                 self.registry().add_dormant(slot, subscription);
-                self.hand_on_queued(now, slot, &filter);
+                if self.has_active_member(&filter) {
+                    self.hand_on_queued(now, slot, &filter);
+                } else if let Some(it) = self.sessions.get_mut(slot).filter(|_| is_shared(&filter))
+                {
+                    let key = TimerKey::Session(slot, it.serial);
+                    self.timers.arm(key, now.plus(WITHDRAWAL_MILLIS), &mut it.timer_at);
+                }
             }
         }
         self.durable.watch_presence(allowed.iter().map(|it| &*it.filter));
         for subscription in allowed {
             self.registry().add_subscription(slot, subscription);
         }
+        self.pump(now, slot);
+    }
+
+    /// Hands a dormant member's messages on to the members that other engines have not withdrawn.
+    pub(super) fn hand_on_dormant(&mut self, now: Millis, slot: SessionSlot) {
+        let Some(session) = self.sessions.get(slot) else { return };
+        let served = session.dormant.keys().filter(|it| self.router.in_memory_members(it) > 0);
+        for filter in Vec::from_iter(served.cloned()) {
+            self.hand_on_queued(now, slot, &filter);
+        }
+    }
+
+    /// Whether a session's queue waits for a rollback, because all its subscriptions are dormant.
+    /// Its denied messages then block nothing, unless another member of a group could take them.
+    #[cold]
+    pub(super) fn is_queue_dormant(&self, slot: SessionSlot, session: &Session) -> bool {
+        !session.dormant.is_empty()
+            && self.readers.of(slot).next().is_none()
+            && !session.dormant.keys().any(|it| self.has_active_member(it))
+    }
+
+    /// Whether a filter names a group with a connected member that the policy is known to allow.
+    fn has_active_member(&self, key: &str) -> bool {
+        let is_allowed = |slot| self.sessions.get(slot).is_some_and(|it| it.may_hold(key));
+        is_shared(key)
+            && (self.router.has_local_member(key, is_allowed)
+                || self
+                    .durable
+                    .session_store()
+                    .is_some_and(|it| it.has_active_member(key, &self.policy)))
     }
 }
 
 impl Registry<'_> {
     pub(super) fn add_dormant(&mut self, slot: SessionSlot, subscription: Subscription) {
         if let Some(session) = self.sessions.get_mut(slot) {
-            let earlier = session.dormant.insert(Arc::clone(&subscription.filter), subscription);
-            self.counters.dormant_subscriptions += u64::from(earlier.is_none());
+            session.dormant.insert(Arc::clone(&subscription.filter), subscription);
         }
     }
 
     pub(super) fn take_dormant(&mut self, slot: SessionSlot, filter: &str) -> Option<Subscription> {
-        let subscription = self.sessions.get_mut(slot)?.dormant.written()?.remove(filter)?;
-        self.counters.dormant_subscriptions -= 1;
-        Some(subscription)
+        self.sessions.get_mut(slot)?.dormant.written()?.remove(filter)
     }
 
     /// Removes an active or dormant subscription.

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use broker_policy::Policy;
+use broker_config::Limits;
 use broker_policy::external_user::LoginEnd;
+use broker_policy::{Digest, Policy};
 
 use super::Engine;
 use super::close::WillAction;
@@ -14,7 +15,8 @@ use super::connect::recheck;
 use super::reason::Fault;
 use crate::codec::ReasonCode;
 use crate::incremental_scan::{BATCH_BUDGET, Scan};
-use crate::session::SessionSlot;
+use crate::session::{Orphan, Session, SessionSlot};
+use crate::state::credential_digest;
 use crate::types::{ConnectionId, Millis};
 
 /// Sessions that still need a recheck, with their serial numbers.
@@ -52,8 +54,7 @@ impl Engine {
     /// disconnected with 0x98 and its will is dropped, as in Mosquitto. Other clients stay
     /// connected. Their denied subscriptions become dormant.
     ///
-    /// A deleted or suspended user's in-memory sessions are removed, but a password change keeps
-    /// them. Queued messages are authorised again when they are sent.
+    /// Persistent sessions are kept. Queued messages are authorised again when they are sent.
     pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         self.begin_policy(now, policy);
         while self.continue_policy(now) {}
@@ -123,7 +124,7 @@ impl Engine {
         scan.cursor().is_some()
     }
 
-    /// Removes the session or its connection if no longer authorised, and rechecks its subscriptions.
+    /// Closes the session's connection if it is no longer authorised, and rechecks its subscriptions.
     fn look_again(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
         let Some(session) = self.sessions.get(slot) else { return };
         let (identity, client_id) = (&session.identity, &session.client_id);
@@ -136,20 +137,45 @@ impl Engine {
                 false => self.kick(now, id),
             }
         }
-        if self.is_user_gone(slot, earlier) {
-            if let Some(session) = self.sessions.get_mut(slot) {
-                self.durable.drop_will(session);
-            }
-            self.erase_session(now, slot);
-            return;
+        let is_gone = self.is_user_gone(slot, earlier);
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let name = session.identity.username.as_deref();
+        let credential = |policy: &Policy| credential_digest(policy.client(name?)?);
+        session.orphan.take_if(|it| Some(it.credential) == credential(&self.policy));
+        let is_due =
+            std::mem::take(&mut session.has_unchecked_filters) || !session.dormant.is_empty();
+        if is_gone {
+            let deleted = credential(earlier).filter(|_| credential(&self.policy).is_none());
+            return self.suspend_session(now, slot, deleted);
         }
         self.set_rate_limit(slot);
-        let Some(session) = self.sessions.get_mut(slot) else { return };
-        if !std::mem::take(&mut session.has_unchecked_filters) {
+        if !is_due {
             return;
         }
         self.readers.permissions_changed(slot);
         self.recheck_subscriptions(now, slot);
+    }
+
+    /// Keeps a persistent in-memory session for a user that may return, as an orphan if the user
+    /// with this credential was deleted. The replicated state does the same for durable sessions.
+    fn suspend_session(&mut self, now: Millis, slot: SessionSlot, deleted: Option<Digest>) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        self.durable.drop_will(session);
+        let is_kept = session.is_persistent() && session.durable.is_none() && session.has_claim();
+        if !is_kept || session.connection.is_some() {
+            return self.erase_session(now, slot);
+        }
+        if let Some(credential) = deleted {
+            let seconds = self.durable.store().and_then(|it| it.orphan_retention());
+            let until = now.plus_seconds(seconds.unwrap_or(Limits::ORPHAN_RETENTION_SECONDS));
+            session.orphan.get_or_insert_with(|| Box::new(Orphan { credential, until }));
+        }
+        self.recheck_subscriptions(now, slot);
+        self.check_session(now, slot);
+    }
+
+    pub(super) fn admits(&self, session: &Session) -> bool {
+        self.policy.admits(session.identity.username.as_deref(), session.client_id.as_str()).is_ok()
     }
 
     /// Whether the session's user has been deleted or suspended.
@@ -159,7 +185,7 @@ impl Engine {
         let is_deleted = username.is_some_and(|name| {
             earlier.client(name).is_some() && self.policy.client(name).is_none()
         });
-        is_deleted || self.policy.admits(username, session.client_id.as_str()).is_err()
+        is_deleted || !self.admits(session)
     }
 
     fn expel(&mut self, now: Millis, id: ConnectionId) {

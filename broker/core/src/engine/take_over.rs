@@ -32,7 +32,8 @@ impl Engine {
     ) -> Option<SessionSlot> {
         let slot = self.sessions.slot_of(client_id.as_str())?;
         let session = self.sessions.get_mut(slot)?;
-        let is_over = clean_start || session.expiry_seconds == 0;
+        // A new user of the same name must not resume an orphan.
+        let is_over = clean_start || session.expiry_seconds == 0 || session.orphan.is_some();
         if self.config.mqtt.profile == Profile::Mosquitto
             && session.durable.is_none()
             && !session.will.as_ref().is_some_and(|will| is_over && will.delay_seconds == 0)

@@ -96,8 +96,10 @@ impl Engine {
                 self.note(now, id, ClientEventKind::Refused, "CONNECT timed out");
                 self.close(now, id, None, WillAction::Dropped);
             }
-            Stage::Authenticating(_) => self.refuse_connect(now, id, ReasonCode::ServerUnavailable),
-            Stage::Claiming(_) | Stage::Attaching(_) | Stage::Settling(_) => {
+            Stage::Authenticating(_)
+            | Stage::Claiming(_)
+            | Stage::Attaching(_)
+            | Stage::Settling(_) => {
                 self.refuse_connect(now, id, Fault::Unavailable);
             }
             Stage::Open => self.check_open_connection(now, id),
@@ -143,8 +145,9 @@ impl Engine {
             return;
         }
         session.timer_at = Millis::NEVER;
-        if session.connection.is_none() {
-            self.check_session(now, slot);
+        match session.connection {
+            None => self.check_session(now, slot),
+            Some(_) => self.hand_on_dormant(now, slot),
         }
     }
 

@@ -220,6 +220,17 @@ impl Router {
         })
     }
 
+    /// Whether such a member on this engine passes a test.
+    pub(crate) fn has_local_member(
+        &self,
+        key: &str,
+        is_meant: impl Fn(SessionSlot) -> bool,
+    ) -> bool {
+        self.groups.of_key(key).is_some_and(|group| {
+            group.connected.iter().any(|it| !it.is_served_by_state && is_meant(it.session))
+        })
+    }
+
     /// A group's member selection state.
     pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut PickState> {
         self.groups.turn(group)

@@ -38,6 +38,7 @@ pub(super) fn sessions(count: usize) -> Sessions {
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
             dormant: LazyBox::default(),
+            orphan: None,
             in_flight: LazyBox::default(),
             queue: LazyBox::default(),
             inbound_qos2: LazyBox::default(),

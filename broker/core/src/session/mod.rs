@@ -30,7 +30,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_admin_api::ClientDrops;
-use broker_policy::{Action, Authorizer};
+use broker_policy::{Action, Authorizer, Digest};
 
 pub(crate) use by_user::{ByUser, UserHash};
 pub(crate) use delivery::Delivery;
@@ -95,6 +95,8 @@ pub(crate) struct Session {
     pub(crate) subscriptions: Subscriptions<Subscription>,
     /// The subscriptions that its ACLs deny at present. They match nothing.
     pub(crate) dormant: LazyBox<Dormant>,
+    /// Present in an in-memory session whose user was deleted.
+    pub(crate) orphan: Option<Box<Orphan>>,
     pub(crate) in_flight: LazyBox<InFlight>,
     /// The in-flight bytes already included in the engine's total.
     pub(crate) in_flight_counted: u64,
@@ -117,6 +119,13 @@ pub(crate) struct Session {
     pub(crate) handover: Option<Box<Handover>>,
     /// Present while its newest subscriptions may have missed messages in transit.
     pub(crate) new_subscriptions: Option<Box<NewSubscriptions>>,
+}
+
+/// The credential with which a deleted user adopts its session, and the end of the retention.
+#[derive(Debug)]
+pub(crate) struct Orphan {
+    pub(crate) credential: Digest,
+    pub(crate) until: Millis,
 }
 
 /// Dormant subscriptions, by filter.
@@ -146,7 +155,7 @@ impl Session {
         self.expiry_seconds > 0
     }
 
-    /// Whether a message from the durable queue may be delivered. Its subscription may have
+    /// Whether a queued message may be delivered. Its subscription may have
     /// become dormant since it was queued.
     #[inline]
     pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
@@ -163,7 +172,11 @@ impl Session {
 
     /// Whether the client is still authorised to receive a queued message.
     pub(crate) fn may_still_receive(&self, delivery: &Delivery) -> bool {
-        !self.is_recheck_due || self.authorizer.allows(Action::Receive, delivery.message.topic())
+        !self.is_recheck_due
+            || match self.dormant.is_empty() {
+                true => self.authorizer.allows(Action::Receive, delivery.message.topic()),
+                false => self.may_take_queued(delivery.message.topic(), delivery.qos),
+            }
     }
 
     /// The claim that took the session over, if this is only the remaining stub.

@@ -84,6 +84,7 @@ pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,
 };
+pub(crate) use orphaned_users::credential_digest;
 pub use orphans::OrphanOperation;
 pub use personal_data::QueueSearch;
 pub use reassigned_messages::ReassignmentId;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_policy::realm::record_name;
-use broker_policy::{Digest, Policy, RecordKind, service_account};
+use broker_policy::{Client, Digest, Policy, RecordKind, service_account};
 use serde::{Deserialize, Serialize};
 
 use super::{Applier, ReplicatedState, SHARDS, lock};
@@ -69,16 +69,18 @@ fn started(since: Millis) -> Option<Millis> {
     (since != NOT_STARTED).then_some(since)
 }
 
+/// Identifies the credentials with which a user logs in.
+pub(crate) fn credential_digest(user: &Client) -> Option<Digest> {
+    let password = user.password.as_ref().map(|it| it.as_str());
+    let scram = user.scram.as_ref().map(|it| it.as_str());
+    let all = (password, scram, user.certificate, user.certificates_since, &user.pinned_key);
+    Some(Digest::of(&postcard::to_stdvec(&all).ok()?))
+}
+
 /// The username and the digest of the credentials that a record declares.
 fn credential(policy: &Policy, kind: RecordKind, name: &str) -> Option<(String, Digest)> {
     match kind {
-        RecordKind::Client => {
-            let it = policy.client(name)?;
-            let password = it.password.as_ref().map(|it| it.as_str());
-            let scram = it.scram.as_ref().map(|it| it.as_str());
-            let all = (password, scram, it.certificate, it.certificates_since, &it.pinned_key);
-            Some((name.to_owned(), Digest::of(&postcard::to_stdvec(&all).ok()?)))
-        }
+        RecordKind::Client => Some((name.to_owned(), credential_digest(policy.client(name)?)?)),
         // Kubernetes has the credentials of a ServiceAccount.
         RecordKind::Group => policy
             .group(name)

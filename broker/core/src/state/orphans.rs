@@ -75,18 +75,30 @@ impl ReplicatedState {
     /// All orphans, sorted by name.
     #[must_use]
     pub fn orphans(&self, now: Millis) -> Vec<Orphan> {
-        let mut all = lock(&self.orphans).clone();
-        all.since.extend(all.users.iter());
+        self.unmeasured_orphans(now).into_iter().filter_map(|it| self.measured(it)).collect()
+    }
+
+    /// The same without their sizes, which take a search of the sessions for each user.
+    #[must_use]
+    pub fn unmeasured_orphans(&self, now: Millis) -> Vec<Orphan> {
+        let all = lock(&self.orphans).clone();
         let seconds = |time: Millis| (self.time().date_of(time).0 / 1_000).cast_signed();
-        let described = all.since.iter().filter_map(|(name, since)| {
-            let (mut orphan, since) = (Orphan::default(), since.unwrap_or(now));
-            orphan.name.clone_from(name);
-            (orphan.messages, orphan.bytes) = self.stored_size(name)?;
-            (orphan.orphaned_at, orphan.expires_at) =
-                (seconds(since), seconds(all.deadline(since)));
-            Some(orphan)
-        });
+        // The users' prefix sorts after all others.
+        let described =
+            all.since.clone().into_iter().chain(all.users.iter()).map(|(name, since)| {
+                let (mut orphan, since) = (Orphan::default(), since.unwrap_or(now));
+                (orphan.name, orphan.orphaned_at, orphan.expires_at) =
+                    (name, seconds(since), seconds(all.deadline(since)));
+                orphan
+            });
         described.collect()
+    }
+
+    /// An orphan with its size; `None` if its data is gone.
+    #[must_use]
+    pub fn measured(&self, mut orphan: Orphan) -> Option<Orphan> {
+        (orphan.messages, orphan.bytes) = self.stored_size(&orphan.name)?;
+        Some(orphan)
     }
 
     /// The messages and bytes stored under an [`Orphan::name`], whether it is orphaned or not.

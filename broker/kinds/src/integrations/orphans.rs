@@ -24,7 +24,12 @@ impl Integrations {
 
     /// Logs the changes since the last call.
     pub(super) fn log_orphans(&self) {
-        let (state, current) = (self.site.meta.state(), self.orphans());
+        let state = self.site.meta.state();
+        let names = state.unmeasured_orphans(self.site.meta.now()).into_iter().map(|it| it.name);
+        if names.eq(self.logged_orphans.borrow().iter().map(|it| it.name.as_str())) {
+            return;
+        }
+        let current = self.orphans();
         let before = self.logged_orphans.send_replace(current.clone());
         let lacks = |all: &[Orphan], one: &Orphan| {
             all.binary_search_by(|it| it.name.cmp(&one.name)).is_err()

@@ -81,7 +81,7 @@ pub struct BrokerStatus {
     /// The shared limits that are reached or nearly reached, with their largest users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub near_limits: Vec<crate::NearLimit>,
-    /// The subscriptions that ACLs deny at present, in this broker's connected and in-memory sessions.
+    /// The subscriptions that ACLs deny in this broker's sessions. The leader also counts all durable sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dormant_subscriptions: Option<std::num::NonZeroU64>,
 }

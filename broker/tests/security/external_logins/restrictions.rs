@@ -114,6 +114,11 @@ fn a_resumed_session_has_the_acl_of_the_new_login() {
     assert_eq!(client.acknowledged_message(), b"p/open");
     send();
     assert_eq!(client.acknowledged_message(), b"p/open");
+    client.ping();
+
+    let mut client = resume(Value::Null);
+    sender.publish_acknowledged("q/fast", b"allowed again");
+    assert_eq!(client.acknowledged_message(), b"allowed again");
 }
 
 #[test]

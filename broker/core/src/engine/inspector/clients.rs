@@ -9,10 +9,12 @@ use broker_admin_api::{
 use broker_policy::realm;
 
 use super::Inspector;
+use crate::admin_scan::STEP_WORK;
 use crate::connection::{AuthMethod, Connection};
 use crate::engine::Engine;
-use crate::session::Session;
+use crate::incremental_scan::Scan;
 use crate::session::inspect::{dormant_filters, filters, queued, unix_seconds};
+use crate::session::{Session, SessionSlot};
 use crate::state::StoredQueue;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
@@ -50,9 +52,26 @@ impl Inspector<'_> {
     /// The first filters of a session's dormant subscriptions; `None` unless this engine has it.
     #[must_use]
     pub fn dormant_filters(&self, client_id: &str) -> Option<Vec<String>> {
-        let session =
-            self.listed(self.0.sessions.get(self.0.sessions.slot_of(client_id)?)?)?.session;
-        Some(dormant_filters(session.dormant.keys().map(|it| &**it)))
+        let slot = self.0.sessions.slot_of(client_id)?;
+        let ordinary = self.listed(self.0.sessions.get(slot)?)?.session.dormant.keys();
+        Some(dormant_filters(ordinary.map(|it| &**it).chain(self.0.readers.denied(slot))))
+    }
+
+    /// Counts the dormant subscriptions that the replicated state does not know, in the batch of
+    /// sessions at the cursor `from`. Returns the next cursor.
+    pub fn count_dormant(&self, from: usize, count: &mut u64) -> Option<usize> {
+        let scan = Scan::new(from..self.0.sessions.slot_count()).advance(STEP_WORK, |slot| {
+            let session = self.0.sessions.get(slot as SessionSlot).filter(|it| {
+                !it.dormant.is_empty()
+                    && it.durable.is_none()
+                    && it.orphan.is_none()
+                    && self.0.admits(it)
+            });
+            *count += session.map_or(0, |it| it.dormant.len()) as u64;
+            *count += self.0.readers.denied(slot as SessionSlot).count() as u64;
+            1
+        });
+        scan.cursor()
     }
 
     /// A client's connection and the number of its listener, if the client is connected to this engine.

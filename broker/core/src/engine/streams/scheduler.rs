@@ -138,6 +138,12 @@ impl Readers {
         self.all.range(keys_of(slot)).map(|(_, reader)| &reader.state)
     }
 
+    /// The filters of a session's readers that wait for a permission.
+    pub(in crate::engine) fn denied(&self, slot: SessionSlot) -> impl Iterator<Item = &str> {
+        let own = self.all.range(keys_of(slot)).map(|(_, reader)| reader);
+        own.filter(|it| matches!(it.waits_for, WaitFor::Denied(_))).map(|it| it.state.tag.text())
+    }
+
     pub(super) fn get(&self, slot: SessionSlot, text: &str) -> Option<(Key, &ReaderState)> {
         let mut own = self.all.range(keys_of(slot)).map(|(key, reader)| (*key, &reader.state));
         own.find(|(_, state)| state.tag.text() == text)

@@ -186,7 +186,10 @@ fn an_answer_that_comes_too_late_does_nothing() {
     let mut rig = Rig::new();
     let id = begin(&mut rig, exchanging("a"));
     rig.wait(EngineConfig::default().connect_timeout_millis());
-    assert_eq!(rig.received(id), ["CONNACK 0x88"]);
+    assert!(
+        rig.is_closed(id) && rig.received(id).is_empty(),
+        "a refusal would stop MQTT.js for good"
+    );
     for outcome in [go_on(), refused(), proved("pump")] {
         answer(&mut rig, id, outcome);
         assert_eq!(rig.received(id), [""; 0]);

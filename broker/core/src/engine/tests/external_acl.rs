@@ -107,6 +107,10 @@ fn a_right_ends_with_its_answer() {
     send(&mut rig, ann, "a", AtMostOnce, 0);
     answer(&mut rig, Write, "a", false, 0);
     assert_eq!(rig.received(ann), NOTHING);
+    send(&mut rig, ann, "a", AtMostOnce, 0);
+    answer(&mut rig, Write, "a", true, 0);
+    answer(&mut rig, Receive, "a", true, 0);
+    assert_eq!(rig.received(ann).len(), 1, "the subscription has outlasted the denial");
 }
 
 #[test]

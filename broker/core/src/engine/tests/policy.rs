@@ -220,36 +220,6 @@ fn messages_that_wait_in_a_durable_session_are_not_sent_to_who_may_no_longer_rec
 }
 
 #[test]
-fn the_session_of_a_deleted_or_suspended_user_ends_with_what_waits_in_it() {
-    for is_connected in [false, true] {
-        for is_deleted in [false, true] {
-            let mut rig = rig();
-            leave_waiting(&mut rig, &["t"]);
-            if is_connected {
-                return_as_u(&mut rig);
-            }
-            match is_deleted {
-                true => {
-                    let client = rig.engine.policy.client("u").unwrap().clone();
-                    let removed = change(&rig, vec![], vec![RecordKey::client("u")]);
-                    rig.engine.set_policy(rig.now, removed);
-                    let added = change(&rig, vec![Record::Client(client)], vec![]);
-                    rig.engine.set_policy(rig.now, added);
-                    rig.settle();
-                }
-                false => {
-                    set_client(&mut rig, |client| client.disabled = true);
-                    set_client(&mut rig, |client| client.disabled = false);
-                }
-            }
-            assert_eq!(rig.engine.counters().sessions, 1, "only b's");
-            assert_eq!(rig.engine.counters().queued_messages, 0);
-            assert_eq!(return_as_u(&mut rig), ["CONNACK 0x00"]);
-        }
-    }
-}
-
-#[test]
 fn a_new_password_leaves_the_session_to_who_knows_it() {
     let mut rig = rig();
     leave_waiting(&mut rig, &["t"]);

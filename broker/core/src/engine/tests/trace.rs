@@ -200,6 +200,7 @@ fn a_waiting_message_is_refused_for_the_right_that_its_receiver_has_lost() {
     let device = || Connect { user_name: Some("u"), ..returning("s") };
     let (first, p) = (rig.connect(device()), rig.client("p"));
     rig.subscribe(first, "t", AtLeastOnce);
+    rig.subscribe(first, "still/allowed", AtLeastOnce);
     rig.lose(first);
     rig.send(p, &Packet::Publish(publish("t", AtLeastOnce, 1, "x")));
     rig.engine.set_policy(rig.now, allowing(&[(AclType::SubscribePattern, "t", false)]));

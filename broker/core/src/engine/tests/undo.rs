@@ -1,8 +1,9 @@
 //! Tests that an edit of the policy takes effect at once, and that its rollback loses nothing.
 
-use broker_config::SessionWhenFull;
+use broker_config::{SessionWhenFull, SharedSubscriptionStrategy};
 use broker_policy::{AclType, Client, Policy, Record};
 
+use super::bus::Bus;
 use super::overload::with_queues;
 use super::rig::*;
 use crate::codec::packet::{Connect, Packet, Will};
@@ -65,6 +66,12 @@ impl Rig {
         assert!(!self.received(from)[0].contains("0x97"));
     }
 
+    fn dormant_count(&self) -> u64 {
+        let mut count = self.state.as_ref().map_or(0, |it| it.store.count_dormant(&it.policy));
+        assert_eq!(self.engine.inspect().count_dormant(0, &mut count), None);
+        count
+    }
+
     fn orphans(&self) -> Vec<(String, u64)> {
         self.store().orphans(self.now).into_iter().map(|it| (it.name, it.messages)).collect()
     }
@@ -72,7 +79,15 @@ impl Rig {
 
 /// Ann's offline session has the message 1.
 fn with_queue() -> Rig {
-    let mut rig = Rig::durable();
+    with_queue_in(Rig::durable())
+}
+
+/// The same in a durable session, and in an in-memory one.
+fn with_both_queues() -> [Rig; 2] {
+    [Rig::durable(), Rig::new()].map(with_queue_in)
+}
+
+fn with_queue_in(mut rig: Rig) -> Rig {
     let at = rig.ann_subscribes(returning("a"), "t");
     rig.lose(at);
     rig.announce(1);
@@ -95,8 +110,8 @@ fn a_denied_subscription_matches_nothing_and_works_again_without_a_new_subscribe
         rig.commit_policy(denied());
         if reconnects {
             at = rig.ann_returns();
-            assert_eq!(rig.engine.counters().dormant_subscriptions, 1, "case {case:04b}");
         }
+        assert_eq!(rig.dormant_count(), 1, "case {case:04b}");
         rig.announce(1);
         assert_eq!(rig.consume(at), [0; 0], "case {case:04b}");
         let dormant = rig.engine.inspect().dormant_filters("a");
@@ -109,7 +124,100 @@ fn a_denied_subscription_matches_nothing_and_works_again_without_a_new_subscribe
             at = rig.ann_returns();
         }
         assert_eq!(rig.consume(at), [2], "case {case:04b}");
-        assert_eq!(rig.engine.counters().dormant_subscriptions, 0, "case {case:04b}");
+        assert_eq!(rig.dormant_count(), 0, "case {case:04b}");
+    }
+}
+
+#[test]
+fn a_backlog_waits_while_all_its_subscriptions_are_dormant() {
+    for case in 0..8 {
+        let [is_durable, is_shared, is_online] = [1, 2, 4].map(|bit| case & bit != 0);
+        let mut rig = if is_durable { Rig::durable() } else { Rig::new() };
+        let clients = ["a", "b"].map(|id| {
+            let mut connect = of_ann(returning(id));
+            connect.properties.receive_maximum = 1.try_into().ok();
+            connect
+        });
+        let filter = if is_shared { "$share/g/t" } else { "t" };
+        let mut both = clients.map(|it| rig.ann_subscribes(it, filter));
+        both.iter().filter(|_| !is_online).for_each(|at| rig.lose(*at));
+        (0..6).for_each(|it| rig.announce(it));
+
+        rig.commit_policy(denied());
+        if !is_online {
+            both = clients.map(|it| {
+                let at = rig.open();
+                rig.send(at, &Packet::Connect(it));
+                at
+            });
+        }
+        let in_flight = both.map(|at| rig.consume(at)).concat();
+        assert_eq!(in_flight.len(), if is_online { 2 } else { 0 }, "case {case:03b}");
+
+        rig.commit_policy(allowed());
+        let mut all = [in_flight, both.map(|at| rig.consume(at)).concat()].concat();
+        all.sort_unstable();
+        let copies = (0..6).flat_map(|it| vec![it; if is_shared { 1 } else { 2 }]);
+        assert_eq!(all, Vec::from_iter(copies), "case {case:03b}");
+    }
+}
+
+#[test]
+fn a_dormant_members_backlog_moves_to_another_engine_only_if_a_member_stays_active_there() {
+    for is_denied_there in [false, true] {
+        let mut bus = Bus::new(2, SharedSubscriptionStrategy::RoundRobin);
+        bus.rigs.iter_mut().for_each(|it| it.commit_policy(allowed()));
+        let mut narrow = of_ann(connect("a"));
+        narrow.properties.receive_maximum = Some(1);
+        let (here, there) =
+            (bus.rigs[0].connect(narrow), bus.rigs[1].connect(of_ann(connect("b"))));
+        bus.subscribe(0, here, "$share/g/t", AtLeastOnce);
+        (0..6).for_each(|it| bus.rigs[0].announce(it));
+        bus.subscribe(1, there, "$share/g/t", AtLeastOnce);
+
+        bus.rigs[0].commit_policy(denied());
+        bus.rigs[1].commit_policy(if is_denied_there { denied() } else { allowed() });
+        bus.carry();
+        bus.rigs[0].wait(2_000);
+        bus.carry();
+        let moved = bus.rigs[1].consume(there);
+        assert_eq!(moved.len(), if is_denied_there { 0 } else { 5 });
+
+        bus.rigs[0].commit_policy(allowed());
+        assert_eq!([bus.rigs[0].consume(here), moved].concat(), Vec::from_iter(0..6));
+    }
+}
+
+#[test]
+fn a_denied_backlog_does_not_block_an_active_subscription() {
+    for mut rig in with_both_queues() {
+        rig.commit_policy(denied());
+        let at = rig.ann_returns();
+        assert_eq!(rig.consume(at), [0; 0]);
+        rig.subscribe(at, "other", AtLeastOnce);
+        rig.send_numbers("other", 1, 1);
+        assert_eq!(rig.consume(at), [0]);
+    }
+}
+
+#[test]
+fn an_in_memory_session_outlives_its_user_for_the_orphan_retention() {
+    for (edit, millis, expected) in [
+        (suspended(), 2 * DAY, vec![1, 3]),
+        (deleted(), DAY - 1, vec![1, 3]),
+        (deleted(), DAY, vec![]),
+    ] {
+        let mut rig = with_queue_in(Rig::new());
+        let at = rig.ann_returns();
+        rig.commit_policy(edit);
+        assert!(rig.is_closed(at));
+        rig.announce(2);
+        rig.wait(millis);
+        rig.commit_policy(allowed());
+        rig.wait(DAY);
+        rig.announce(3);
+        let at = rig.ann_returns();
+        assert_eq!(rig.consume(at), expected);
     }
 }
 
@@ -191,8 +299,9 @@ fn a_connected_client_of_a_removed_user_keeps_its_session_and_publishes_no_will(
 
 #[test]
 fn another_user_of_the_same_name_neither_resumes_nor_ends_the_orphaned_sessions() {
-    for connects in [false, true] {
-        let mut rig = with_queue();
+    for (connects, mut rig) in
+        [false, true].into_iter().flat_map(|it| with_both_queues().map(|rig| (it, rig)))
+    {
         [deleted(), replaced(), deleted(), replaced()]
             .into_iter()
             .for_each(|it| rig.commit_policy(it));

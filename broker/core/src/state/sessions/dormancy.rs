@@ -9,7 +9,7 @@ use super::SessionStore;
 use super::record::SessionRecord;
 use crate::cluster_state::Feature;
 use crate::session::SubscriptionState;
-use crate::state::{ReplicatedState, lock};
+use crate::state::{Pick, ReplicatedState, lock};
 
 /// What decides whether a session may have its subscriptions.
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +44,27 @@ impl ReplicatedState {
         let is_active = Access { policy, store: self }.filter(record);
         let dormant = record.subscriptions.iter().filter(|it| !is_active(it));
         Some(crate::session::inspect::dormant_filters(dormant.map(|it| &*it.filter)))
+    }
+
+    /// The subscriptions that ACLs deny, in the durable sessions of admitted users. Reads all sessions.
+    #[must_use]
+    pub fn count_dormant(&self, policy: &Policy) -> u64 {
+        let (access, mut count) = (Access { policy, store: self }, 0);
+        self.sessions.scan(|_, _, it| {
+            if it.checked.0 != access.stamp()
+                && access.admits(it.username.as_deref(), it.client_id.as_str(), it.attachment)
+            {
+                let is_active = access.filter(it);
+                count += it.subscriptions.iter().filter(|it| !is_active(it)).count() as u64;
+            }
+        });
+        count
+    }
+
+    /// Whether a group has a connected durable member whose membership is not dormant.
+    pub(crate) fn has_active_member(&self, key: &str, policy: &Policy) -> bool {
+        let access = Some(Access { policy, store: self });
+        self.sessions.active_members(key, Pick::Next, access).next().is_some()
     }
 }
 

@@ -121,17 +121,24 @@ impl SessionStore {
         except: &str,
         access: Option<Access<'_>>,
     ) -> impl Iterator<Item = (SessionKey, Member)> {
+        self.active_members(key, pick, access)
+            .filter(move |(id, _)| id.as_str() != except && self.is_free(id))
+    }
+
+    /// The connected members whose membership is not dormant.
+    pub(super) fn active_members(
+        &self,
+        key: &str,
+        pick: Pick,
+        access: Option<Access<'_>>,
+    ) -> impl Iterator<Item = (SessionKey, Member)> {
         // The index lock must not be held while a worker locks a shard.
         let index = self.read_index();
         let group = index.groups.get_key_value(key).into_iter();
         let members =
             group.flat_map(|(key, group)| group.candidates(pick, index.turns.value(key), true));
         let members = Vec::from_iter(members.take(MEMBERS_ASKED_MAX).cloned());
-        members.into_iter().filter(move |(id, _)| {
-            id.as_str() != except
-                && self.is_free(id)
-                && !self.is_dormant_member(access, id.as_str(), key)
-        })
+        members.into_iter().filter(move |(id, _)| !self.is_dormant_member(access, id.as_str(), key))
     }
 
     pub(crate) fn has_free_member(
