@@ -2,6 +2,7 @@
 //!
 //! The operator runs in this process with brokers in memory. While the users are made an old one is suspended and let in
 //! again. Prints how long that took to be applied, the time until all are Ready, the writes and this process' memory.
+//! Then prunes the users, applies them again, and restores their passwords with the `kubectl-mqtt` of the same build.
 
 #![expect(clippy::print_stdout, reason = "its output is the figures")]
 
@@ -10,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use broker_policy::{Record, RecordKey};
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use operator::kubernetes::Settings;
 use operator::metrics::Metrics;
 use operator::test_support::{
@@ -31,7 +32,7 @@ const BROKER: &str = "fleet-0";
 async fn main() -> anyhow::Result<()> {
     let count = std::env::args().nth(1).map_or(Ok(25_000), |count| count.parse::<usize>())?;
     let path = std::env::var("DUNLIN_TEST_APISERVER").context("DUNLIN_TEST_APISERVER")?;
-    let client = Client::try_from(read_kubeconfig(path).await)?;
+    let client = Client::try_from(read_kubeconfig(path.clone()).await)?;
     let namespace = format!("many-users-{}", std::process::id());
     prepare(&client, &namespace).await?;
     let is_given = give_finalizers(&client, &namespace).await?;
@@ -49,12 +50,8 @@ async fn main() -> anyhow::Result<()> {
     let before = written(&operator.metrics);
     println!("before: {}, {before}", memory());
     let started = Instant::now();
-    let all = (0..count).map(|number| create(&users, format!("device-{number}")));
     let making = async {
-        let mut all = futures::stream::iter(all).buffer_unordered(CREATES_AT_ONCE);
-        while let Some(made) = all.next().await {
-            made?;
-        }
+        for_each_device(count, |name| create(&users, name)).await?;
         println!("{:.0} s: all are made", started.elapsed().as_secs_f64());
         anyhow::Ok(())
     };
@@ -82,6 +79,58 @@ async fn main() -> anyhow::Result<()> {
         slowest.as_secs_f64(),
         written(&operator.metrics)
     );
+    prune_and_restore(&users, &brokers, count, ["--kubeconfig", &path, "-n", &namespace]).await
+}
+
+async fn for_each_device<F: Future<Output = anyhow::Result<()>>>(
+    count: usize,
+    request: impl Fn(String) -> F,
+) -> anyhow::Result<()> {
+    let all = (0..count).map(|number| request(format!("device-{number}")));
+    futures::stream::iter(all).buffer_unordered(CREATES_AT_ONCE).try_collect().await
+}
+
+async fn prune_and_restore(
+    users: &Api<MqttUser>,
+    brokers: &FakeBrokers,
+    count: usize,
+    plugin_args: [&str; 4],
+) -> anyhow::Result<()> {
+    let records = || {
+        let policy = brokers.policy();
+        let keys = (0..count).map(|number| RecordKey::client(format!("device-{number}").as_str()));
+        Vec::from_iter(keys.filter_map(|key| policy.get(&key).cloned()))
+    };
+    let (before, started) = (records(), Instant::now());
+    let report = |what| println!("{:.0} s: {what}, {}", started.elapsed().as_secs_f64(), memory());
+    let pause = || tokio::time::sleep(Duration::from_secs(1));
+    for_each_device(count, async |name| {
+        Ok(users.delete(&name, &DeleteParams::default()).await.map(drop)?)
+    })
+    .await?;
+    report("all are deleted");
+    while !records().is_empty() {
+        pause().await;
+    }
+    report("all are revoked");
+    while users.list_metadata(&ListParams::default().limit(2)).await?.items.len() > 1 {
+        pause().await;
+    }
+    report("all credentials are orphaned");
+    for_each_device(count, |name| create(users, name)).await?;
+    report("all are applied again");
+    let mut plugin = tokio::process::Command::new(
+        std::env::current_exe()?.with_file_name("").join("../kubectl-mqtt"),
+    );
+    plugin.args(plugin_args).args(["orphans", "restore", "--user-namespace", plugin_args[3]]);
+    let output = plugin.output().await?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    anyhow::ensure!(output.status.success(), "{text}");
+    report("the restore has ended");
+    while records() != before {
+        pause().await;
+    }
+    report("all have their passwords");
     Ok(())
 }
 

@@ -101,7 +101,7 @@ pub(super) fn columns<const N: usize>(
 /// `Label:   value`, one to a line.
 pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let line = |(label, value): (&str, String)| {
-        format!("{:<15}{}\n", format!("{label}:"), printable(&value))
+        format!("{:<14} {}\n", format!("{label}:"), printable(&value))
     };
     facts.into_iter().map(line).collect()
 }

@@ -131,7 +131,7 @@ fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
 
 /// `keys` belong to the first certificates, where known. Only the last batch waits for enforcement,
 /// which implies the earlier batches.
-async fn send(
+pub(super) async fn send(
     session: &Session,
     brokers: &Brokers,
     all: &[Revocation],

@@ -80,6 +80,12 @@ fn users_that_were_pruned_twice_get_the_chosen_credentials_and_their_sessions_ba
     prune_and_revert(&env);
     assert_eq!(ctl(&env, "orphans list").matches("credentials/pump-17").count(), 2);
     assert!(ctl(&env, "orphans restore credentials/pump-17").contains("choose with --as-of"));
+    // The certificate in between is revoked before the Secret changes, even if that fails.
+    let obstacle = env.state("secrets/control-room-mqtt/tls.key.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    assert!(ctl(&env, &format!("orphans restore control-room --as-of {time}")).contains("failed"));
+    assert_eq!(ctl(&env, "revoke --list").matches("cessationOfOperation").count(), 1);
+    std::fs::remove_dir(obstacle).unwrap();
     restores_both(&env, &format!("--as-of {time}"), &before);
     for user in USERS {
         let mut client = resume(&env, user);
@@ -91,9 +97,6 @@ fn users_that_were_pruned_twice_get_the_chosen_credentials_and_their_sessions_ba
     assert_eq!(ctl(&env, "audit").matches("by \"orphans restore (ann)\"").count(), 2);
     env.until_printed("has restored the earlier credentials of");
     assert!(!ctl(&env, "orphans list").contains("credentials/"));
-    env.until("the certificate in between is revoked", || {
-        ctl(&env, "revoke --list").matches("cessationOfOperation").count() == 1
-    });
 
     prune_and_revert(&env);
     assert!(ctl(&env, "forget pump-17").contains("orphaned credentials: 1"));

@@ -46,6 +46,7 @@ struct Total {
     /// The candidate in a majority vote among the user's clients, and its lead.
     client: NameHash,
     lead: u64,
+    items: u64,
 }
 
 /// The use of one limit by user.
@@ -77,11 +78,13 @@ impl LargestUsers {
             self.keep_largest(TRACKED_MAX / 2);
         }
         let total = self.users.entry(owner.user).or_default();
-        total.named.used += amount;
+        (total.named.used, total.items) = (total.named.used + amount, total.items + 1);
+        // Without a majority the last candidate wins, so a small bystander must not become one.
+        let is_small = amount < total.named.used / total.items / 2;
         if total.lead > 0 && total.client == owner.client {
             total.lead += amount;
-        } else if total.lead >= amount {
-            total.lead -= amount;
+        } else if total.lead >= amount || is_small {
+            total.lead = total.lead.saturating_sub(amount);
         } else {
             (total.client, total.lead) = (owner.client, amount - total.lead);
             total.named.username = label.ok().and_then(|(_, user)| name_of(user)).map(cut);
@@ -136,6 +139,15 @@ mod tests {
             r#"anonymous clients with 49152 (client "tab")"#,
         ];
         assert_eq!(named, expected);
+    }
+
+    #[test]
+    fn a_small_queue_among_equally_large_ones_is_not_named() {
+        let mut all = LargestUsers::new(true, None);
+        for (client_id, bytes) in [("tab-1", 1_000), ("tab-2", 1_000), ("backend", 10)] {
+            all.add(Holding::of(client_id, Some("app"), Load::one(bytes)));
+        }
+        assert_eq!(all.finish()[0].client_id.as_deref(), Some("tab-1"));
     }
 
     #[test]

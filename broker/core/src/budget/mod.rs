@@ -20,7 +20,9 @@ pub const SUBSCRIPTION_BYTES: u64 = 256;
 
 /// The first allowance is the limit divided by this.
 const SMALL: u64 = 16;
-/// A very small owner has less than the limit divided by this.
+/// The same for [`Reserve::Offline`].
+const VERY_SMALL: u64 = 128;
+/// A team's connected client can always queue the team's limit divided by this.
 const TINY: u64 = 1_024;
 /// A reserve is used in this many equal steps, each of which halves the allowance.
 const STEPS: u64 = 16;
@@ -207,7 +209,7 @@ fn allowance(used: u64, limit: u64, reserve: Reserve) -> u64 {
     let (start, end) = reserve.bounds(limit);
     let step_size = ((end - start) / STEPS).max(1);
     match (used - limit).saturating_sub(start) / step_size {
-        step @ ..STEPS if reserve == Reserve::Offline => (limit / TINY) >> step,
+        step @ ..STEPS if reserve == Reserve::Offline => (limit / VERY_SMALL) >> step,
         step @ ..STEPS => (limit / SMALL) >> step,
         _ => 0,
     }

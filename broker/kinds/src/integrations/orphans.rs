@@ -42,6 +42,10 @@ impl Integrations {
         }
         for Orphan { name, messages, .. } in before.iter().filter(|it| lacks(&current, it)) {
             match state.stored_size(name) {
+                // These can also be a new user's sessions, after a purge.
+                Some((messages, _)) if name.starts_with("user/") => {
+                    tracing::info!(name, messages, "sessions are no longer orphaned")
+                }
                 Some(_) => tracing::info!(name, messages, "adopted an orphan"),
                 None => tracing::warn!(name, messages, "deleted an orphan"),
             }

@@ -204,7 +204,10 @@ impl DeviceDiagnosis {
             let is_online = self.device.as_ref().is_none_or(|it| it.online);
             self.summary = match self.refusal.is_none() && is_online {
                 true => dormant,
-                false => format!("{}. {dormant}", self.summary),
+                false => format!(
+                    "{}. {dormant}. Check its ACLs, and whether its user is suspended or in `orphans list`",
+                    self.summary
+                ),
             };
         }
         Self { dormant_subscriptions: filters, ..self }

@@ -22,8 +22,10 @@ use super::CREDENTIALS;
 use super::secrets::{Secrets, WRITES_AT_ONCE};
 use crate::backup::keys::PrivateKeys;
 use crate::backup::manual;
+use crate::ctl::broker_connections::Brokers;
 use crate::ctl::object_source::Platform;
 use crate::ctl::output::{CommandOutput, columns};
+use crate::ctl::revoke;
 use crate::kubernetes::{data_of, ensure_controlled_by};
 use crate::reconcile::revocation::note_earlier;
 
@@ -52,7 +54,7 @@ pub(in crate::ctl) struct RestoreArgs {
     /// An age-keygen private key file for an encrypted archive. May be repeated.
     #[arg(long, value_name = "FILE", requires = "from_backup")]
     key_file: Vec<PathBuf>,
-    /// Only list the users whose credentials would be replaced.
+    /// Only list the users whose credentials would be restored.
     #[arg(long)]
     dry_run: bool,
 }
@@ -105,9 +107,9 @@ pub(super) async fn restore(secrets: Secrets<'_>, args: &RestoreArgs) -> Result<
             |it: &Restore<'_>| if it.is_written { "unchanged" } else { "would be restored" };
         outcomes.extend(restores.iter().map(|it| (it.user.username(), Ok(planned(it)))));
     } else {
+        revoke_others(secrets, &orphans, &restores).await?;
         let restores = write(secrets, restores, &mut outcomes).await?;
         let done = accepted(secrets, restores, &mut outcomes).await?;
-        // The brokers would accept the certificates of a later namesake, so those are revoked.
         let used = done.iter().flat_map(|restore| {
             orphans.of_user(restore.user).into_iter().map(|(name, orphan)| {
                 let is_used = is_same_identity(&orphan.credentials(), &restore.data);
@@ -222,6 +224,29 @@ impl Source<'_> {
         let version = secret.and_then(|it| it.resource_version());
         Ok(Some(Restore { user, data, version, is_written }))
     }
+}
+
+/// Revokes the certificates of the users' other orphans. A restore moves `certificatesSince` back,
+/// after which the brokers would accept those of a later user, such as a stolen device's.
+async fn revoke_others(
+    secrets: Secrets<'_>,
+    orphans: &Orphans,
+    restores: &[Restore<'_>],
+) -> Result<()> {
+    let others = restores.iter().flat_map(|restore| {
+        let own = orphans.of_user(restore.user).into_iter().map(|(_, orphan)| orphan);
+        own.filter(|it| !is_same_identity(&it.credentials(), &restore.data))
+    });
+    let certificates = Vec::from_iter(others.flat_map(|it| it.certificates.clone()));
+    if !certificates.is_empty() {
+        let brokers = Brokers::of(secrets.session, secrets.cluster).await?;
+        let revoked = revoke::send(secrets.session, &brokers, &certificates, &[]).await?;
+        ensure!(
+            revoked.enforced,
+            "a broker has not confirmed that the users' other certificates are revoked: run the command again"
+        );
+    }
+    Ok(())
 }
 
 /// Writes the users' Secrets. Returns the restores that have not failed.

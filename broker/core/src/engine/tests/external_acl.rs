@@ -107,6 +107,7 @@ fn a_right_ends_with_its_answer() {
     send(&mut rig, ann, "a", AtMostOnce, 0);
     answer(&mut rig, Write, "a", false, 0);
     assert_eq!(rig.received(ann), NOTHING);
+    rig.wait(100);
     send(&mut rig, ann, "a", AtMostOnce, 0);
     answer(&mut rig, Write, "a", true, 0);
     answer(&mut rig, Receive, "a", true, 0);

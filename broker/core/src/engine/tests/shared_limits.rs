@@ -158,7 +158,7 @@ fn one_users_abandoned_sessions_leave_a_reserve_to_another_users_offline_queue()
         rig.send_numbers("noise", 2, 1);
     }
     rig.lose(at);
-    assert_eq!(rig.send_numbers("alarms", 3, 1), 0);
+    assert_eq!(rig.send_numbers("alarms", 15, 1), 0);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_backlog_of_broadcasts_makes_other_publishers_wait_instead_of_dropping_their
         rig.expire();
         rig.wait(50);
     }
-    assert_eq!(rig.received(other), ["PUBACK #1 0x00"]);
+    assert_eq!(rig.received(other), ["PUBACK #1"]);
 }
 
 #[test]
