@@ -128,7 +128,6 @@ impl AllCredentials {
     /// Seeds credentials from the Secrets of users that the brokers may have had before the
     /// operator started. These apply until the users are reconciled.
     pub(super) fn adopt(&mut self, scope: &Scope, users: &[Arc<MqttUser>]) {
-        let none: Arc<str> = Arc::from("");
         for user in users {
             let own = scope.caches.own_secrets.get(&own_secret(user));
             let uid = user.metadata.uid.as_deref().unwrap_or_default();
@@ -136,26 +135,8 @@ impl AllCredentials {
             if own.is_none() && !has_finalizer(user) {
                 continue;
             }
-            let inputs = Inputs {
-                uid: user.uid(),
-                asked: 0,
-                own: None,
-                given: None,
-                is_offered: false,
-                uri: Arc::clone(&none),
-                root: Arc::clone(&none),
-                archive: None,
-            };
-            let credentials = Credentials {
-                credential: kept(user, None, own.map(|own| data_of(&own)).as_ref()),
-                problem: None,
-                certificate: None,
-                renew_at: Some(Timestamp::UNIX_EPOCH),
-                inputs,
-                generation: None,
-                written_at: Timestamp::UNIX_EPOCH,
-                restored_by: None,
-            };
+            let credential = kept(user, None, own.map(|own| data_of(&own)).as_ref());
+            let credentials = Credentials::unchecked(user.uid(), credential);
             self.0.entry(user.key().into_owned()).or_insert(credentials);
         }
     }
@@ -222,7 +203,10 @@ impl AllCredentials {
     pub(super) fn note(&mut self, made: Vec<(String, Credentials)>) -> bool {
         let mut is_news = false;
         for (name, mut made) in made {
-            let same = self.0.remove(&name).filter(|before| before.credential == made.credential);
+            // A recreated user can have its predecessor's credential, but has no record yet.
+            let same = self.0.remove(&name).filter(|before| {
+                before.inputs.uid == made.inputs.uid && before.credential == made.credential
+            });
             is_news |= same.is_none();
             made.restored_by = made.restored_by.or(same.and_then(|it| it.restored_by));
             self.0.insert(name, made);
@@ -237,6 +221,30 @@ impl AllCredentials {
 }
 
 impl Credentials {
+    /// Credentials that are due for reconciliation.
+    fn unchecked(uid: Option<String>, credential: UserCredential) -> Self {
+        let inputs = Inputs {
+            uid,
+            asked: 0,
+            own: None,
+            given: None,
+            is_offered: false,
+            uri: Arc::default(),
+            root: Arc::default(),
+            archive: None,
+        };
+        Self {
+            credential,
+            problem: None,
+            certificate: None,
+            renew_at: Some(Timestamp::UNIX_EPOCH),
+            inputs,
+            generation: None,
+            written_at: Timestamp::UNIX_EPOCH,
+            restored_by: None,
+        }
+    }
+
     fn is_current(&self, user: &MqttUser, inputs: &Inputs, now: Timestamp) -> bool {
         if self.renew_at.is_some_and(|renew_at| now >= renew_at) {
             return false;
@@ -284,5 +292,20 @@ fn inputs(scope: &Scope, common: &Common, user: &MqttUser) -> Inputs {
         },
         root: Arc::clone(&common.root),
         archive: common.archive.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recreated_user_changes_the_policy_even_if_its_credential_is_the_same() {
+        let mut all = AllCredentials::default();
+        let changes = ["first", "first", "second"].map(|uid| {
+            let same = Credentials::unchecked(Some(uid.to_owned()), UserCredential::Missing);
+            all.note(vec![("pump".to_owned(), same)])
+        });
+        assert_eq!(changes, [true, false, true]);
     }
 }
